@@ -38,7 +38,7 @@ pub struct Unsigned {
 /// Each trustee's signatures of all messages of a plan, in the order of the messages.
 pub type Signatures = BTreeMap<NodeId, Vec<Vec<u8>>>;
 
-/// The assets that a plan cannot move, each with a human-readable reason.
+/// The assets that a plan moves only in part or not at all, each with a human-readable reason.
 pub type LeftOut = Vec<(Token, String)>;
 
 /// Why a step of a recovery has failed.
@@ -95,10 +95,11 @@ pub trait Recovery {
     async fn sign(&self, key: &AccountKey, message: &[u8]) -> Result<Vec<u8>, SignError>;
 
     /// Whether a member's chain key has signed the message.
-    fn verifies(&self, member: &Member, message: &[u8], signature: &[u8]) -> bool;
+    fn verifies(&self, rules: &Rules, member: &Member, message: &[u8], signature: &[u8]) -> bool;
 
     /// Sends what the chain has not executed yet, with the verified signatures of at least t
-    /// members, and waits for its block. Returns the ids of the transactions that this call sent.
+    /// members. Returns the ids of the transactions that this call sent. It waits for their block,
+    /// unless blocks take minutes.
     async fn send(
         &self,
         plan: &Plan,
@@ -106,6 +107,6 @@ pub trait Recovery {
         wallet: Option<AccountKey>,
     ) -> Result<Vec<String>, RecoveryError>;
 
-    /// What the account holds now, or `None` if the token reports no balance.
-    async fn balance(&self, rules: &Rules, token: &Token) -> Result<Option<u128>, RecoveryError>;
+    /// What remains in the account after a plan that was sent, or `None` if that is not known.
+    async fn balance(&self, plan: &Plan, token: &Token) -> Result<Option<u128>, RecoveryError>;
 }

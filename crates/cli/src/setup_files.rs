@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::str::FromStr;
 
 use prost::Message as _;
+use quorate_bitcoin_commands::{BitcoinTerms, Network};
 use quorate_chains::genesis::GenesisParams;
 use quorate_crypto::Ed25519Verifier;
 use quorate_engine::PROTOCOL_VERSION;
@@ -61,7 +63,7 @@ pub(crate) struct Invitation {
     pub(crate) cluster: String,
     /// The trustees that are invited.
     pub(crate) trustees: BTreeSet<String>,
-    /// The Ethereum network that the cluster pays on. A cluster without one only certifies.
+    /// The Ethereum network that the cluster pays on, if any.
     pub(crate) chain_id: Option<u64>,
     /// The id of a cluster that exists already.
     pub(crate) cluster_id: Option<String>,
@@ -69,6 +71,8 @@ pub(crate) struct Invitation {
     pub(crate) ca: String,
     /// The terms of a cluster that does not exist yet.
     pub(crate) terms: Option<Terms>,
+    /// The Bitcoin network that the cluster pays on, if any.
+    pub(crate) bitcoin: Option<BitcoinTerms>,
 }
 
 /// What a genesis will say, other than its members.
@@ -104,11 +108,12 @@ impl Terms {
         self.first_protocol.unwrap_or(FIRST_PROTOCOL)
     }
 
-    pub(crate) fn params(&self, cluster: &str, chain_id: Option<u64>) -> GenesisParams {
-        let defaults = GenesisParams::new(cluster, self.threshold);
-        let chain = match chain_id {
-            Some(chain_id) => target(chain_id, self.call_gas.unwrap_or_default()),
-            None => ChainTarget {
+    pub(crate) fn params(&self, of: &Invitation) -> GenesisParams {
+        let defaults = GenesisParams::new(&of.cluster, self.threshold);
+        let chain = match (of.chain_id, &of.bitcoin) {
+            (Some(chain_id), _) => target(chain_id, self.call_gas.unwrap_or_default()),
+            (None, Some(bitcoin)) => bitcoin.target(),
+            (None, None) => ChainTarget {
                 kind: ChainKind::None.into(),
                 chain_id: "none".into(),
                 confirmations: 0,
@@ -136,7 +141,36 @@ impl Terms {
     }
 }
 
+/// Where a cluster pays.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Place {
+    Ethereum(u64),
+    Bitcoin(Network),
+    Nowhere,
+}
+
+impl FromStr for Place {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match (text.parse(), text.parse()) {
+            (Ok(id), _) => Ok(Self::Ethereum(id)),
+            (_, Ok(network)) => Ok(Self::Bitcoin(network)),
+            _ if text == "none" => Ok(Self::Nowhere),
+            _ => Err("give a number, the name of a Bitcoin network, or none"),
+        }
+    }
+}
+
 impl Invitation {
+    pub(crate) fn place(&self) -> Place {
+        match (self.chain_id, &self.bitcoin) {
+            (Some(id), _) => Place::Ethereum(id),
+            (None, Some(it)) => Place::Bitcoin(it.network.clone()),
+            (None, None) => Place::Nowhere,
+        }
+    }
+
     /// The protocol version that the terms name, if any.
     pub(crate) fn named_protocol(&self) -> Option<u32> {
         self.terms.as_ref()?.first_protocol
@@ -149,9 +183,10 @@ impl Invitation {
 
     /// Says what a trustee agrees to.
     pub(crate) fn summary(&self) -> String {
-        let pays = match self.chain_id {
-            Some(id) => format!("pays on {}", network_name(id)),
-            None => "issues decision certificates and pays on no chain".into(),
+        let pays = match (self.chain_id, &self.bitcoin) {
+            (Some(id), _) => format!("pays on {}", network_name(id)),
+            (None, Some(bitcoin)) => format!("pays on {bitcoin}"),
+            (None, None) => "issues decision certificates and pays on no chain".into(),
         };
         let (cluster, names) = (&self.cluster, self.names());
         match &self.terms {

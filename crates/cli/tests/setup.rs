@@ -327,7 +327,7 @@ fn the_flags_of_each_step_reach_the_rules_and_the_configuration() {
 }
 
 /// Runs a command on a pseudo-terminal, and types these lines.
-fn answer(trustee: &Trustee, words: &str, lines: &str) -> String {
+pub(crate) fn answer(trustee: &Trustee, words: &str, lines: &str) -> String {
     let mut command = trustee.home.command_of("python3");
     command.args([
         "-c",

@@ -140,7 +140,7 @@ impl KeyArgs {
         &'a self,
         dir: &Path,
         trustee: (&'a str, &'a NodeId),
-        on_ethereum: bool,
+        has_chain_key: bool,
     ) -> Outcome<TrusteeKeys<'a>> {
         let (cluster, node_id) = trustee;
         let in_token = |role: &str| {
@@ -155,13 +155,13 @@ impl KeyArgs {
             }
         };
         let (given, password) = (self.given_chain_key()?, self.chain_password_file.clone());
-        if !on_ethereum && (given.is_some() || password.is_some()) {
+        if !has_chain_key && (given.is_some() || password.is_some()) {
             return Err(Failure::usage(
-                "a chain key is only used in a cluster that pays on Ethereum",
+                "a chain key is only used in a cluster that pays on Ethereum or Bitcoin",
             )
             .hint(
                 "remove the chain key options. With `certs request`, you can add \
-                 --chain ethereum instead",
+                 --chain ethereum or --chain bitcoin instead",
             ));
         }
         let end = if password.is_some() { "json" } else { "key" };
@@ -178,10 +178,20 @@ impl KeyArgs {
         Ok(TrusteeKeys {
             vote: vote.unwrap_or(KeySource::file(files.vote_key)),
             node: node.unwrap_or(KeySource::file(files.node_key)),
-            chain: on_ethereum.then_some(chain),
+            chain: has_chain_key.then_some(chain),
             args: self,
             trustee,
         })
+    }
+
+    /// Refuses a chain key that could enrol for Bitcoin, but could never sign a payment.
+    pub fn check_signs_digests(&self) -> Outcome {
+        if self.chain_signer.is_none() {
+            return Ok(());
+        }
+        let message = "a Web3Signer cannot sign for Bitcoin, because it always hashes with Keccak";
+        Err(Failure::named("SIGNER_UNSUPPORTED", message)
+            .hint("keep the chain key in a file, a PKCS#11 token, AWS KMS or Azure Key Vault"))
     }
 
     fn given_chain_key(&self) -> Outcome<Option<KeySource>> {

@@ -10,6 +10,7 @@ pub mod attempts;
 pub mod client;
 pub mod config_file;
 pub mod contexts;
+pub mod doubts;
 pub mod failure;
 pub mod files;
 pub mod findings;

@@ -29,7 +29,63 @@ pub fn rules_warnings(next: &Rules, protocol: u32) -> Vec<String> {
     all.extend(settings_warnings(next));
     all.extend(fork_warning(next, protocol));
     all.extend(limit_warning(next));
+    all.extend(account_warnings(next));
+    all.extend(start_warning(next));
     all
+}
+
+/// What follows from a new address or a new starting point.
+fn account_warnings(next: &Rules) -> Vec<String> {
+    let Some(now) = next.previous() else {
+        return Vec::new();
+    };
+    let (old, new, epoch) = (&now.chain().account, &next.chain().account, now.epoch());
+    let mut all = Vec::new();
+    if old != new {
+        let behind = match next.handover() {
+            Some(_) => "Later deposits stay behind, and so do those that the handover leaves out",
+            None => "There is no handover, so all money stays behind",
+        };
+        all.push(format!(
+            "the account moves from {old} to {new}. {behind}. Move that money with `quorate chain \
+             recover plan --epoch {epoch}`, and give every payer the new address"
+        ));
+        let names = Vec::from_iter(now.members().map(|it| it.node_id.as_str())).join(", ");
+        all.push(format!(
+            "keep the present chain keys of {names}. Any {} of them, including removed keys, can \
+             spend whatever reaches the old address, and nobody else can",
+            now.threshold()
+        ));
+    }
+    if next.starts_afresh() {
+        all.push(match now.chain().start.is_empty() {
+            true => "vote for a first starting point only if this account has never paid. If a \
+                     lost part of the replicated log has named one, payments can be made twice",
+            false => "a new starting point can pay twice if a part of the replicated log was lost. \
+                      First make sure that no earlier transaction can execute any more, and compare \
+                      the account's history with `quorate export`",
+        }.into());
+    }
+    all
+}
+
+/// Warns if a single liar could get two starting points named. Payment markers would make that
+/// harmless, but a chain with attempts has none.
+pub fn start_warning(rules: &Rules) -> Option<String> {
+    let (n, t, place) = (rules.total(), rules.threshold(), rules.settlement().place());
+    let who = if 2 * t <= n {
+        "alone"
+    } else {
+        "together with one dishonest trustee"
+    };
+    (rules.settlement().attempts().is_some() && t < n && 2 * t <= n + 1).then(|| {
+        format!(
+            "there are no payment markers {place}. With {t} of {n}, a store that forks the \
+             replicated log can {who} get two starting points named, and each can pay the same \
+             invoice. A threshold of {} or more tolerates one dishonest trustee",
+            n.div_ceil(2) + 1
+        )
+    })
 }
 
 /// New keys or a lower t can form a quorum that knows nothing of what the old members have signed.

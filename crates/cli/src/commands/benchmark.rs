@@ -22,7 +22,7 @@ Examples:
 
 The benchmark votes at every node whose context belongs to the same cluster as the current
 context. The ballots are real: they are named bench-…, use nonces, and stay in the audit record.
-Use a separate cluster, such as one from `quorate dev`. A cluster that pays on Ethereum is
+Use a separate cluster, such as one from `quorate dev`. A cluster that pays real money is
 refused. The exit code is 1 if any ballot fails.";
 
 /// Measure a cluster's ballots per second and their latency

@@ -23,13 +23,14 @@ Examples:
   quorate chain check --config alice.toml
   quorate chain check --config alice.toml && echo ready for payments
 
-The command tests everything that a payment needs:
+The command tests everything that a payment needs. On Ethereum, that is:
   - each endpoint, the kind of network, and the age of the latest block
   - the last final block, its state, and how many blocks one log query may cover
   - the account's owners, threshold, guard, modules and fallback handler, and its contracts
   - a simulated first payment to a new address, and whether the signed gas is enough for it
   - the fee, this node's gas wallet, and whether the endpoint accepts such a transaction
-It costs no gas and needs no running node. The exit code is 1 if a payment would not go through.";
+On Bitcoin, it tests each endpoint, its network and its blocks, the root and the fee.
+It costs nothing and needs no running node. The exit code is 1 if a payment would not go through.";
 
 /// Check the chain that a cluster pays on, or repair or empty the paying account
 #[derive(Debug, Args)]

@@ -1,5 +1,7 @@
-//! `quorate dry-run`: makes one test payment on a real Ethereum network, with three trustees on
+//! `quorate dry-run`: makes one test payment on a real network, with three trustees on
 //! this machine. It runs the same commands that real trustees run, as child processes.
+
+mod bitcoin;
 
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};
@@ -8,6 +10,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use quorate_bitcoin_commands::Network;
 use quorate_chain::Finding;
 use quorate_crypto::file;
 use quorate_http::Endpoint;
@@ -24,20 +27,24 @@ const EXAMPLES: &str = "\
 Examples:
   quorate dry-run https://sepolia.example.org/v3/KEY wallet.json --password-file wallet.pass
   quorate dry-run http://127.0.0.1:8545 wallet.key --chain-id 1337
+  quorate dry-run https://signet.example.org/KEY --network signet --pay tb1q…
 
 Three trustees on this machine create an account on the network, send a test payment of zero ether
 to one of their own addresses, and wait until it is final. On Ethereum that takes about 35 minutes.
 
 The wallet pays for all the gas, and can lose no more than it holds, so use one that is meant for
 tests. `quorate keygen --kind ethereum -o wallet.key` makes one. The trustees' files stay in --dir,
-and the next run continues with the same account. The exit code is 0 if the payment is CONFIRMED.";
+and the next run continues with the same account. The exit code is 0 if the payment is CONFIRMED.
+
+On Bitcoin the command needs no wallet. It shows an address, waits for your deposit, and pays 1,000
+satoshis to --pay. It also shows how to get the rest back.";
 
 const TRUSTEES: [&str; 3] = ["alice", "bob", "carol"];
 
 /// The interval at which the local nodes are polled.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Make one test payment on a real Ethereum network
+/// Make one test payment on a real Ethereum or Bitcoin network
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct DryRunArgs {
@@ -46,8 +53,21 @@ pub(crate) struct DryRunArgs {
     url: String,
 
     /// The key of the wallet that pays for gas: a keystore, or 64 hexadecimal digits
-    #[arg(value_name = "WALLET")]
-    wallet: PathBuf,
+    #[arg(value_name = "WALLET", required_unless_present = "network")]
+    wallet: Option<PathBuf>,
+
+    /// Pay on this Bitcoin network instead: bitcoin, testnet4, signet or regtest
+    #[arg(long, value_name = "NAME", requires = "pay")]
+    #[arg(conflicts_with_all = ["wallet", "password_file", "chain_id"])]
+    network: Option<Network>,
+
+    /// On Bitcoin, your own address, which gets the test payment
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "wallet")]
+    pay: Option<String>,
+
+    /// Bitcoin Core's cookie file, instead of a password in the URL
+    #[arg(long, value_name = "FILE", conflicts_with = "wallet")]
+    rpc_cookie_path: Option<PathBuf>,
 
     /// The file that holds the keystore's password
     #[arg(long, value_name = "FILE")]
@@ -73,7 +93,12 @@ pub(crate) struct DryRunArgs {
 pub(crate) async fn run(args: DryRunArgs, out: Out) -> Outcome {
     let endpoint = args.url.parse::<Endpoint>();
     endpoint.map_err(|error| Failure::named("BAD_ENDPOINT", error))?;
-    let dir = absolute(&args.dir).join(args.chain_id.to_string());
+    let name = match (&args.network, &args.pay) {
+        (Some(network), Some(payee)) => network.check_payee(payee).map(|()| network.to_string())?,
+        (None, None) => args.chain_id.to_string(),
+        _ => return Err(Failure::usage("--pay needs --network")),
+    };
+    let dir = absolute(&args.dir).join(name);
     file::create_private_dir(&dir).map_err(Failure::usage)?;
     let run = Run {
         args,
@@ -103,20 +128,26 @@ impl Run {
         }
         let rules = self.quorate("rules show genesis.rules", &[]).await?;
         let ports = self.configure(text(&rules["cluster_id"]))?;
-        let made = self.quorate("safe create --config alice.toml", &[]).await?;
-        let account = text(&made["account"]);
-        self.say(match made["made"] == true {
-            true => format!("the account {account} was created"),
-            false => format!("the account {account} exists"),
-        });
-        self.until_the_account_is_final().await?;
+        let account = text(&rules["account"]);
+        let payment = match &self.args.pay {
+            Some(payee) => self.prepare_bitcoin(payee.trim()).await?,
+            None => {
+                let made = self.quorate("safe create --config alice.toml", &[]).await?;
+                self.say(match made["made"] == true {
+                    true => format!("the account {account} was created"),
+                    false => format!("the account {account} exists"),
+                });
+                self.until_the_account_is_final().await?;
+                let payee = text(&rules["members"][0]["chain_address"]);
+                format!("--call {payee} --amount 0wei")
+            }
+        };
         let _nodes = TRUSTEES
             .iter()
             .map(|name| self.start(name))
             .collect::<Outcome<Vec<_>>>()?;
 
         let tx_id = format!("dry-run-{}", clock_ms() / 1000);
-        let payee = text(&rules["members"][0]["chain_address"]);
         let client = |i: usize| {
             let (name, port) = (TRUSTEES[i], ports[i]);
             format!(
@@ -124,10 +155,7 @@ impl Run {
             )
         };
         for (i, name) in TRUSTEES.iter().enumerate().take(2) {
-            let vote = format!(
-                "vote {tx_id} --call {payee} --amount 0wei --yes {}",
-                client(i)
-            );
+            let vote = format!("vote {tx_id} {payment} --yes {}", client(i));
             self.when_started(&vote).await?;
             self.say(format!("{name} has voted for {tx_id}"));
         }
@@ -141,7 +169,7 @@ impl Run {
         );
         self.out.json_pretty(&json!({
             "account": account,
-            "chain_id": self.args.chain_id,
+            "chain_id": self.args.network.as_ref().map_or(json!(self.args.chain_id), |it| json!(it)),
             "tx_id": tx_id,
             "state": state,
             "chain_tx_hash": hash,
@@ -153,8 +181,13 @@ impl Run {
         let block = block
             .as_str()
             .map_or_else(|| block.to_string(), str::to_owned);
+        let prefix = if self.args.network.is_some() {
+            ""
+        } else {
+            "0x"
+        };
         self.say(format!(
-            "{tx_id} is CONFIRMED: transaction 0x{hash} in block {block}"
+            "{tx_id} is CONFIRMED: transaction {prefix}{hash} in block {block}"
         ));
         Ok(())
     }
@@ -167,11 +200,12 @@ impl Run {
             self.quorate("certs init --cluster dry-run --dir .", &[])
                 .await?;
         }
+        let chain = self.args.network.as_ref().map_or("ethereum", |_| "bitcoin");
         for name in TRUSTEES {
             let steps = [
                 (
                     format!("{name}-chain.key"),
-                    "request --cluster dry-run --chain ethereum".into(),
+                    format!("request --cluster dry-run --chain {chain}"),
                 ),
                 (format!("{name}.crt"), "sign".into()),
                 (
@@ -184,16 +218,27 @@ impl Run {
                     .await?;
             }
         }
-        let init = format!(
-            "rules init --cluster dry-run --threshold 2 --members . -o genesis.rules --chain-id {}",
-            self.args.chain_id
-        );
+        match &self.args.network {
+            Some(network) => self.found_on_bitcoin(network).await,
+            None => {
+                self.init(
+                    &format!("-o genesis.rules --chain-id {}", self.args.chain_id),
+                    Vec::new(),
+                )
+                .await
+            }
+        }
+    }
+
+    /// Runs `rules init` with the endpoint and these flags.
+    async fn init(&self, flags: &str, mut more: Vec<String>) -> Outcome {
+        let init = format!("rules init --cluster dry-run --threshold 2 --members . {flags}");
         let ca = self
             .args
             .rpc_ca_path
             .iter()
             .map(|path| absolute(path).display().to_string());
-        let mut more = vec!["--endpoint".to_owned(), self.args.url.clone()];
+        more.extend(["--endpoint".to_owned(), self.args.url.clone()]);
         more.extend(ca.flat_map(|path| ["--rpc-ca-path".to_owned(), path]));
         self.quorate(&init, &more).await.map(drop)
     }
@@ -227,7 +272,11 @@ impl Run {
             let pays = *name == TRUSTEES[0];
             let chain = [
                 ("ca_path", self.args.rpc_ca_path.as_ref()),
-                ("wallet_key_path", Some(&self.args.wallet).filter(|_| pays)),
+                ("cookie_path", self.args.rpc_cookie_path.as_ref()),
+                (
+                    "wallet_key_path",
+                    self.args.wallet.as_ref().filter(|_| pays),
+                ),
                 (
                     "wallet_password_path",
                     self.args.password_file.as_ref().filter(|_| pays),
@@ -235,7 +284,8 @@ impl Run {
             ];
             let chain = chain
                 .iter()
-                .filter_map(|(key, path)| Some(format!("{key} = {}\n", quoted((*path)?))));
+                .filter_map(|(key, path)| Some(format!("{key} = {}\n", quoted((*path)?))))
+                .chain(self.args.network.iter().map(|_| bitcoin::SETTINGS.into()));
             let config = format!(
                 "[node]\nnode_id = \"{name}\"\nlisten_addr = \"127.0.0.1:{port}\"\n\
                  health_addr = \"127.0.0.1:0\"\ndata_dir = {}\n\

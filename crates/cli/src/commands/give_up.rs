@@ -19,8 +19,8 @@ Examples:
   quorate give-up invoice-17 --all    ask at every node that you have an operator certificate for
   quorate give-up invoice-17 --node node1,node2
 
-Use this command for an Ethereum payment that is SUBMITTED but is no longer wanted, or that
-blocks the payments after it. When t trustees have asked, the cluster sends an empty transaction
+Use this command for a payment that is SUBMITTED but is no longer wanted, or that
+blocks the payments after it. When t trustees have asked, the cluster sends a cancellation
 with the same nonce. Whichever of the two reaches the chain first takes effect, so the payment
 may still be made until the ballot is FAILED.
 

@@ -1,5 +1,5 @@
-//! `quorate keygen` creates a single key: a signing key, a key for the embedded ledger, or an
-//! Ethereum key.
+//! `quorate keygen` creates a single key: a signing key, a key for the embedded ledger, or a
+//! key for Ethereum or Bitcoin.
 
 use std::path::PathBuf;
 
@@ -17,6 +17,7 @@ Examples:
   quorate keygen -o vote.key
   quorate keygen -o node.key --json
   quorate keygen --kind chain -o chain.key       the ledger key for [chain] key_path
+  quorate keygen --kind bitcoin -o chain.key     a trustee's chain key for Bitcoin
   quorate keygen --kind ethereum -o gas.json --password-file gas.pass    a wallet that pays for gas
   quorate keygen --kind ethereum \\
     --uri 'pkcs11:token=quorate;object=gas?module-path=/usr/lib/hsm.so&pin-source=/etc/quorate/pin'
@@ -39,11 +40,11 @@ pub(crate) struct KeygenArgs {
     uri: Option<String>,
 
     /// The kind of key
-    #[arg(long, value_enum, default_value_t = Kind::Signing)]
+    #[arg(long, visible_alias = "chain", value_enum, default_value_t = Kind::Signing)]
     kind: Kind,
 
-    /// A file whose first line is a password. The Ethereum key is then written as an encrypted
-    /// keystore
+    /// A file whose first line is a password. An Ethereum or Bitcoin key is then written as an
+    /// encrypted keystore
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 }
@@ -56,12 +57,16 @@ enum Kind {
     Chain,
     /// An Ethereum key, for a node's gas wallet or as a trustee's chain key
     Ethereum,
+    /// A trustee's chain key for Bitcoin. Its file has the same form as an Ethereum key's
+    Bitcoin,
 }
+
+const ONLY_A_NAME: &str = "This address only names the key in the rules. Send no money to it.";
 
 async fn in_hardware(source: &KeySource, kind: Kind, out: Out) -> Outcome {
     let curve = match kind {
         Kind::Signing => Curve::Ed25519,
-        Kind::Ethereum => Curve::Secp256k1,
+        Kind::Ethereum | Kind::Bitcoin => Curve::Secp256k1,
         Kind::Chain => {
             return Err(
                 Failure::usage("the key of the embedded ledger must be in a file")
@@ -86,6 +91,9 @@ async fn in_hardware(source: &KeySource, kind: Kind, out: Out) -> Outcome {
         if is_new { "new" } else { "existed already" }
     ));
     out.line(format!("{:<12} {public}", field.replace('_', " ")));
+    if kind == Kind::Bitcoin {
+        out.line(ONLY_A_NAME);
+    }
     Ok(())
 }
 
@@ -97,9 +105,12 @@ pub(crate) async fn run(args: KeygenArgs, out: Out) -> Outcome {
     if quorate_signer::KeyUri::is_meant(&output.to_string_lossy()) {
         return Err(Failure::usage("--output must name a file").hint("use --uri"));
     }
-    if args.password_file.is_some() && args.kind != Kind::Ethereum {
-        return Err(Failure::usage("only an Ethereum key can have a password")
-            .hint("add --kind ethereum, or remove --password-file"));
+    let is_account_key = matches!(args.kind, Kind::Ethereum | Kind::Bitcoin);
+    if args.password_file.is_some() && !is_account_key {
+        return Err(
+            Failure::usage("only an Ethereum key or a Bitcoin key can have a password")
+                .hint("add --kind ethereum, or remove --password-file"),
+        );
     }
     let kept = format!(
         "private key  {} (mode 0600; keep it secret, because anyone who has the file can use the \
@@ -114,14 +125,22 @@ pub(crate) async fn run(args: KeygenArgs, out: Out) -> Outcome {
         out.line(kept);
         return Ok(());
     }
-    if args.kind == Kind::Ethereum {
+    if is_account_key {
+        let kind = if args.kind == Kind::Bitcoin {
+            "bitcoin"
+        } else {
+            "ethereum"
+        };
         let key = EthereumKey::generate().map_err(Failure::failed)?;
         key.write_new(&output, args.password_file.as_deref())
             .map_err(Failure::failed)?;
         let address = key.address().to_string();
-        out.json_pretty(&json!({ "file": output, "kind": "ethereum", "address": address }));
+        out.json_pretty(&json!({ "file": output, "kind": kind, "address": address }));
         out.line(kept);
         out.line(format!("address      {address}"));
+        if args.kind == Kind::Bitcoin {
+            out.line(ONLY_A_NAME);
+        }
         return Ok(());
     }
     let public = key::keygen(&output).map_err(Failure::failed)?;

@@ -24,7 +24,7 @@ Examples:
 The node withdraws its trustee's approvals. It then signs no approval, no vote for a value and no
 decision until an operator runs `quorate resume`, even after a restart. Any approver may pause.
 
-The cluster stops only when N - t + 1 trustees have paused. A payment that already has t Safe
+The cluster stops only when N - t + 1 trustees have paused. A payment that already has t chain keys'
 signatures can still be sent by anybody.";
 
 const RESUME: &str = "\

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
+use quorate_bitcoin_commands::{descriptor, root_steps};
 use quorate_chains::genesis::read_rules;
 use quorate_protocol::{ClusterId, Rules};
 use quorate_wire::v1::GetRulesResponse;
@@ -26,7 +27,7 @@ const EXAMPLES: &str = "\
 Examples:
   quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules \\
     --protocol latest
-  quorate rules init --help                see how to create rules for Ethereum
+  quorate rules init --help                see how to create rules for Ethereum or Bitcoin
   quorate rules accept genesis.rules --cluster-id <64 hex digits> --config node1/config.toml
   quorate rules show                       show a node's current rules
   quorate rules show genesis.rules         show the rules in a file
@@ -44,10 +45,10 @@ pub(crate) struct RulesArgs {
 
 #[derive(Debug, Subcommand)]
 enum RulesCommand {
-    Init(init::InitArgs),
+    Init(Box<init::InitArgs>),
     Accept(AcceptArgs),
     Show(ShowArgs),
-    Propose(change::ProposeArgs),
+    Propose(Box<change::ProposeArgs>),
     Diff(change::DiffArgs),
     Vote(change::VoteArgs),
     Export(history::ExportArgs),
@@ -97,9 +98,9 @@ struct ShowArgs {
 
 pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
     match args.command {
-        RulesCommand::Init(args) => init::init(args, out).await,
+        RulesCommand::Init(args) => init::init(*args, out).await,
         RulesCommand::Accept(args) => accept(args, out),
-        RulesCommand::Propose(args) => change::propose(args, out).await,
+        RulesCommand::Propose(args) => change::propose(*args, out).await,
         RulesCommand::Diff(args) => change::diff(args, out).await,
         RulesCommand::Vote(args) => change::vote(args, out).await,
         RulesCommand::Export(args) => history::export(args, out).await,
@@ -169,6 +170,13 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
     out.line(
         match rules.settlement().account().filter(|_| rules.epoch() == 1) {
             None => format!("pinned in {config}. Next: quorate run --config {config}"),
+            Some(account) if rules.settlement().attempts().is_some() => format!(
+                "pinned in {config}. Next, each trustee starts its node, and checks the chain:\n  \
+                 quorate run --config {config}\n  \
+                 quorate chain check --config {config}\n\
+                 {}Only when the check passes for every trustee, send money to {account}",
+                String::from_iter(root_steps(&rules, &config).into_iter().map(|it| it + "\n"))
+            ),
             Some(account) => format!(
                 "pinned in {config}. Next, one trustee creates the account (it is safe to repeat \
              this):\n  \
@@ -238,6 +246,9 @@ pub(super) fn print_text(out: Out, rules: &Rules) {
     for (label, line) in rules.settlement().summary(rules) {
         out.line(format!("{label:<12}{line}"));
     }
+    if let Some(descriptor) = descriptor(rules) {
+        out.line(format!("descriptor  {descriptor}"));
+    }
     let mut headings = vec!["trustee", "peer id", "vote key", "node key"];
     headings.extend(
         rules
@@ -290,6 +301,7 @@ fn rules_json(rules: &Rules) -> Value {
         "clock_skew_ms": rules.clock_skew_ms(),
         "chain": message_json("ChainTarget", rules.chain()),
         "account": rules.settlement().account().unwrap_or(rules.chain().account.clone()),
+        "descriptor": descriptor(rules),
         "members": members,
     })
 }

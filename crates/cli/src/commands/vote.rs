@@ -1,7 +1,10 @@
 //! `quorate vote` submits a vote to the nodes of one or more trustees.
 
+mod pay;
+
 use clap::{ArgGroup, Args, ValueEnum};
 use futures_util::future::join_all;
+use quorate_console::doubts::first_rules;
 use quorate_protocol::TxId;
 use quorate_protocol::choice::MAX_DATA_LEN;
 use quorate_wire::v1::submit_request::Vote;
@@ -22,6 +25,7 @@ Examples:
   quorate vote tx_001 --value 42 --node node1,node2,node3,node4 --wait confirmed
   quorate vote tx_002 --data @release.sha256
   quorate vote tx_003 --abstain
+  quorate vote invoice-16 --pay bc1q… --amount '0.05 BTC'
   quorate vote invoice-17 --call 0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed --amount 0.1ether
   quorate vote invoice-18 --call 0xTOKEN --function 'transfer(address,uint256)' --args 0x…,25000000
   quorate vote --again invoice-17            retry a FAILED or stuck payment, without paying twice
@@ -33,13 +37,13 @@ signs two values.
 The exit code is 0 once the vote is recorded, even if the ballot is aborted. With
 --require-confirmed, the exit code is 0 only if the ballot is CONFIRMED.
 
-Before it votes for a payment or a call (--call, --again), the command prints it, compares it
+Before it votes for a payment or a call (--pay, --call, --again), the command prints it, compares it
 with the latest 1,000 ballots, and simulates it through the node or at --rpc-url. If
 something looks wrong, or if the simulation is not possible, it asks you to confirm. Without a
 terminal it fails instead, unless you give --yes.";
 
 /// What can be voted for: one of these must be given.
-const WHAT: [&str; 5] = ["value", "data", "abstain", "call", "again"];
+const WHAT: [&str; 6] = ["value", "data", "abstain", "call", "again", "pay"];
 
 /// Vote on a transaction
 #[derive(Debug, Args)]
@@ -56,6 +60,11 @@ pub(crate) struct VoteArgs {
 
     #[command(flatten)]
     choice: ChoiceArgs,
+
+    /// Vote for a payment of --amount to this address, on any chain
+    #[arg(long, value_name = "ADDRESS", requires = "amount")]
+    #[arg(conflicts_with_all = ["value", "data", "abstain", "call", "again", "function", "call_data"])]
+    pay: Option<String>,
 
     /// The stage to wait for before the command returns
     #[arg(long, value_enum, default_value_t = Wait::Recorded)]
@@ -154,16 +163,33 @@ pub(super) fn data(data: &str) -> Outcome<Vec<u8>> {
     Ok(bytes)
 }
 
-pub(crate) async fn run(args: VoteArgs, out: Out) -> Outcome {
-    let tx_id = args.tx.or(args.tx_id);
-    let (tx_id, vote, targets) = match args.call.is_given() {
-        false => (tx_id, args.choice.vote()?, args.remote.targets()?),
-        true => {
-            let wanted = calls::wanted(&args.call, tx_id, &args.remote, out);
-            let (wanted, targets) = wanted.await?;
-            (Some(wanted.tx_id), Vote::Data(wanted.value), targets)
+/// The ballot, the vote, and the nodes to vote at.
+async fn wanted(args: &VoteArgs, out: Out) -> Outcome<(Option<TxId>, Vote, Vec<Target>)> {
+    let (tx_id, mut call) = (args.tx.clone().or(args.tx_id.clone()), args.call.clone());
+    if !call.is_given() {
+        return Ok((tx_id, args.choice.vote()?, args.remote.targets()?));
+    }
+    if let (Some(tx_id), Some(payee), Some(amount)) = (&tx_id, &args.pay, &call.amount) {
+        let targets = args.remote.targets()?;
+        let (client, rules) = first_rules(&targets).await?;
+        if rules.chain().kind() != v1::ChainKind::Ethereum {
+            let typed = pay::Typed {
+                tx_id,
+                payee,
+                amount,
+                yes: call.yes,
+            };
+            let value = typed.checked(&client, &rules, out).await?;
+            return Ok((Some(tx_id.clone()), Vote::Data(value), targets));
         }
-    };
+        call.call = Some(payee.clone());
+    }
+    let (wanted, targets) = calls::wanted(&call, tx_id, &args.remote, out).await?;
+    Ok((Some(wanted.tx_id), Vote::Data(wanted.value), targets))
+}
+
+pub(crate) async fn run(args: VoteArgs, out: Out) -> Outcome {
+    let (tx_id, vote, targets) = wanted(&args, out).await?;
     let request = SubmitRequest {
         // Clap requires one where none follows from --again.
         tx_id: tx_id.map(|tx_id| tx_id.to_string()).unwrap_or_default(),

@@ -128,7 +128,7 @@ impl Recovery for SafeRecovery<'_> {
         Ok(key.sign(message).await?.to_vec())
     }
 
-    fn verifies(&self, member: &Member, message: &[u8], signature: &[u8]) -> bool {
+    fn verifies(&self, _: &Rules, member: &Member, message: &[u8], signature: &[u8]) -> bool {
         let owner = member.chain_address;
         owner.is_some_and(|it| Ed25519Verifier.approves(&it, message, signature))
     }
@@ -188,8 +188,8 @@ impl Recovery for SafeRecovery<'_> {
         }
     }
 
-    async fn balance(&self, rules: &Rules, token: &Token) -> Result<Option<u128>, RecoveryError> {
-        let safe = safe_of(rules)?;
+    async fn balance(&self, plan: &Plan, token: &Token) -> Result<Option<u128>, RecoveryError> {
+        let safe = safe_of(&plan.rules)?;
         held(&*self.connect(safe).await?, safe, token).await
     }
 }

@@ -31,13 +31,13 @@ pub struct EthereumArgs {
     pub chain_id: Option<u64>,
 
     /// An endpoint of that chain. It is used to check that the network is supported, and to
-    /// simulate a first payment. `none` skips these checks
-    #[arg(long, value_name = "URL|none", requires = "chain_id")]
-    endpoint: Option<String>,
+    /// simulate a first payment. It also applies on Bitcoin. `none` skips these checks
+    #[arg(long, value_name = "URL|none", requires = "remote_chain")]
+    pub endpoint: Option<String>,
 
     /// CA certificates for that endpoint, if the system does not already trust its CA
     #[arg(long, value_name = "FILE", env = "QUORATE_RPC_CA_PATH")]
-    rpc_ca_path: Option<PathBuf>,
+    pub rpc_ca_path: Option<PathBuf>,
 
     /// The gas that each call is guaranteed to get, from 100000 to 10000000. A payee can also burn
     /// this much gas, at the expense of the gas wallets
@@ -52,7 +52,7 @@ pub struct EthereumArgs {
     /// Vote on numbers, and pass each decided number to this contract. Without this option, the
     /// trustees vote on payments and calls
     #[arg(long, value_name = "0xCONTRACT", requires_all = ["function", "chain_id"])]
-    contract: Option<String>,
+    pub contract: Option<String>,
 
     /// The contract function that receives the number. Its one parameter must be uint64, uint128,
     /// uint256 or int256

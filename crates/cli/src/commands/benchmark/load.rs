@@ -77,6 +77,8 @@ async fn connect(args: &BenchmarkArgs, out: Out) -> Outcome<Vec<Voter>> {
             "these nodes belong to different clusters".to_owned()
         } else if summary.encoding() == PayloadEncoding::EvmCall {
             "this cluster pays on Ethereum, where every ballot costs money".to_owned()
+        } else if summary.encoding() == PayloadEncoding::BitcoinPayment {
+            "this cluster pays on Bitcoin, where every ballot costs money".to_owned()
         } else if args.wait != Wait::Recorded && trustees.len() < summary.threshold as usize {
             let (t, given) = (summary.threshold, trustees.len());
             format!(

@@ -23,7 +23,9 @@ For a cluster that pays on Ethereum, with a new chain key or with an existing on
     --chain-password-file node1-chain.pass
   quorate certs request --cluster bridge --node-id node1 --chain ethereum --chain-key mine.json \\
     --chain-password-file mine.pass
-With a chain key that a Web3Signer holds:
+For a cluster that pays on Bitcoin:
+  quorate certs request --cluster bridge --node-id node1 --chain bitcoin
+With an Ethereum key that a Web3Signer holds:
   quorate certs request --cluster bridge --node-id node1 --chain ethereum \\
     --chain-signer https://signer.example.org --chain-address 0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed
 
@@ -52,7 +54,7 @@ pub(super) struct RequestArgs {
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 
-    /// Where the cluster pays. On Ethereum, each trustee also needs a chain key to approve payments
+    /// Where the cluster pays. On Ethereum and Bitcoin, each trustee also needs a chain key
     #[arg(long, value_enum, default_value_t = ChainArg::Ledger)]
     chain: ChainArg,
 
@@ -66,15 +68,20 @@ enum ChainArg {
     Ledger,
     /// On Ethereum, from an account that the trustees own
     Ethereum,
+    /// On Bitcoin, from a multisig of the trustees' keys
+    Bitcoin,
     /// On no chain, because the cluster only issues decision certificates
     None,
 }
 
 pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
+    if args.chain == ChainArg::Bitcoin {
+        args.keys.check_signs_digests()?;
+    }
     let keys = args.keys.locate(
         &args.dir,
         (&args.cluster, &args.node_id),
-        args.chain == ChainArg::Ethereum,
+        matches!(args.chain, ChainArg::Ethereum | ChainArg::Bitcoin),
     )?;
     let files = NodeFiles::in_dir(&args.dir, &args.node_id);
     let new: Vec<_> = keys

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use quorate_chain::recovery::{Recovery, RecoveryError};
 use quorate_protocol::Rules;
 use quorate_protocol::payment::Token;
+use quorate_protocol::wire::ChainKind;
 use serde_json::{Value, json};
 
 pub(super) use self::args::RecoverArgs;
@@ -30,7 +31,12 @@ pub(super) async fn run(args: RecoverArgs, out: Out) -> Outcome {
     }
 }
 
-async fn plan(args: PlanArgs, out: Out) -> Outcome {
+/// Whether the account consists of coins, which a recovery has to search for.
+fn has_coins(rules: &Rules) -> bool {
+    rules.chain().kind() == ChainKind::Bitcoin
+}
+
+async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
     let path = args.output.display();
     if args.output.exists() {
         return Err(Failure::named(
@@ -39,16 +45,23 @@ async fn plan(args: PlanArgs, out: Out) -> Outcome {
         )
         .hint("name another file with --output"));
     }
+    args.cluster
+        .set
+        .extend(quorate_bitcoin_commands::only_these(&args.coin));
     let sources = Sources::online(args.cluster, args.rpc_url)?;
     let epochs = sources.epochs(args.rules.as_deref(), out)?;
     let chain = sources.recovery(&epochs[0])?;
+    let has_coins = has_coins(&epochs[0]);
+    if !has_coins && !args.coin.is_empty() {
+        return Err(Failure::usage("--coin applies only on Bitcoin"));
+    }
     let format = quorate_chains::payment_format(Some(&epochs[0]));
     let address = |flag, text| {
         let read = format.address(text);
         read.map_err(|why| Failure::usage(format!("{flag} {text}: {why}")))
     };
     let to = address("--to", &args.to)?;
-    if to.as_str() != args.to.trim() {
+    if !has_coins && to.as_str() != args.to.trim() {
         let message = format!(
             "--to {} has no checksum that would reveal a typing error",
             args.to
@@ -60,10 +73,16 @@ async fn plan(args: PlanArgs, out: Out) -> Outcome {
     let tokens = Vec::from_iter(tokens.collect::<Outcome<BTreeSet<_>>>()?);
 
     let rules = choose_epoch(&*chain, &epochs, args.epoch).await?;
+    if has_coins && args.coin.is_empty() && !out.is_json() {
+        out.note(
+            "Searching the account's blocks for coins. That can take hours, which --coin avoids.",
+        );
+    }
     let (plan, left_out) = chain.plan(rules, &to, &tokens).await.map_err(failure)?;
     for (token, why) in &left_out {
+        let part = if has_coins { "a part of " } else { "" };
         out.note(format!(
-            "warning: the plan leaves out {}, because {why}",
+            "warning: the plan leaves out {part}{}, because {why}",
             asset(token)
         ));
     }
@@ -73,15 +92,21 @@ async fn plan(args: PlanArgs, out: Out) -> Outcome {
             format!("the account {account} holds none of these assets, or none that can be moved");
         return Err(Failure::named("NOTHING_TO_RECOVER", message)
             .ending(Exit::Failed)
-            .hint(
-                "name every token with --token, because the command does not search for tokens",
-            ));
+            .hint(match has_coins {
+                true => {
+                    "choose another address with --epoch, or name a confirmed deposit with --coin"
+                }
+                false => {
+                    "name every token with --token, because the command does not search for tokens"
+                }
+            }));
     }
     let file = PlanFile::new(&*chain, plan, tokens)?;
     file.write(&args.output)?;
     show(&file, out);
+    let kind = if has_coins { "coin" } else { "token" };
     out.line(format!(
-        "Wrote {path}, which moves no other token. Send it to the trustees, who run `quorate chain recover sign`."
+        "Wrote {path}, which moves no other {kind}. Send it to the trustees, who run `quorate chain recover sign`."
     ));
     let mut report = report(&file);
     let left_out = left_out.iter();
@@ -199,22 +224,30 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
     }
     if sent.is_empty() {
         out.line("The chain has already executed this plan.");
+    } else if has_coins(rules) {
+        out.line("The endpoint has accepted these transactions, but they are in no block yet.");
     }
 
     let (mut remaining, mut is_empty) = (Vec::new(), true);
     for token in file.assets() {
-        let units = chain.balance(rules, &token).await.map_err(failure)?;
+        let units = chain.balance(&file.plan, &token).await.map_err(failure)?;
         is_empty &= units == Some(0);
         out.line(match units {
             Some(units) => format!("left   {}", amount(rules, &token, units)),
+            None if has_coins(rules) => "left   an unknown amount, because not every block was searched".into(),
             None => format!("left   an unknown amount of {}, which reports no balance. Check that this address is a token", asset(&token)),
         });
         remaining.push(amount_json(&token, units));
     }
-    out.line(
+    let page = if has_coins(rules) {
+        "docs/chains/bitcoin.md"
+    } else {
+        "docs/guides/withdraw.md"
+    };
+    out.line(format!(
         "Repeat this command when the block is final. Pending payments can survive a recovery, so \
-         read docs/guides/withdraw.md before you refill the account or pay them by other means.",
-    );
+         read {page} before you refill the account or pay them by other means."
+    ));
     let mut report = report(&file);
     (report["sent"], report["remaining"]) = (sent.into(), remaining.into());
     out.json_pretty(&report);
@@ -223,12 +256,12 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
     }
     Err(Failure::named(
         "ASSETS_REMAIN",
-        "the plan is executed, but not every balance is known to be zero",
+        "the plan was sent, but not every balance is known to be zero",
     )
     .ending(Exit::Failed)
     .hint(
         "read the lines that begin with `left`. If money remains, write a new plan, which moves \
-         later deposits and says why a token cannot be moved",
+         later deposits and says why an asset cannot be moved",
     ))
 }
 

@@ -25,6 +25,7 @@ Use this command when payments still wait after the chain has undone final block
 nonces that no node can use any more, and gives the Safe to the members of the rules in force. It
 moves no money from the Safe. The Safe's present owners pass the file on, and the command sends
 the repair when enough of them have signed. On the development ledger, one run is enough.
+Bitcoin needs no such repair.
 
 The node may be running. docs/recovery.md has the whole procedure.";
 
@@ -51,7 +52,15 @@ pub(super) async fn run(args: RepairArgs, out: Out) -> Outcome {
     match rules.chain().kind() {
         ChainKind::Ethereum => repair_safe(&args.file, args.yes, &config, &rules, out).await,
         ChainKind::Ledger => repair_ledger(&args, &config, out).await,
-        ChainKind::Bitcoin | ChainKind::None | ChainKind::Unspecified => Err(Failure::usage(
+        ChainKind::Bitcoin => Err(Failure::named(
+            "REPAIR_UNSUPPORTED",
+            "a Bitcoin account needs no repair, because nodes continue from the surviving anchor",
+        )
+        .hint(
+            "follow \"After a deep reorganisation\" or \"When the anchor is lost\" in \
+             docs/chains/bitcoin.md",
+        )),
+        ChainKind::None | ChainKind::Unspecified => Err(Failure::usage(
             "this cluster pays on no chain, so there is nothing to repair",
         )),
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{ArgGroup, Args};
+use quorate_bitcoin_commands::{Access, OutPoint, parse_coin};
 use quorate_crypto::Ed25519Verifier;
 use quorate_crypto::member::read_member;
 use quorate_protocol::rules::{Member, Settings};
@@ -19,7 +20,7 @@ use quorate_wire::v1::{
 use serde_json::json;
 
 use super::init::{Dissent, Silence};
-use super::review::{Review, at_present};
+use super::review::{Review, at_present, preview};
 use crate::client::{Client, current};
 use crate::commands::vote::{Wait, cast};
 use crate::failure::{Exit, Failure, Outcome};
@@ -37,6 +38,8 @@ use crate::waiting::until_some;
   quorate rules propose --remove node2 --threshold 3
   quorate rules propose --replace-key node3 new/node3.member
   quorate rules propose --vote-timeout-ms 600000 --dissent outvote
+  quorate rules propose --remove node2 --dry-run             on Bitcoin, see the new address
+  quorate rules propose --no-handover --start TXID:VOUT --config node.toml      name a root
 
 A new trustee creates its file with `quorate setup join` or `quorate certs request`.
 This command needs an operator
@@ -81,6 +84,22 @@ pub(super) struct ProposeArgs {
     #[arg(long, value_name = "GAS", group = "what")]
     call_gas: Option<u64>,
 
+    /// On Bitcoin, the new root. It must be a confirmed deposit to the address of the new rules
+    #[arg(long, value_name = "TXID:VOUT", value_parser = parse_coin)]
+    #[arg(group = "what", requires = "no_handover")]
+    start: Option<OutPoint>,
+
+    /// On Bitcoin, move no money to the new rules' address, and continue from --start instead
+    #[arg(long, requires = "start")]
+    no_handover: bool,
+
+    /// Only show what would change, and the account's address after the change
+    #[arg(long)]
+    dry_run: bool,
+
+    #[command(flatten)]
+    access: Access,
+
     #[command(flatten)]
     remote: RemoteArgs,
 }
@@ -89,6 +108,9 @@ pub(super) struct ProposeArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  quorate rules diff")]
 pub(super) struct DiffArgs {
+    #[command(flatten)]
+    access: Access,
+
     #[command(flatten)]
     remote: RemoteArgs,
 }
@@ -116,6 +138,9 @@ pub(super) struct VoteArgs {
     wait: Wait,
 
     #[command(flatten)]
+    access: Access,
+
+    #[command(flatten)]
     remote: RemoteArgs,
 }
 
@@ -129,8 +154,8 @@ fn member_in(file: &Path, now: &Rules) -> Outcome<(SignedMemberRecord, Member)> 
 }
 
 impl ProposeArgs {
-    /// Applies these flags to the current rules, and returns the new rules document.
-    fn document(&self, now: &Arc<Rules>) -> Outcome<Vec<u8>> {
+    /// Applies these flags to the current rules, and returns the new rules.
+    fn applied(&self, now: &Arc<Rules>) -> Outcome<Rules> {
         let (mut records, mut named) = (now.records(), BTreeSet::new());
         let mut name = |node_id: &NodeId, is_member: bool| {
             let members: Vec<_> = now
@@ -191,6 +216,19 @@ impl ProposeArgs {
                 "--call-gas applies only to a cluster that pays on Ethereum",
             ));
         }
+        if self.no_handover && now.settlement().attempts().is_none() {
+            return Err(Failure::usage(
+                "--no-handover and --start apply only to a cluster that pays on Bitcoin",
+            ));
+        }
+        let start = self
+            .start
+            .map_or(now.chain().start.clone(), |it| it.to_string());
+        if self.no_handover && start == now.chain().start {
+            return Err(
+                Failure::usage(format!("{start} is already the root")).hint("name a new deposit")
+            );
+        }
         let old = now.settings();
         let settings = Settings {
             vote_timeout_ms: self.vote_timeout_ms.unwrap_or(old.vote_timeout_ms),
@@ -199,10 +237,9 @@ impl ProposeArgs {
             silence: self.silence.map_or(old.silence, Into::into),
             call_gas: self.call_gas.unwrap_or(old.call_gas),
         };
-        let document = now.amended(records, t, settings);
+        let document = now.amended_from(records, t, settings, &start);
         now.proposed(&document, &Ed25519Verifier)
-            .map_err(Failure::usage)?;
-        Ok(document)
+            .map_err(Failure::usage)
     }
 }
 
@@ -210,7 +247,13 @@ pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
     let target = as_operator(args.remote.target()?)?;
     let in_force = Client::connect(&target)?.rules().await?;
     let now = current(&in_force)?;
-    let document = args.document(&now)?;
+    let next = args.applied(&now)?;
+    let about_root = args.access.or_of(&target).check_root(&next).await?;
+    if args.dry_run {
+        preview(&next, in_force.protocol, about_root, out);
+        return Ok(());
+    }
+    let document = next.document().to_vec();
     let node = Client::connect(&target)?;
     let (info, peers) = (
         node.info(InfoRequest {}).await?,
@@ -222,6 +265,7 @@ pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
         in_force.protocol.max(info.protocol),
         answer.proposal.unwrap_or_default(),
     )?;
+    review.warnings.extend(about_root);
     let running = peers
         .iter()
         .filter(|peer| peer.connected)
@@ -247,7 +291,17 @@ async fn reviews(client: &Client) -> Outcome<(u64, Vec<Review>)> {
 }
 
 pub(super) async fn diff(args: DiffArgs, out: Out) -> Outcome {
-    let (epoch, all) = reviews(&Client::connect(&args.remote.target()?)?).await?;
+    let target = args.remote.target()?;
+    let (epoch, mut all) = reviews(&Client::connect(&target)?).await?;
+    for review in all.iter_mut().filter(|it| it.is_open()) {
+        let checked = args.access.or_of(&target).check_root(&review.next).await;
+        review.warnings.extend(checked.unwrap_or_else(|it| {
+            Some(match it.reason() {
+                Some("BAD_ROOT") => format!("do not vote for these rules: {}", it.message()),
+                _ => format!("the root was not checked: {}", it.message()),
+            })
+        }));
+    }
     let proposals: Vec<_> = all.iter().map(Review::json).collect();
     out.json_pretty(&json!({ "epoch": epoch, "proposals": proposals }));
     all.iter().for_each(|review| review.print(out));
@@ -264,7 +318,7 @@ pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
             .first()
             .ok_or_else(|| Failure::usage("no node was named"))?,
     )?;
-    let (epoch, all) = reviews(&client).await?;
+    let (epoch, mut all) = reviews(&client).await?;
     // Any member could replace its proposal between this trustee's review and its vote.
     let first = TxId::rules(epoch + 1, 1);
     if args.tx_id.is_none() && all.iter().any(|it| it.proposal.tx_id != first.as_str()) {
@@ -276,9 +330,17 @@ pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
         ));
     }
     let tx_id = args.tx_id.unwrap_or(first);
-    let review = all.iter().find(|it| it.proposal.tx_id == tx_id.as_str());
-    let value = match review {
+    let mut review = all
+        .iter_mut()
+        .find(|it| it.proposal.tx_id == tx_id.as_str());
+    let value = match &mut review {
         Some(review) => {
+            if review.is_open() && !args.abstain {
+                let access = args.access.or_of(&targets[0]);
+                review
+                    .warnings
+                    .extend(access.check_root(&review.next).await?);
+            }
             out.line(format!("{tx_id}: {}", review.next.changes_in_words()));
             review.print_warnings(out);
             Some(review.next.digest())

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use prost::Message as _;
+use quorate_bitcoin_commands::descriptor;
 use quorate_protocol::Rules;
 use quorate_protocol::statement::{VoteBody, parse};
 use serde_json::json;
@@ -92,6 +93,8 @@ pub(super) fn show(latest: &Arc<Rules>, out: Out) {
             "digest": rules.digest().to_string(),
             "handover_segment": handover::json(rules),
             "threshold": rules.threshold(),
+            "account": rules.settlement().account(),
+            "descriptor": descriptor(rules),
             "members": members,
             "changes": changes,
             "tx_id": tx_id,
@@ -110,4 +113,12 @@ pub(super) fn show(latest: &Arc<Rules>, out: Out) {
     }
     out.json_pretty(&json!({ "cluster_id": latest.cluster_id().to_string(), "epochs": epochs }));
     out.line(table);
+    for rules in latest.history() {
+        if let Some(descriptor) = descriptor(rules) {
+            let (epoch, account) = (rules.epoch(), &rules.chain().account);
+            out.line(format!(
+                "epoch {epoch} has the account {account}\n  {descriptor}"
+            ));
+        }
+    }
 }

@@ -3,15 +3,19 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
+use quorate_bitcoin_commands::{Access, BitcoinArgs, OutPoint, parse_coin};
 use quorate_chains::CHAINS;
-use quorate_chains::genesis::{GenesisParams, init_rules};
+use quorate_chains::genesis::{GenesisParams, init_rules, make_genesis};
+use quorate_crypto::Ed25519Verifier;
 use quorate_crypto::member::{member_files, read_member};
 use quorate_engine::PROTOCOL_VERSION;
 use quorate_ethereum_commands::init::EthereumArgs;
+use quorate_protocol::Rules;
 use quorate_protocol::rules::{FIRST_PROTOCOL, chain_of};
 use quorate_protocol::wire::{ChainKind, DissentPolicy, LedgerAsset, SilencePolicy};
 use quorate_protocol::words::weak_threshold;
+use quorate_review::start_warning;
 
 use super::print_rules;
 use crate::failure::{Failure, Outcome};
@@ -30,11 +34,15 @@ example, the trustees vote on numbers that are passed to one contract:
     --protocol latest --chain-id 11155111 --endpoint https://rpc.example.org/KEY
   quorate rules init --cluster prices --threshold 4 --members members/ -o genesis.rules \\
     --protocol latest --chain-id 11155111 --endpoint https://rpc.example.org/KEY \\
-    --contract 0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed --function 'updatePrice(uint256)'";
+    --contract 0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed --function 'updatePrice(uint256)'
+For a cluster that pays on Bitcoin, the member records must contain chain keys too:
+  quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules \\
+    --chain bitcoin --network signet --endpoint https://rpc.example.org/KEY";
 
 /// Create the genesis rules from the member records, and print the cluster id
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
+#[command(group = ArgGroup::new("remote_chain").args(["chain_id", "network"]))]
 pub(super) struct InitArgs {
     /// The cluster's name, as in the member records: 1 to 63 characters from a-z 0-9 -
     #[arg(long, value_name = "NAME")]
@@ -53,8 +61,14 @@ pub(super) struct InitArgs {
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
 
-    /// What happens with a decided value [default: ethereum with --chain-id, otherwise ledger]
-    #[arg(long, value_enum, requires_if("ethereum", "chain_id"))]
+    /// What happens with a decided value [default: ethereum with --chain-id, bitcoin with --network,
+    /// otherwise ledger]
+    #[arg(
+        long,
+        value_enum,
+        requires_if("ethereum", "chain_id"),
+        requires_if("bitcoin", "network")
+    )]
     chain: Option<Chain>,
 
     #[command(flatten)]
@@ -65,6 +79,15 @@ pub(super) struct InitArgs {
 
     #[command(flatten)]
     ethereum: EthereumArgs,
+
+    #[command(flatten)]
+    bitcoin: BitcoinArgs,
+
+    /// The root, which is a confirmed deposit to the account. The account's address does not
+    /// depend on it [default: the trustees name the root later, with `rules propose`]
+    #[arg(long, value_name = "TXID:VOUT", value_parser = parse_coin)]
+    #[arg(requires = "network", conflicts_with = "chain_id")]
+    start: Option<OutPoint>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -73,6 +96,8 @@ enum Chain {
     Ledger,
     /// It is paid from a Safe that the trustees own
     Ethereum,
+    /// It is paid from a multisig of the trustees' keys
+    Bitcoin,
     /// Nothing is paid. A ballot is CONFIRMED when it has its decision certificate
     None,
 }
@@ -175,7 +200,12 @@ impl From<Silence> for SilencePolicy {
 #[derive(Clone, Debug, Args)]
 struct LedgerArgs {
     /// The paying account on the embedded ledger
-    #[arg(long, value_name = "NAME", default_value = "quorate")]
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "quorate",
+        conflicts_with = "network"
+    )]
     account: String,
 
     /// The destination of decided values on the embedded ledger
@@ -183,22 +213,28 @@ struct LedgerArgs {
         long,
         value_name = "NAME",
         default_value = "",
-        hide_default_value = true
+        hide_default_value = true,
+        conflicts_with = "network"
     )]
     destination: String,
 
     /// The nonce of the first submission to the embedded ledger
-    #[arg(long, value_name = "N", default_value_t = 0)]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 0,
+        conflicts_with = "network"
+    )]
     first_nonce: u64,
 
-    /// The depth at which a block of the embedded ledger counts as final. 1 means the latest block
-    /// [default: 1]
+    /// The depth at which a block counts as final. 1 means the latest block [default: 1 on the
+    /// embedded ledger, 6 on Bitcoin]
     #[arg(long, value_name = "N")]
     confirmations: Option<u32>,
 
     /// Give the account on the embedded ledger an asset with this opening balance, such as
     /// "1000000.00 USD". The asset gets as many decimals as are written. Repeat it for more assets
-    #[arg(long, value_name = "BALANCE", value_parser = asset)]
+    #[arg(long, value_name = "BALANCE", value_parser = asset, conflicts_with = "network")]
     asset: Vec<LedgerAsset>,
 }
 
@@ -217,13 +253,14 @@ fn asset(text: &str) -> Result<LedgerAsset, &'static str> {
 
 pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     let records = records(&args.members)?;
-    let params = params(&args, &records)?;
+    let params = params(&args, &records, out).await?;
     let invalid = |error: &dyn std::fmt::Display| {
         Failure::usage(format!("the rules were not created: {error}")).hint(format!(
             "check that each trustee created its member record with `quorate certs request{}`, \
              and with this cluster's name",
             match args.ethereum.chain_id {
                 Some(_) => " --chain ethereum",
+                None if args.bitcoin.network.is_some() => " --chain bitcoin",
                 None => "",
             }
         ))
@@ -233,9 +270,16 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     if (1..=records.len()).contains(&threshold) {
         args.ethereum.check(threshold, out).await?;
     }
+    if args.start.is_some() {
+        let rules = preview(&params, &records).map_err(|error| invalid(&error))?;
+        if let Some(warning) = args.access().check_root(&rules).await? {
+            out.note(format!("warning: {warning}"));
+        }
+    }
     let rules = init_rules(&params, &records, &args.output).map_err(|error| invalid(&error))?;
     print_rules(out, &rules);
-    if let Some(warning) = weak_threshold(rules.threshold(), rules.total()) {
+    let weak = weak_threshold(rules.threshold(), rules.total());
+    for warning in weak.into_iter().chain(start_warning(&rules)) {
         out.note(format!("warning: {warning}"));
     }
     if rules.first_protocol() == FIRST_PROTOCOL {
@@ -260,6 +304,22 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     Ok(())
 }
 
+impl InitArgs {
+    fn access(&self) -> Access {
+        self.bitcoin.access(
+            self.ethereum.endpoint.clone(),
+            self.ethereum.rpc_ca_path.clone(),
+        )
+    }
+}
+
+/// The genesis that would be written.
+fn preview(params: &GenesisParams, records: &[PathBuf]) -> anyhow::Result<Rules> {
+    let members = records.iter().map(|it| read_member(it).map(|it| it.0));
+    let document = make_genesis(params, members.collect::<Result<_, _>>()?)?;
+    Ok(Rules::genesis(&document, CHAINS, &Ed25519Verifier)?)
+}
+
 /// Lists the member records that were named, including those in the named directories.
 fn records(members: &[PathBuf]) -> Outcome<Vec<PathBuf>> {
     let mut records = Vec::new();
@@ -273,7 +333,7 @@ fn records(members: &[PathBuf]) -> Outcome<Vec<PathBuf>> {
     Ok(records)
 }
 
-fn params(args: &InitArgs, records: &[PathBuf]) -> Outcome<GenesisParams> {
+async fn params(args: &InitArgs, records: &[PathBuf], out: Out) -> Outcome<GenesisParams> {
     let (policy, ledger) = (&args.policy, &args.ledger);
     let mut params = GenesisParams::new(&args.cluster, args.threshold);
     params.dissent = policy.dissent.into();
@@ -292,16 +352,33 @@ fn params(args: &InitArgs, records: &[PathBuf]) -> Outcome<GenesisParams> {
         params.chain = args.ethereum.target(chain_id)?;
         return Ok(params);
     }
+    if let Some(network) = &args.bitcoin.network {
+        if args.chain.is_some_and(|it| it != Chain::Bitcoin) || args.ethereum.contract.is_some() {
+            return Err(Failure::usage("--network applies only to --chain bitcoin")
+                .hint("remove either --network or the flags of the other chain"));
+        }
+        let mut terms = network.terms(records.len(), ledger.confirmations)?;
+        terms.first_block = args
+            .access()
+            .first_block(network, args.bitcoin.first_block, out)
+            .await?;
+        params.chain = terms.target();
+        params
+            .chain
+            .start
+            .extend(args.start.map(|it| it.to_string()));
+        return Ok(params);
+    }
     if let Some(owner) = records.iter().find(|record| is_owner(record)) {
         let message = format!(
-            "{} contains a chain key, so this cluster pays on Ethereum, but no --chain-id was \
-             given",
+            "{} contains a chain key, so this cluster pays on Ethereum or Bitcoin, but no \
+             --chain-id was given, and no --network",
             owner.display()
         );
         return Err(Failure::usage(message).hint(
             "add --chain-id <N> --endpoint <URL>. The chain id is 1 for Ethereum mainnet and \
-             11155111 for Sepolia. For any other cluster, create the records without `--chain \
-             ethereum`",
+             11155111 for Sepolia. For Bitcoin, add --network <NAME> --endpoint <URL>. For any \
+             other cluster, create the records without `--chain ethereum`",
         ));
     }
     params.chain.account.clone_from(&ledger.account);

@@ -50,12 +50,42 @@ pub(super) fn at_present(next: &Rules, info: &InfoResponse, running: &[&str]) ->
     };
     let open: u64 = info.ballots.iter().filter(is_open).map(|it| it.count).sum();
     let fails = (open > 0 && now.settlement().has_owners()).then(|| {
+        let how = match now.settlement().attempts() {
+            Some(_) => "as `quorate status` advises",
+            None => "with `quorate vote --again`",
+        };
         format!(
             "{open} ballots are open. Each one that has no nonce when the change is decided ends \
-             FAILED, and must be repeated with `quorate vote --again`"
+             FAILED, and must be repeated {how}"
         )
     });
     stops.into_iter().chain(fails).collect()
+}
+
+/// Shows rules that nobody has proposed yet.
+pub(super) fn preview(next: &Rules, protocol: u32, about_root: Option<String>, out: Out) {
+    let (changes, mut warnings) = (next.changes_in_words(), rules_warnings(next, protocol));
+    warnings.extend(about_root);
+    out.json_pretty(
+        &json!({ "changes": changes, "warnings": warnings, "rules": rules_json(next) }),
+    );
+    out.line(format!(
+        "Nothing was proposed. With these flags, {changes}."
+    ));
+    print_account(next, out);
+    print_warnings(&warnings, out);
+}
+
+fn print_account(next: &Rules, out: Out) {
+    if next.settlement().attempts().is_some() {
+        out.line(format!("  account  {}", next.chain().account));
+    }
+}
+
+fn print_warnings(warnings: &[String], out: Out) {
+    for warning in warnings {
+        out.line(out.paint(Tone::Warn, format!("  warning  {warning}")));
+    }
 }
 
 impl Review {
@@ -111,7 +141,19 @@ impl Review {
                 )];
             }
         }];
-        if now.settlement().has_owners() {
+        if now.settlement().attempts().is_some() {
+            steps.push(
+                match next.handover() {
+                    Some(_) => {
+                        "new payments pause until the earlier ones and then the handover are final"
+                    }
+                    None => {
+                        "there is no handover, so the change waits only for the submitted payments"
+                    }
+                }
+                .into(),
+            );
+        } else if now.settlement().has_owners() {
             steps.push(
                 "payments pause until the change of the account's owners is final. Ballots \
                  without a nonce then end FAILED. Repeat them with `quorate vote --again TX`, \
@@ -149,9 +191,7 @@ impl Review {
     }
 
     pub(super) fn print_warnings(&self, out: Out) {
-        for warning in &self.warnings {
-            out.line(out.paint(Tone::Warn, format!("  warning  {warning}")));
-        }
+        print_warnings(&self.warnings, out);
     }
 
     pub(super) fn print(&self, out: Out) {
@@ -185,6 +225,7 @@ impl Review {
                 address.unwrap_or_default()
             ));
         }
+        print_account(next, out);
         out.line(format!("  digest   {}", next.digest()));
         if !proposal.voters.is_empty() {
             out.line(format!("  voted    {}", proposal.voters.join(", ")));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use clap::Args;
+use quorate_bitcoin_commands::{BitcoinTerms, root_steps};
 use quorate_chains::genesis::make_genesis;
 use quorate_crypto::read_member;
 use quorate_node::config::Explained;
@@ -150,9 +151,10 @@ fn check_rules(rules: &Arc<Rules>, invitation: &Invitation, own: &Member) -> Res
         None => {
             invitation.cluster_id == Some(rules.cluster_id().to_string())
                 && invitation.chain_id == quorate_ethereum_commands::init::chain_id_of(rules)
+                && invitation.bitcoin == BitcoinTerms::of(rules)
         }
         Some(terms) => {
-            let params = terms.params(&invitation.cluster, invitation.chain_id);
+            let params = terms.params(invitation);
             let expected = make_genesis(&params, genesis.records().into_values().collect());
             let names = genesis.members().map(|it| it.node_id.as_str());
             names.eq(&invitation.trustees) && expected.is_ok_and(|it| it == genesis.document())
@@ -272,15 +274,21 @@ fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainAddress>) {
     steps.extend(
         wallet.map(|it| format!("Send ether for a few days of gas to your gas wallet, {it}")),
     );
-    if account.is_some() && rules.epoch() == 1 {
+    if account.is_some() && rules.epoch() == 1 && rules.settlement().attempts().is_none() {
         steps.push(format!(
             "One trustee creates the account: quorate safe create --config {config}"
         ));
     }
+    steps.extend(BitcoinTerms::of(rules).map(|_| {
+        "Keep the descriptor with the backup of your chain key, because spending needs the public \
+         keys of all trustees."
+            .into()
+    }));
     steps.push(match home.is_system() {
         true => "Start your node: systemctl enable --now quorate".into(),
         false => format!("Start your node: quorate run --config {config}"),
     });
+    steps.extend(root_steps(rules, &config));
     steps.push("When the other nodes run too, check your node: quorate doctor".into());
     steps.extend(
         account.map(|_| format!("Check the account: quorate chain check --config {config}")),

@@ -174,10 +174,7 @@ fn genesis(invitation: &Invitation, received: &BTreeMap<String, Received>) -> Ou
         );
     };
     let records = received.values().map(|it| it.record.clone()).collect();
-    let document = make_genesis(
-        &terms.params(&invitation.cluster, invitation.chain_id),
-        records,
-    );
+    let document = make_genesis(&terms.params(invitation), records);
     let rules = document.and_then(|it| Rules::genesis(&it, CHAINS, &Ed25519Verifier));
     rules.map(Arc::new).map_err(Failure::usage)
 }

@@ -4,13 +4,16 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
+use quorate_bitcoin_commands::BitcoinArgs;
+use quorate_chains::CHAINS;
 use quorate_chains::genesis::{GenesisParams, make_genesis};
-use quorate_crypto::{EthereumKey, SigningKey, make_member_record};
+use quorate_crypto::{Ed25519Verifier, EthereumKey, SigningKey, make_member_record};
 use quorate_ethereum_commands::init::check_payments;
 use quorate_pbft::{MAX_MEMBERS, quorum};
-use quorate_protocol::NodeId;
 use quorate_protocol::words::weak_threshold;
+use quorate_protocol::{NodeId, Rules};
+use quorate_review::start_warning;
 use quorate_tls::pki::{self, InitCa, Validity};
 use serde_json::json;
 
@@ -21,12 +24,14 @@ use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;
 use crate::prompt::or_ask;
-use crate::setup_files::{Invitation, SetupFile as _, Terms};
+use crate::setup_files::{Invitation, Place, SetupFile as _, Terms};
 
 const EXAMPLES: &str = "\
 Examples:
   quorate setup invite --cluster treasury --trustees alice,bob,carol,dave,erin --threshold 4 \\
     --protocol latest --chain-id 11155111 --rpc-url https://sepolia.example.org/KEY
+  quorate setup invite --cluster vault --trustees alice,bob,carol,dave --threshold 3 \\
+    --chain bitcoin --network signet --rpc-url https://signet.example.org/KEY
   quorate setup invite --cluster oracle --trustees a,b,c,d -t 3 --protocol latest --chain-id none
   quorate setup invite --trustees frank         later: invite a trustee to the existing cluster";
 
@@ -46,12 +51,16 @@ pub(super) struct InviteArgs {
     #[arg(short, long, value_name = "T")]
     threshold: Option<u32>,
 
+    /// The chain to pay on [default: ethereum with --chain-id, bitcoin with --network]
+    #[arg(long, value_enum)]
+    chain: Option<Chain>,
+
     /// The network to pay on: 1 for Ethereum mainnet, 11155111 for Sepolia, or `none` for a cluster
     /// that only issues decision certificates
     #[arg(long, value_name = "N|none")]
-    chain_id: Option<ChainId>,
+    chain_id: Option<Place>,
 
-    /// An endpoint of that network, for a simulated first payment. It is not stored or sent
+    /// An endpoint of that network, with which the network is checked. It is not stored or sent
     #[arg(
         long,
         value_name = "URL",
@@ -73,6 +82,13 @@ pub(super) struct InviteArgs {
 
     #[command(flatten)]
     founder: Founder,
+
+    #[command(flatten)]
+    bitcoin: BitcoinArgs,
+
+    /// The depth at which a block counts as final, from 1 to 100 [default: 6]
+    #[arg(long, value_name = "N")]
+    confirmations: Option<u32>,
 }
 
 #[derive(Clone, Debug)]
@@ -99,18 +115,82 @@ impl FromStr for Names {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-struct ChainId(Option<u64>);
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Chain {
+    Ethereum,
+    Bitcoin,
+    None,
+}
 
-impl FromStr for ChainId {
-    type Err = &'static str;
+impl InviteArgs {
+    /// Where the cluster pays, if the flags say so.
+    fn place(&self) -> Option<Place> {
+        let bitcoin = self.bitcoin.network.clone().map(Place::Bitcoin);
+        let nowhere = matches!(self.chain, Some(Chain::None)).then_some(Place::Nowhere);
+        self.chain_id.clone().or(bitcoin).or(nowhere)
+    }
 
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.parse() {
-            Ok(id) => Ok(Self(Some(id))),
-            Err(_) if text == "none" => Ok(Self(None)),
-            Err(_) => Err("give a number, or none"),
+    /// Whether all flags about the chain fit this place.
+    fn fits(&self, place: &Place) -> bool {
+        let is_for_bitcoin = self.confirmations.is_some() || self.bitcoin.first_block.is_some();
+        self.place().is_none_or(|it| it == *place)
+            && match (self.chain, place) {
+                (None | Some(Chain::Bitcoin), Place::Bitcoin(_)) => true,
+                (None | Some(Chain::Ethereum), Place::Ethereum(_))
+                | (None | Some(Chain::None), Place::Nowhere) => !is_for_bitcoin,
+                _ => false,
+            }
+    }
+
+    fn ask_for_place(&self, out: Out) -> Outcome<Place> {
+        let (flag, choices) = match self.chain {
+            Some(Chain::Bitcoin) => ("--network", "bitcoin, testnet4, signet or regtest"),
+            _ => (
+                "--chain-id",
+                "1 for Ethereum mainnet, 11155111 for Sepolia, bitcoin, testnet4 or signet for \
+                 Bitcoin, or none",
+            ),
+        };
+        let question = format!("Which network does the cluster pay on? Give {choices}.");
+        let place = or_ask(out, self.place(), flag, &question)?;
+        match self.fits(&place) {
+            true => Ok(place),
+            false => Err(
+                Failure::usage("the network does not fit the other flags").hint(
+                    "remove --chain, --confirmations and --first-block, or name another network",
+                ),
+            ),
         }
+    }
+
+    /// Checks the network at an endpoint, which also gives the first block on Bitcoin.
+    async fn check_network(&self, invitation: &mut Invitation, t: usize, out: Out) -> Outcome {
+        let question = "What is the URL of an endpoint of that network?";
+        let url = || or_ask(out, self.rpc_url.clone(), "--rpc-url", question);
+        if let Some(chain_id) = invitation.chain_id {
+            check_payments(
+                (&url()?, self.rpc_ca_path.as_deref()),
+                chain_id,
+                self.call_gas,
+                t,
+                out,
+            )
+            .await?;
+        }
+        if let Some(terms) = &mut invitation.bitcoin {
+            // Trustees may have joined with the earlier invitation, so a repetition must not differ.
+            let earlier = Invitation::read(&self.founder.invitation()).ok();
+            let earlier = earlier
+                .and_then(|it| it.bitcoin)
+                .filter(|it| it.network == terms.network);
+            let given = self
+                .bitcoin
+                .first_block
+                .or(earlier.map(|it| it.first_block));
+            let access = self.bitcoin.access(Some(url()?), self.rpc_ca_path.clone());
+            terms.first_block = access.first_block(&terms.network, given, out).await?;
+        }
+        Ok(())
     }
 }
 
@@ -157,7 +237,14 @@ fn is_taken(founder: &Founder, cluster: &str) -> Failure {
 fn to_existing_cluster(args: &InviteArgs, trustees: BTreeSet<String>) -> Outcome<Invitation> {
     let first = Invitation::read(&args.founder.invitation())?;
     if args.cluster.as_ref().is_some_and(|it| *it != first.cluster)
-        || args.chain_id.is_some_and(|it| it.0 != first.chain_id)
+        || !args.fits(&first.place())
+        || first.bitcoin.as_ref().is_some_and(|it| {
+            args.confirmations.is_some_and(|n| n != it.confirmations)
+                || args
+                    .bitcoin
+                    .first_block
+                    .is_some_and(|n| n != it.first_block)
+        })
         || args
             .policy
             .protocol
@@ -181,7 +268,7 @@ fn named_protocol(args: &InviteArgs) -> Option<u32> {
     let was_asked = args.trustees.is_none()
         || args.cluster.is_none()
         || args.threshold.is_none()
-        || args.chain_id.is_none();
+        || args.place().is_none();
     match args.policy.protocol {
         None if was_asked => Invitation::read(&args.founder.invitation())
             .map_or(Protocol::Latest.named(), |it| it.named_protocol()),
@@ -206,9 +293,11 @@ async fn to_new_cluster(
         (2 * n).div_ceil(3)
     );
     let threshold = or_ask(out, args.threshold, "--threshold", &question)?;
-    let question = "Which network does the cluster pay on? Give 1 for Ethereum mainnet, 11155111 \
-         for Sepolia, or none.";
-    let ChainId(chain_id) = or_ask(out, args.chain_id, "--chain-id", question)?;
+    let (chain_id, bitcoin) = match args.ask_for_place(out)? {
+        Place::Ethereum(id) => (Some(id), None),
+        Place::Bitcoin(network) => (None, Some(network.terms(n, args.confirmations)?)),
+        Place::Nowhere => (None, None),
+    };
     let terms = Terms {
         threshold,
         dissent_aborts: policy.dissent == Dissent::Abort,
@@ -217,54 +306,42 @@ async fn to_new_cluster(
         settle_window_ms: policy.settle_window_ms,
         clock_skew_ms: policy.clock_skew_ms,
         call_gas: chain_id.map(|_| args.call_gas),
-        first_protocol: named_protocol(args),
+        // No release with an older protocol can pay on Bitcoin.
+        first_protocol: match bitcoin {
+            Some(_) => Protocol::Latest.named(),
+            None => named_protocol(args),
+        },
     };
-    rehearse(
-        &terms.params(&cluster, chain_id),
-        &trustees,
-        chain_id.is_some(),
-    )
-    .map_err(|why| Failure::usage(format!("no cluster can have these terms: {why}")))?;
+    let mut invitation = Invitation {
+        cluster,
+        trustees,
+        chain_id,
+        cluster_id: None,
+        ca: String::new(),
+        terms: None,
+        bitcoin,
+    };
+    let rules = rehearse(&terms.params(&invitation), &invitation)
+        .map_err(|why| Failure::usage(format!("no cluster can have these terms: {why}")))?;
     let t = threshold as usize;
-    if let Some(chain_id) = chain_id {
-        let url = or_ask(
-            out,
-            args.rpc_url.clone(),
-            "--rpc-url",
-            "What is the URL of an endpoint of that network?",
-        )?;
-        check_payments(
-            (&url, args.rpc_ca_path.as_deref()),
-            chain_id,
-            args.call_gas,
-            t,
-            out,
-        )
-        .await?;
-    }
+    args.check_network(&mut invitation, t, out).await?;
     let fragile = (t.max(quorum(n)) == n).then(|| {
         format!("with {t} of {n} trustees and PBFT, the cluster stops whenever one node is down")
     });
-    for warning in weak_threshold(t, n).into_iter().chain(fragile) {
+    let warnings = [weak_threshold(t, n), start_warning(&rules), fragile];
+    for warning in warnings.into_iter().flatten() {
         out.note(format!("warning: {warning}"));
     }
     let ca = pki::cluster_ca_cert(&founder.founder_dir);
     if !ca.exists() {
         let init = InitCa {
             dir: founder.founder_dir.clone(),
-            cluster_name: cluster.clone(),
+            cluster_name: invitation.cluster.clone(),
             validity: Validity::authority(),
         };
         pki::init_cluster_ca(&init).map_err(Failure::failed)?;
     }
-    let invitation = Invitation {
-        cluster,
-        trustees,
-        chain_id,
-        cluster_id: None,
-        ca: files::read_text(&ca)?,
-        terms: Some(terms),
-    };
+    (invitation.ca, invitation.terms) = (files::read_text(&ca)?, Some(terms));
     if founder.invitation().exists() {
         let earlier = Invitation::read(&founder.invitation())?;
         if earlier.cluster != invitation.cluster
@@ -278,15 +355,12 @@ async fn to_new_cluster(
 }
 
 /// Makes a genesis with throwaway keys, so that invalid terms fail before anybody has joined.
-fn rehearse(
-    params: &GenesisParams,
-    trustees: &BTreeSet<String>,
-    on_ethereum: bool,
-) -> anyhow::Result<()> {
+fn rehearse(params: &GenesisParams, invitation: &Invitation) -> anyhow::Result<Rules> {
+    let pays = invitation.place() != Place::Nowhere;
     let mut records = Vec::new();
-    for name in trustees {
+    for name in &invitation.trustees {
         let (vote, node) = (SigningKey::generate()?, SigningKey::generate()?);
-        let chain = on_ethereum.then(EthereumKey::generate).transpose()?;
+        let chain = pays.then(EthereumKey::generate).transpose()?;
         records.push(make_member_record(
             &params.cluster_name,
             &name.parse()?,
@@ -295,6 +369,6 @@ fn rehearse(
             chain.as_ref(),
         )?);
     }
-    make_genesis(params, records)?;
-    Ok(())
+    let document = make_genesis(params, records)?;
+    Ok(Rules::genesis(&document, CHAINS, &Ed25519Verifier)?)
 }

@@ -26,7 +26,7 @@ use crate::files;
 use crate::keys::{self, KeyArgs};
 use crate::output::Out;
 use crate::prompt::or_ask;
-use crate::setup_files::{Enrolment, Invitation, SetupFile as _};
+use crate::setup_files::{Enrolment, Invitation, Place, SetupFile as _};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -71,9 +71,13 @@ pub(super) struct JoinArgs {
     #[arg(long, value_name = "IP:PORT")]
     listen_addr: Option<SocketAddr>,
 
-    /// Your own Ethereum endpoint. Trustees should use different providers
+    /// Your own endpoint of the cluster's chain. Trustees should use different providers
     #[arg(long, value_name = "URL")]
     rpc_url: Option<String>,
+
+    /// Bitcoin Core's cookie file, instead of a password in that URL
+    #[arg(long, value_name = "FILE")]
+    rpc_cookie_path: Option<PathBuf>,
 
     #[command(flatten)]
     home: Home,
@@ -129,6 +133,11 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
         text("node.advertise_addr", &joining.address),
         text("node.listen_addr", joining.listen),
     ];
+    settings.extend(
+        args.rpc_cookie_path
+            .iter()
+            .map(|it| path("chain.cookie_path", it)),
+    );
     let contexts = joining.contexts()?;
     let keys = if is_new {
         joining.create_keys(out).await?
@@ -137,6 +146,12 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
     };
     let enrolment = joining.create_certificates()?;
     if let Some(url) = url {
+        if args.rpc_cookie_path.is_none() && home.setting("chain.cookie_path").is_some() {
+            out.note(
+                "warning: the node will send the cookie in chain.cookie_path to this endpoint. \
+                 Remove that key from the configuration if the cookie belongs to another endpoint",
+            );
+        }
         file::write_atomic(
             &home.file("rpc.urls"),
             format!("{url}\n").as_bytes(),
@@ -246,25 +261,35 @@ impl<'a> Joining<'a> {
         })
     }
 
-    fn on_ethereum(&self) -> bool {
-        self.invitation.chain_id.is_some()
+    fn pays(&self) -> bool {
+        self.invitation.place() != Place::Nowhere
     }
 
     /// The URL to store, if there is a new one.
     fn ask_for_endpoint(&self, out: Out) -> Outcome<Option<String>> {
         let given = self.args.rpc_url.clone();
-        if !self.on_ethereum() && (given.is_some() || self.args.wallet_key_uri.is_some()) {
+        if !self.pays() && (given.is_some() || self.args.wallet_key_uri.is_some()) {
             return Err(Failure::usage("this cluster pays on no chain")
                 .hint("remove --rpc-url and --wallet-key-uri"));
         }
-        if !self.on_ethereum() || given.is_none() && self.home.config().exists() {
+        if self.invitation.bitcoin.is_some() {
+            self.args.keys.check_signs_digests()?;
+            if self.args.wallet_key_uri.is_some() {
+                return Err(Failure::usage("a Bitcoin account pays its own fees")
+                    .hint("remove --wallet-key-uri"));
+            }
+        } else if self.args.rpc_cookie_path.is_some() {
+            return Err(Failure::usage("this cluster does not pay on Bitcoin")
+                .hint("remove --rpc-cookie-path"));
+        }
+        if !self.pays() || given.is_none() && self.home.config().exists() {
             return Ok(None);
         }
         let url: String = or_ask(
             out,
             given,
             "--rpc-url",
-            "What is the URL of your own Ethereum endpoint?",
+            "What is the URL of your own endpoint of that network?",
         )?;
         url.parse::<Endpoint>()
             .map_err(|why| Failure::named("BAD_ENDPOINT", format!("--rpc-url: {why}")))?;
@@ -275,7 +300,7 @@ impl<'a> Joining<'a> {
         self.args.keys.locate(
             &self.home.file(""),
             (&self.invitation.cluster, &self.name),
-            self.on_ethereum(),
+            self.pays(),
         )
     }
 
@@ -299,7 +324,7 @@ impl<'a> Joining<'a> {
         let earlier = Invitation::read(&home.invitation()).ok();
         let ca = |it: &Invitation| String::from_iter(it.ca.split_whitespace());
         if !earlier.is_some_and(|it| {
-            (&it.cluster, ca(&it), it.chain_id) == (&now.cluster, ca(now), now.chain_id)
+            (&it.cluster, ca(&it), it.place()) == (&now.cluster, ca(now), now.place())
         }) {
             return refuse("another cluster");
         }
@@ -343,7 +368,7 @@ impl<'a> Joining<'a> {
                  votes\" in docs/recovery.md describes",
             );
         }
-        if self.on_ethereum() {
+        if self.invitation.chain_id.is_some() {
             let wallet = wallet.unwrap_or_else(|| {
                 KeySource::file(self.home.file(&format!("{}-gas.key", self.name)))
             });
@@ -355,6 +380,8 @@ impl<'a> Joining<'a> {
                     wallet.find_account_key(None).await?.address(),
                 ));
             }
+        }
+        if self.pays() {
             settings.push(path("chain.endpoints_path", &self.home.file("rpc.urls")));
         }
         keys.backup_advice()

@@ -1,74 +1,14 @@
-//! Finds reasons not to vote for a payment or a call, and asks the user to confirm. A vote cannot
-//! be taken back, so these checks run before anything is signed.
-
-use std::io::{IsTerminal as _, stdin};
+//! Finds reasons not to vote for a payment or a call on Ethereum.
 
 use quorate_chain_ethereum::{Endpoints, simulate_call};
 use quorate_ethereum_rules::{Call, Safe};
-use quorate_protocol::ballot::is_aborted;
-use quorate_protocol::wire::FailureEvidence;
 use quorate_protocol::{TxId, Value};
-use quorate_wire::v1::simulate_request::Subject;
-use quorate_wire::v1::{Ballot, Choice, DissentPolicy, ListRequest, choice};
-use tonic::Code;
+use quorate_wire::v1::{Ballot, Choice, DissentPolicy, choice};
 
 use quorate_console::client::Client;
-use quorate_console::failure::{Exit, Failure, Outcome};
+use quorate_console::doubts::{Doubt, in_recent_ballots, is_void, simulate};
+use quorate_console::failure::Outcome;
 use quorate_console::output::{Out, state_word};
-
-/// How many pages of recent ballots are searched for the same call.
-const PAGES: usize = 5;
-const PAGE: u32 = 200;
-
-const NOT_SIMULATED: &str = "NOT_SIMULATED";
-
-/// A warning about a call, with a machine-readable reason.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Doubt {
-    reason: String,
-    text: String,
-}
-
-impl Doubt {
-    pub(super) fn new(reason: &str, text: String) -> Self {
-        let reason = reason.to_owned();
-        Self { reason, text }
-    }
-}
-
-/// Shows the warnings and asks the user whether to vote anyway.
-///
-/// # Errors
-/// Fails if the user declines, or if there is a warning and no terminal to ask on.
-pub(super) fn ask(doubts: &[Doubt], yes: bool, out: Out) -> Outcome {
-    let Some(first) = doubts.first().filter(|_| !yes) else {
-        for doubt in doubts {
-            out.note(format!("warning: {}", doubt.text));
-        }
-        return Ok(());
-    };
-    if !stdin().is_terminal() {
-        let all: Vec<_> = doubts.iter().map(|doubt| &*doubt.text).collect();
-        // An endpoint that is unavailable now may answer when the command is repeated.
-        let exit = if first.reason == NOT_SIMULATED {
-            Exit::Unavailable
-        } else {
-            Exit::Usage
-        };
-        return Err(Failure::named(&first.reason, all.join("; "))
-            .ending(exit)
-            .hint("check the call. Nothing was signed. To vote despite the warning, add --yes"));
-    }
-    for doubt in doubts {
-        out.note(format!("  {}", doubt.text));
-    }
-    match quorate_console::prompt::agrees(out, "Vote for it anyway?") {
-        true => Ok(()),
-        false => Err(Failure::failed(
-            "the vote was cancelled, and nothing was signed",
-        )),
-    }
-}
 
 /// Warns if another recent ballot is for the same call, because both could be paid.
 ///
@@ -76,23 +16,7 @@ pub(super) fn ask(doubts: &[Doubt], yes: bool, out: Out) -> Outcome {
 /// When the node does not answer.
 pub(super) async fn in_ballots(client: &Client, tx_id: &TxId, call: &Call) -> Outcome<Vec<Doubt>> {
     let mut doubts = Vec::new();
-    let mut request = ListRequest {
-        page_size: PAGE,
-        ..ListRequest::default()
-    };
-    let mut same = Vec::new();
-    for _ in 0..PAGES {
-        let page = client.list(request.clone()).await?;
-        same.extend(
-            page.ballots
-                .iter()
-                .filter_map(|ballot| same_call(ballot, tx_id, call)),
-        );
-        request.page_token = page.next_page_token;
-        if request.page_token.is_empty() {
-            break;
-        }
-    }
+    let same = in_recent_ballots(client, |it| same_call(it, tx_id, call)).await?;
     if let Some((first, _)) = same.first() {
         let named: Vec<_> = same
             .iter()
@@ -156,13 +80,7 @@ pub(super) fn same_call(
         theirs != mark
             && (other.to, other.amount, &other.data) == (call.to, call.amount, &call.data)
     };
-    // Without an abort proof, somebody may hold a failed ballot's approval and may send it.
-    let is_void = match ballot.failure() {
-        // An older node does not say whether it has the proof.
-        FailureEvidence::Unspecified => is_aborted(ballot.state()),
-        evidence => evidence == FailureEvidence::Proven,
-    };
-    let is_other = ballot.tx_id != tx_id.as_str() && !is_void;
+    let is_other = ballot.tx_id != tx_id.as_str() && !is_void(ballot);
     (is_other && calls(ballot).any(is_same))
         .then(|| (ballot.tx_id.clone(), state_word(ballot.state()).0))
 }
@@ -177,36 +95,11 @@ pub(super) async fn on_chain(
     call: &Call,
     out: Out,
 ) -> Option<Doubt> {
-    let simulated = match endpoint {
-        Some(endpoint) => {
-            let doubt = simulate_call(&endpoint, safe, call).await;
-            doubt
-                .map(|doubt| doubt.map(|it| (it.reason, it.detail)))
-                .map_err(|error| error.to_string())
-        }
-        None => {
-            let kind = Some(choice::Kind::Data(call.to_value()));
-            match client.simulate(Subject::Value(Choice { kind })).await {
-                Ok(answer) => {
-                    Ok(Some((answer.doubt, answer.detail)).filter(|(doubt, _)| !doubt.is_empty()))
-                }
-                // A node from before this method existed.
-                Err(failure) if failure.code() == Some(Code::Unimplemented) => {
-                    out.note(
-                        "warning: the call was not simulated, because the node's version cannot \
-                         simulate. Upgrade the node, or give --rpc-url",
-                    );
-                    Ok(None)
-                }
-                Err(failure) => Err(failure.message().to_owned()),
-            }
-        }
+    let Some(endpoint) = endpoint else {
+        return simulate(client, call.to_value(), out).await;
     };
-    match simulated {
-        Ok(doubt) => doubt.map(|(reason, text)| Doubt { reason, text }),
-        Err(why) => Some(Doubt::new(
-            NOT_SIMULATED,
-            format!("the call could not be simulated: {why}"),
-        )),
+    match simulate_call(&endpoint, safe, call).await {
+        Ok(doubt) => doubt.map(|it| Doubt::new(&it.reason, it.detail)),
+        Err(why) => Some(Doubt::not_simulated(why)),
     }
 }

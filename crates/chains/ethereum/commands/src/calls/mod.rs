@@ -13,8 +13,6 @@ mod sendable;
 mod tests;
 mod typed;
 
-use std::sync::Arc;
-
 use prost::Message as _;
 use quorate_chains::CHAINS;
 use quorate_crypto::Ed25519Verifier;
@@ -26,7 +24,8 @@ use quorate_protocol::proof::{self, Fact, Verified};
 use quorate_protocol::{Rules, TxId, Value};
 use quorate_wire::v1::{Ballot, BallotState, Choice, Proof};
 
-use quorate_console::client::{Client, current};
+use quorate_console::client::Client;
+use quorate_console::doubts::{Doubt, ask, first_rules};
 use quorate_console::failure::{Exit, Failure, Outcome};
 use quorate_console::output::Out;
 use quorate_console::remote::{RemoteArgs, Target};
@@ -65,13 +64,20 @@ pub async fn wanted(
         _ => named,
     };
     let (client, rules) = first_rules(&targets).await?;
+    if args.again.is_some() && rules.settlement().attempts().is_some() {
+        let place = rules.settlement().place();
+        let message =
+            format!("--again could pay twice, because there are no payment markers {place}");
+        return Err(Failure::named("NO_CALLS_HERE", message)
+            .hint("docs/guides/repeat.md says when `quorate request --replace ID` is safe"));
+    }
     let safe = rules.safe().ok_or_else(|| {
         let message = format!(
             "this cluster pays {}, so it cannot make Ethereum payments or calls",
             rules.settlement().place()
         );
         Failure::named("NO_CALLS_HERE", message).hint(
-            "vote with --value or --data. To try payments and calls, start a cluster with \
+            "vote with --pay, --value or --data. To try payments and calls, start a cluster with \
                  `quorate dev --chain anvil`",
         )
     })?;
@@ -104,21 +110,8 @@ pub async fn wanted(
             doubts::on_chain(rpc::of_chain(endpoint, safe), &client, safe, &call, out).await,
         );
     }
-    doubts::ask(&doubts, args.yes, out)?;
+    ask(&doubts, args.yes, out)?;
     Ok((Wanted { tx_id, value }, targets))
-}
-
-/// The current rules, from the first node that answers.
-async fn first_rules(targets: &[Target]) -> Outcome<(Client, Arc<Rules>)> {
-    let mut failed = Failure::usage("no node was named");
-    for target in targets {
-        let client = Client::connect(target)?;
-        match client.rules().await {
-            Ok(answer) => return Ok((client, current(&answer)?)),
-            Err(failure) => failed = failure,
-        }
-    }
-    Err(failed)
 }
 
 /// Builds the call from the arguments. With `--again`, missing parts come from the earlier call.
@@ -218,13 +211,12 @@ impl Earlier {
         ))
     }
 
-    fn doubt(&self) -> Option<doubts::Doubt> {
+    fn doubt(&self) -> Option<Doubt> {
         let text = format!(
             "{} is already CONFIRMED, so its payment marker is used and this payment would fail",
             self.tx_id
         );
-        self.is_paid
-            .then_some(doubts::Doubt::new("PAID_ALREADY", text))
+        self.is_paid.then_some(Doubt::new("PAID_ALREADY", text))
     }
 }
 

@@ -32,6 +32,11 @@ impl Sendable {
     pub fn of(proof: &Proof, verified: &Verified) -> Outcome<Self> {
         let rules = &verified.rules;
         let no = |why: &str| Failure::failed(format!("there is nothing to send: {why}"));
+        if rules.settlement().attempts().is_some() {
+            let place = rules.settlement().place();
+            return Err(no(&format!("a decision certificate holds no transaction {place}"))
+                .hint("the nodes sign and send the transaction later. Without nodes, use `quorate chain recover`"));
+        }
         let safe = rules
             .safe()
             .ok_or_else(|| no("this cluster does not pay on Ethereum"))?;

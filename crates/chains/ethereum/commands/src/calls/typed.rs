@@ -18,7 +18,8 @@ pub struct CallArgs {
     #[arg(long, value_name = "0xPAYEE", conflicts_with_all = ["value", "data", "abstain"])]
     pub call: Option<String>,
 
-    /// The amount to pay, with its unit: 0.1ether, '1.5 ETH', 25gwei or 17wei
+    /// The amount to pay, with its unit: 0.1ether, '1.5 ETH', 25gwei or 17wei. On Bitcoin,
+    /// '0.05 BTC' or '5000 sat'
     #[arg(long, value_name = "AMOUNT", conflicts_with_all = ["value", "data", "abstain"])]
     pub amount: Option<String>,
 

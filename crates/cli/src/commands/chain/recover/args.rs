@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use quorate_bitcoin_commands::{OutPoint, parse_coin};
 use quorate_protocol::ClusterId;
 
 use crate::commands::run::parse_setting;
@@ -19,8 +20,12 @@ Without a node's configuration:
   quorate chain recover sign recovery.plan --cluster-id ID --chain-key bob-chain.key
   quorate chain recover send recovery.plan --cluster-id ID --rpc-url URL --wallet-key gas.key
 
+On Bitcoin, the account pays the fee, so no wallet is needed:
+  quorate chain recover plan --config alice.toml --to ADDRESS --epoch 2 --set chain.fee_rate=20
+  quorate chain recover plan --config alice.toml --to ADDRESS --coin TXID:0 --coin TXID:1
+
 A recovery bypasses all votes, pauses and limits, and pending payments can survive it. Stop the
-nodes first. docs/guides/withdraw.md has the whole procedure.";
+nodes first. docs/guides/withdraw.md and docs/chains/bitcoin.md have the whole procedure.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -66,6 +71,10 @@ pub(super) struct PlanArgs {
     /// The address of a token to move beside the native asset. Repeat the flag for every token
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
     pub(super) token: Vec<String>,
+
+    /// On Bitcoin, move only this coin, and search no blocks. Repeat the flag for every coin
+    #[arg(long, value_name = "TXID:VOUT", value_delimiter = ',', value_parser = parse_coin)]
+    pub(super) coin: Vec<OutPoint>,
 
     /// The epoch whose members sign [default: the latest one whose keys control the account]
     #[arg(long, value_name = "NUMBER")]

@@ -93,7 +93,8 @@ impl PlanFile {
     ) -> Option<(NodeId, Vec<Vec<u8>>)> {
         let member = self.plan.rules.member(&trustee.parse().ok()?)?;
         let all = self.messages().enumerate().map(|(index, message)| {
-            decode(texts.get(index)?).filter(|it| chain.verifies(member, message, it))
+            decode(texts.get(index)?)
+                .filter(|it| chain.verifies(&self.plan.rules, member, message, it))
         });
         Some((member.node_id.clone(), all.collect::<Option<_>>()?))
     }

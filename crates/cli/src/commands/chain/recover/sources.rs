@@ -28,9 +28,14 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    pub(super) fn online(args: ClusterArgs, url: Option<String>) -> Outcome<Self> {
+    pub(super) fn online(mut args: ClusterArgs, url: Option<String>) -> Outcome<Self> {
         if let Some(Err(why)) = url.as_deref().map(str::parse::<Endpoint>) {
             return Err(Failure::named("BAD_ENDPOINT", format!("--rpc-url: {why}")));
+        }
+        // The cookie is the password of the configured endpoint, so another one must not get it.
+        let cookie = "chain.cookie_path";
+        if url.is_some() && args.config.is_some() && args.set.iter().all(|it| it.0 != cookie) {
+            args.set.push((cookie.into(), String::new()));
         }
         Self::load(args, url)
     }

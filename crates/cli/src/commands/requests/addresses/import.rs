@@ -7,11 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
 use quorate_ethereum_commands::init::{chain_id_of, payments_on};
 use quorate_invoice::listed;
 use quorate_node::payees_in;
+use quorate_protocol::payment::PaymentFormat;
 use serde_json::json;
 
 use crate::client::{Client, current};
@@ -23,7 +25,8 @@ use crate::remote::RemoteArgs;
 
 #[derive(Debug, Args)]
 pub(super) struct ImportArgs {
-    /// Print the payees of a Safe's address book export as entries for the address book
+    /// Print the payees of a Safe's address book export as entries for the address book. On
+    /// Bitcoin, give a table with the columns name and address
     #[arg(long, value_name = "FILE")]
     pub(super) import: Option<PathBuf>,
 
@@ -36,11 +39,22 @@ pub(super) struct ImportArgs {
     chain_id: Option<u64>,
 }
 
-async fn own_chain(remote: &RemoteArgs) -> Outcome<u64> {
+/// The id of the chain on which the node pays, and its notation.
+async fn own_chain(remote: &RemoteArgs) -> Outcome<(String, Arc<dyn PaymentFormat>)> {
     let rules = current(&Client::connect(&remote.target()?)?.rules().await?)?;
-    chain_id_of(&rules).ok_or_else(|| {
-        Failure::usage("this cluster does not pay on Ethereum, so it cannot use a Safe's payees")
-    })
+    let own = rules
+        .settlement()
+        .account()
+        .and(rules.settlement().payments());
+    let format = chain_id_of(&rules)
+        .map(payments_on)
+        .or(own)
+        .ok_or_else(|| {
+            Failure::usage(
+                "this cluster does not pay on Ethereum or Bitcoin, so it cannot import payees",
+            )
+        })?;
+    Ok((rules.chain().chain_id.clone(), format))
 }
 
 fn entry(name: &str, address: impl ToString) -> String {
@@ -50,8 +64,8 @@ fn entry(name: &str, address: impl ToString) -> String {
 pub(super) async fn run(path: &Path, args: &ImportArgs, remote: &RemoteArgs, out: Out) -> Outcome {
     let contacts = quorate_sheet::read_contacts(&file::bytes(path)?)
         .map_err(|it| file::invalid(path, &[it]))?;
-    let chain_id = match args.chain_id {
-        Some(given) => given,
+    let (chain_id, format) = match args.chain_id {
+        Some(given) => (given.to_string(), payments_on(given)),
         None => own_chain(remote).await?,
     };
     let text = args
@@ -61,7 +75,7 @@ pub(super) async fn run(path: &Path, args: &ImportArgs, remote: &RemoteArgs, out
         .map(files::read_text)
         .transpose()?
         .unwrap_or_default();
-    let known = payees_in(&text, payments_on(chain_id))
+    let known = payees_in(&text, format.clone())
         .map_err(|why| Failure::usage(format!("the address book is not valid: {why}")))?;
 
     let (mut named, mut skipped, mut elsewhere) =
@@ -69,10 +83,12 @@ pub(super) async fn run(path: &Path, args: &ImportArgs, remote: &RemoteArgs, out
     for contact in contacts {
         match contact {
             Err(error) => skipped.push(error.to_string()),
-            Ok(it) if it.chain_id.is_some_and(|id| id != chain_id) => elsewhere.extend(it.chain_id),
+            Ok(it) if it.chain_id.is_some_and(|id| id.to_string() != chain_id) => {
+                elsewhere.extend(it.chain_id)
+            }
             Ok(it) => match payees_in(
                 &format!("[payees]\n{}", entry(&it.name, &it.address)),
-                payments_on(chain_id),
+                format.clone(),
             ) {
                 Ok(one) => one.into_iter().for_each(|(key, address)| {
                     named.entry(key).or_default().push((it.clone(), address))
@@ -118,7 +134,7 @@ pub(super) async fn run(path: &Path, args: &ImportArgs, remote: &RemoteArgs, out
         None => out.line(format!("[payees]\n{}", entries.trim_end())),
         Some(book) => {
             if added > 0 {
-                save(book, &extended(&text, &entries, chain_id)?)?;
+                save(book, &extended(&text, &entries, &format)?)?;
             }
             out.line(format!(
                 "{} added to {}, {present} already there",
@@ -145,7 +161,7 @@ pub(super) async fn run(path: &Path, args: &ImportArgs, remote: &RemoteArgs, out
 }
 
 /// Inserts entries below the line `[payees]`, which keeps the book's comments and layout.
-fn extended(text: &str, entries: &str, chain_id: u64) -> Outcome<String> {
+fn extended(text: &str, entries: &str, format: &Arc<dyn PaymentFormat>) -> Outcome<String> {
     let mut lines: Vec<_> = text.lines().collect();
     let heading = lines
         .iter()
@@ -155,7 +171,7 @@ fn extended(text: &str, entries: &str, chain_id: u64) -> Outcome<String> {
         None => lines.extend(["[payees]", entries.trim_end()]),
     }
     let text = lines.join("\n") + "\n";
-    payees_in(&text, payments_on(chain_id))
+    payees_in(&text, format.clone())
         .map(|_| text)
         .map_err(|why| {
             Failure::usage(format!(

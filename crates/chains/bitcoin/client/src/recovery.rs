@@ -1,0 +1,279 @@
+//! Empties the address of one epoch with transactions that its members sign outside the cluster.
+//! The first transaction spends the anchor, which voids every attempt that waits for a block.
+
+mod coins;
+mod sweep;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bitcoin::consensus::serialize;
+use bitcoin::{OutPoint, ScriptBuf};
+use quorate_bitcoin_rules::{Account, LEAST_RATE, Mined, Payments, View, btc};
+use quorate_chain::ChainError;
+use quorate_chain::recovery::{LeftOut, Plan, Recovery, RecoveryError, Signatures, Unsigned};
+use quorate_protocol::Rules;
+use quorate_protocol::payment::{Address, Token};
+use quorate_protocol::rules::Member;
+use quorate_signer::{AccountKey, SignError};
+
+use self::sweep::Sweep;
+use crate::rpc::{Rpc, RpcError};
+use crate::settings::BitcoinSettings;
+
+/// The parameters that begin like this are the transactions, in order. No other one is signed.
+const PSBT: &str = "psbt_";
+/// The latest block when the plan was written.
+const BLOCK: &str = "block";
+/// The satoshis that the plan leaves behind, if that is known.
+const LEFT: &str = "left";
+
+impl From<RpcError> for RecoveryError {
+    fn from(error: RpcError) -> Self {
+        Self::Chain(error.into())
+    }
+}
+
+/// The recovery of a multisig account.
+pub(crate) struct CoinRecovery<'a>(pub(crate) &'a BitcoinSettings);
+
+fn invalid(why: impl ToString) -> RecoveryError {
+    RecoveryError::Invalid(why.to_string())
+}
+
+fn account_of(rules: &Rules) -> Result<&Account, RecoveryError> {
+    Account::of(rules).ok_or_else(|| invalid("its rules name no Bitcoin account"))
+}
+
+fn recipient(rules: &Arc<Rules>, to: &Address) -> Result<ScriptBuf, RecoveryError> {
+    let is_at = |it: &Arc<Rules>| it.chain().account == to.as_str();
+    if !is_at(rules) && rules.history().any(is_at) {
+        return Err(invalid(format!(
+            "{to} is an earlier address of the account, from which removed keys may spend"
+        )));
+    }
+    let payments =
+        Payments::on(&rules.chain().chain_id).ok_or_else(|| invalid("its network is unknown"))?;
+    Ok(payments
+        .payee(to.as_str())
+        .map_err(invalid)?
+        .script_pubkey())
+}
+
+fn number(plan: &Plan, name: &str) -> Option<u64> {
+    plan.parameters.get(name)?.parse().ok()
+}
+
+fn block_of(plan: &Plan) -> Result<u64, RecoveryError> {
+    number(plan, BLOCK).ok_or_else(|| invalid("it does not name its block"))
+}
+
+fn amounts(sweeps: &[Sweep]) -> BTreeMap<Token, u128> {
+    let total = sweeps.iter().map(|it| u128::from(it.pays)).sum();
+    BTreeMap::from_iter((total > 0).then_some((None, total)))
+}
+
+fn sweeps_of(plan: &Plan) -> Result<Vec<Sweep>, RecoveryError> {
+    let (account, to) = (account_of(&plan.rules)?, recipient(&plan.rules, &plan.to)?);
+    let texts = plan.parameters.iter().filter(|it| it.0.starts_with(PSBT));
+    let sweeps = Sweep::read_all(texts.map(|it| it.1), account, &to).map_err(invalid)?;
+    match amounts(&sweeps) == plan.amounts {
+        true => block_of(plan).map(|_| sweeps),
+        false => Err(invalid("its amount is not what its transactions pay")),
+    }
+}
+
+/// The coins that a script has received after a block, whether or not they are spent.
+async fn received(rpc: &Rpc, script: &ScriptBuf, after: u64) -> Result<View, RpcError> {
+    let mut view = View::default();
+    for height in after.saturating_add(1)..=rpc.tip().await?.height {
+        let (hash, scripts) = (rpc.hash_at(height).await?, [script.clone()]);
+        let mined = Mined { height, hash };
+        let read = rpc.fold_block(hash, view, move |view, tx| view.read(&tx, mined, &scripts));
+        view = read.await?.1;
+    }
+    view.coins.retain(|_, it| it.script == *script);
+    Ok(view)
+}
+
+/// The first input of a transaction that the endpoint does not show as unspent.
+async fn missing_input(rpc: &Rpc, sweep: &Sweep) -> Result<Option<OutPoint>, RpcError> {
+    for input in &sweep.tx().input {
+        if rpc.unspent(input.previous_output).await?.is_none() {
+            return Ok(Some(input.previous_output));
+        }
+    }
+    Ok(None)
+}
+
+/// Whether each transaction is in a block. Fails if any of the others has lost an input.
+async fn executed(rpc: &Rpc, plan: &Plan, sweeps: &[Sweep]) -> Result<Vec<bool>, RecoveryError> {
+    let (block, height) = (block_of(plan)?, rpc.tip().await?.height);
+    if height < block {
+        let why = format!("the plan is of block {block}, but the endpoint is only at {height}");
+        return Err(ChainError::Unavailable(why).into());
+    }
+    let (mut all, mut lost, mut seen) = (Vec::new(), None, View::default());
+    for sweep in sweeps {
+        let missing = missing_input(rpc, sweep).await?;
+        let output = OutPoint::new(sweep.tx().compute_txid(), 0);
+        let mut is_mined = missing.is_some();
+        if is_mined && !seen.coins.contains_key(&output) && rpc.unspent(output).await?.is_none() {
+            // The recipient may have spent its coin, and a reorganisation may have moved it.
+            let after = block.saturating_sub(plan.rules.chain().confirmations.into());
+            seen = received(rpc, &sweep.tx().output[0].script_pubkey, after).await?;
+            is_mined = seen.coins.contains_key(&output);
+        }
+        lost = lost.or(missing.filter(|_| !is_mined));
+        all.push(is_mined);
+    }
+    let Some(coin) = lost else {
+        return Ok(all);
+    };
+    let why = format!("the coin {coin} is gone. A pending payment may have spent it");
+    Err(match all.contains(&true) {
+        true => RecoveryError::WouldFail(format!(
+            "{why}. A part of the plan is executed, and the rest needs a new plan"
+        )),
+        false => RecoveryError::Outdated(why),
+    })
+}
+
+#[async_trait(?Send)]
+impl Recovery for CoinRecovery<'_> {
+    /// An address belongs to the keys of its epoch for ever.
+    async fn check_owners(&self, _: &Arc<Rules>) -> Result<(), RecoveryError> {
+        Ok(())
+    }
+
+    async fn plan(
+        &self,
+        rules: &Arc<Rules>,
+        to: &Address,
+        tokens: &[Address],
+    ) -> Result<(Plan, LeftOut), RecoveryError> {
+        if !tokens.is_empty() {
+            return Err(invalid("Bitcoin has no tokens, so remove --token"));
+        }
+        let chosen =
+            coins::choose(self.0, rules, account_of(rules)?, &recipient(rules, to)?).await?;
+        let numbered = (1..).zip(&chosen.sweeps);
+        let mut parameters =
+            BTreeMap::from_iter(numbered.map(|(n, it)| (format!("{PSBT}{n:03}"), it.text())));
+        parameters.insert(BLOCK.into(), chosen.height.to_string());
+        parameters.extend(chosen.left.map(|it| (LEFT.into(), it.to_string())));
+        let plan = Plan {
+            rules: rules.clone(),
+            to: to.clone(),
+            amounts: amounts(&chosen.sweeps),
+            parameters,
+        };
+        Ok((
+            plan,
+            chosen.notes.into_iter().map(|it| (None, it)).collect(),
+        ))
+    }
+
+    fn build(&self, plan: &Plan) -> Result<Vec<Unsigned>, RecoveryError> {
+        let (account, sweeps) = (account_of(&plan.rules)?, sweeps_of(plan)?);
+        // The ceiling covers the whole plan, because a planner can split it as it likes.
+        let fees = sweeps.iter().map(|it| it.fee).fold(0, u64::saturating_add);
+        if fees > self.0.max_fee {
+            let (needs, most) = (btc(fees), btc(self.0.max_fee));
+            return Err(invalid(format!(
+                "its fees are {needs}, but chain.max_fee is {most}. Write a plan with a lower \
+                 chain.fee_rate, or raise the ceiling with --set if you accept these fees"
+            )));
+        }
+        let unsigned = |it: &Sweep| {
+            let (tx, network) = (it.tx(), &plan.rules.chain().chain_id);
+            let (first, more) = (tx.input[0].previous_output, tx.input.len() - 1);
+            let rate = it.fee / account.vsize(more + 1, [tx.output[0].script_pubkey.len()]);
+            Unsigned {
+                hash: tx.compute_txid().to_string(),
+                summary: format!(
+                    "the coin {first} and {more} more on the network {network}, with a fee of {} \
+                     ({rate} sat/vB)",
+                    btc(it.fee)
+                ),
+                messages: it.digests.iter().map(Vec::from).collect(),
+            }
+        };
+        Ok(sweeps.iter().map(unsigned).collect())
+    }
+
+    async fn sign(&self, key: &AccountKey, message: &[u8]) -> Result<Vec<u8>, SignError> {
+        let wrong = |_| SignError::Unavailable("a digest must have 32 bytes".into());
+        Ok(key
+            .sign_digest(message.try_into().map_err(wrong)?)
+            .await?
+            .to_vec())
+    }
+
+    fn verifies(&self, rules: &Rules, member: &Member, message: &[u8], signature: &[u8]) -> bool {
+        let known = Account::of(rules).zip(message.try_into().ok());
+        known.is_some_and(|(account, digest)| {
+            account.verifies(&member.node_id, &[digest], signature)
+        })
+    }
+
+    async fn send(
+        &self,
+        plan: &Plan,
+        signatures: &Signatures,
+        wallet: Option<AccountKey>,
+    ) -> Result<Vec<String>, RecoveryError> {
+        if wallet.is_some() {
+            let why = "a Bitcoin account pays its own fees, so remove --wallet-key";
+            return Err(ChainError::Settings(why.into()).into());
+        }
+        let (account, sweeps) = (account_of(&plan.rules)?, sweeps_of(plan)?);
+        let rpc = self.0.rpc(&plan.rules)?;
+        let (mut sent, mut range) = (Vec::new(), 0..0);
+        for (sweep, is_executed) in sweeps.iter().zip(executed(&rpc, plan, &sweeps).await?) {
+            range = range.end..range.end + sweep.digests.len();
+            if is_executed {
+                continue;
+            }
+            let own = signatures
+                .iter()
+                .filter_map(|(by, all)| Some((by.clone(), all.get(range.clone())?.concat())));
+            let tx = account.complete(sweep.tx().clone(), &own.collect());
+            let tx = tx.ok_or_else(|| invalid("it has too few signatures"))?;
+            let txid = tx.compute_txid();
+            rpc.send(&serialize(&tx)).await.map_err(|error| match error {
+                RpcError::Refused(_) => RecoveryError::NotSent(format!(
+                    "transaction {txid} was not accepted, after {} others were sent: {error}. If \
+                     its fee is too low, or a pending payment spends its coins, write a new plan \
+                     with a higher chain.fee_rate",
+                    sent.len()
+                )),
+                error => error.into(),
+            })?;
+            sent.push(txid.to_string());
+        }
+        Ok(sent)
+    }
+
+    /// Adds later deposits to what the plan has left. As in a node's balance, dust does not count.
+    async fn balance(&self, plan: &Plan, _: &Token) -> Result<Option<u128>, RecoveryError> {
+        let (account, rpc) = (account_of(&plan.rules)?, self.0.rpc(&plan.rules)?);
+        let (block, oldest) = (block_of(plan)?, rpc.tip().await?.oldest);
+        let Some(left) = number(plan, LEFT).filter(|_| oldest.saturating_sub(1) <= block) else {
+            return Ok(None);
+        };
+        let later = received(&rpc, &account.address.script_pubkey(), block).await?;
+        let later = later
+            .coins
+            .values()
+            .filter(|it| it.spent.is_none() && account.is_worth_spending(it.satoshis, LEAST_RATE));
+        Ok(Some(
+            later
+                .map(|it| it.satoshis)
+                .chain([left])
+                .map(u128::from)
+                .sum(),
+        ))
+    }
+}

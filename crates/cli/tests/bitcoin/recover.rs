@@ -1,0 +1,223 @@
+//! Trustees who have only their chain keys and the rules empty the account. No node ever runs.
+//! `setup.rs` tests a recovery from an earlier address, with keys in hardware.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bitcoin::{Amount, OutPoint, Psbt};
+use quorate_testkit::servers::{Bitcoin, BitcoinProxy};
+use serde_json::{Value, json};
+
+use super::setup::{refused, text};
+use crate::common::Run;
+use crate::common::trustee::Trustee;
+
+const ROOT: u64 = 20_000;
+
+/// An account of 2 of 3 keys, whose genesis names its root.
+struct Scene {
+    core: BitcoinProxy,
+    chain: Bitcoin,
+    desk: Trustee,
+    rules: Value,
+    root: OutPoint,
+}
+
+impl Scene {
+    fn new() -> Self {
+        let (chain, desk) = (Bitcoin::start(), Trustee::new("desk"));
+        let core = BitcoinProxy::core(&chain);
+        for name in ["a", "b", "c"] {
+            desk.run(&format!("keygen --chain bitcoin -o {name}.key"));
+            desk.run(&format!(
+                "certs request --cluster club --node-id {name} --chain bitcoin \
+                 --chain-key {name}.key"
+            ));
+        }
+        let draft = desk.run(
+            "rules init --cluster club -t 2 --members certs -o draft --network regtest \
+             --first-block 0",
+        );
+        let root = chain.fund(text(&draft["account"]), ROOT);
+        chain.mine(5);
+        let (url, cookie) = (core.endpoint(), core.cookie_path().display().to_string());
+        #[rustfmt::skip]
+        let init = |start: OutPoint| desk.home.run(&[
+            "rules", "init", "--cluster", "club", "-t", "2", "--members", "certs", "-o", "rules",
+            "--chain", "bitcoin", "--network", "regtest", "--first-block", "100", "--json",
+            "--endpoint", &url, "--rpc-cookie-path", &cookie, "--start", &start.to_string(),
+        ]);
+        refused(init(OutPoint::new(root.txid, 7)), 2, "BAD_ROOT");
+        let rules = init(root).expect(0).json();
+        Self {
+            core,
+            chain,
+            desk,
+            rules,
+            root,
+        }
+    }
+
+    fn offline(&self, words: &str) -> Run {
+        let id = text(&self.rules["cluster_id"]);
+        self.desk
+            .try_run(&format!("chain recover {words} --cluster-id {id}"))
+    }
+
+    fn online(&self, words: &str) -> Run {
+        let (url, cookie) = (self.core.endpoint(), self.core.cookie_path());
+        self.offline(&format!(
+            "{words} --json --rpc-url {url} --set chain.cookie_path={}",
+            cookie.display()
+        ))
+    }
+
+    fn plan(&self, to: &str, flags: &str) -> Run {
+        self.online(&format!("plan --rules rules --to {to} {flags}"))
+    }
+
+    fn sign(&self, file: &str) {
+        for name in ["a", "c"] {
+            self.desk.send(file, &self.desk);
+            self.offline(&format!("sign {file} --chain-key {name}.key --yes"))
+                .expect(0);
+        }
+    }
+}
+
+#[test]
+fn an_independent_library_spends_from_the_descriptor() {
+    let (it, to) = (Scene::new(), Bitcoin::payee(1));
+    let shown = it.desk.run("rules show rules");
+    let mut python = Bitcoin::python();
+    python.current_dir(it.desk.home.path());
+    python.args(["-c", include_str!("spend.py"), text(&shown["descriptor"])]);
+    python.args([it.root.to_string(), ROOT.to_string()]);
+    let output = python
+        .args([&to, "1000", "c.key", "b.key"])
+        .output()
+        .expect("Python");
+    assert!(output.status.success(), "{output:?}");
+    it.chain.ask(
+        "sendrawtransaction",
+        json!([String::from_utf8_lossy(&output.stdout).trim()]),
+    );
+    it.chain.mine(1);
+    assert_eq!(it.chain.received(&to), [ROOT - 1_000]);
+}
+
+#[test]
+fn a_recovery_spends_the_anchor_first_and_continues_after_a_part_was_mined() {
+    let (it, to) = (Scene::new(), Bitcoin::payee(1));
+    let (chain, account) = (&it.chain, text(&it.rules["account"]));
+    it.plan(&to, "-o rival").expect(0);
+    it.sign("rival");
+    // This leaves an anchor that is not the root, and that is smaller than the deposits.
+    let (url, id, root) = (
+        chain.endpoint(),
+        text(&it.rules["cluster_id"]),
+        it.root.to_string(),
+    );
+    #[rustfmt::skip]
+    let listed = [
+        "chain", "recover", "plan", "--rules", "rules", "--cluster-id", id, "--rpc-url", &url,
+        "--coin", &root, "--to", account, "-o", "listed",
+    ];
+    it.desk.home.run(&listed).expect(0);
+    it.sign("listed");
+    let moved = refused(it.online("send listed"), 1, "ASSETS_REMAIN").json();
+    chain.mine(1);
+    refused(it.online("send rival"), 1, "OUTDATED_PLAN");
+    refused(it.plan(&to, &format!("--coin {root}")), 2, "unspent coin");
+
+    let deposit = chain.fund_many(account, &[100_000; 51])[0];
+    chain.fund(account, 600);
+    refused(
+        it.plan(&to, &format!("--coin {deposit}")),
+        0,
+        "none of these coins is the anchor",
+    );
+    it.core.set_estimate(Some(10));
+    let plan = refused(it.plan(&to, "-o all"), 0, "0.000006 BTC is in coins").json();
+    it.sign("all");
+    for _ in 0..2 {
+        assert_eq!(
+            it.online("send all").expect(0).json()["sent"],
+            plan["hashes"]
+        );
+    }
+    let mut first = chain.mempool();
+    first.retain(|tx| plan["hashes"][0] == tx.compute_txid().to_string());
+    assert_eq!(
+        moved["sent"][0],
+        first[0].input[0].previous_output.txid.to_string()
+    );
+    chain.mine_with(&first);
+    assert_eq!(
+        it.online("send all").expect(0).json()["sent"],
+        json!([plan["hashes"][1]])
+    );
+    chain.mine(1);
+    let received: u64 = chain.received(&to).iter().sum();
+    assert_eq!(plan["amounts"][0]["units"], received.to_string());
+    // The 52 inputs have 105 vB each.
+    assert!((54_000..57_000).contains(&(5_100_000 + ROOT - received)));
+
+    chain.fund(account, 70_000);
+    let again = refused(it.online("send all"), 1, "ASSETS_REMAIN").json();
+    assert_eq!(again["sent"], json!([]));
+    assert_eq!(again["remaining"][0]["units"], "70000");
+    // A plan counts as executed even if its recipient has spent the money.
+    let again = refused(it.online("send listed"), 1, "ASSETS_REMAIN").json();
+    assert_eq!(again["sent"], json!([]));
+}
+
+#[test]
+fn a_signer_without_an_endpoint_verifies_the_amounts_the_recipient_and_the_fee() {
+    let (it, to) = (Scene::new(), Bitcoin::payee(1));
+    refused(
+        it.plan(text(&it.rules["account"]), ""),
+        2,
+        "would be emptied",
+    );
+    it.plan(&to, "-o good --set chain.fee_rate=10").expect(0);
+    let review = refused(it.offline("sign good"), 2, "--yes").stdout;
+    assert!(review.contains("0.0000146 BTC (10 sat/vB)"), "{review}");
+    refused(
+        it.offline("sign good --set chain.max_fee=1000sat"),
+        2,
+        "its fees are",
+    );
+    type Edit = fn(&mut Psbt);
+    let edits: [(Edit, _); 5] = [
+        (
+            |it| it.inputs[0].non_witness_utxo = None,
+            "lacks its previous",
+        ),
+        (
+            |it| it.inputs[0].non_witness_utxo.as_mut().unwrap().output[0].value -= Amount::ONE_SAT,
+            "does not prove",
+        ),
+        (
+            |it| it.unsigned_tx.output[0].script_pubkey = Default::default(),
+            "differs",
+        ),
+        (|it| it.unsigned_tx.output[0].value /= 2, "its amount"),
+        (
+            |it| {
+                it.inputs.extend_from_within(..);
+                it.unsigned_tx.input.extend_from_within(..);
+            },
+            "twice",
+        ),
+    ];
+    for (edit, why) in edits {
+        let mut plan: toml::Table = it.desk.read("good").parse().unwrap();
+        let stored = &mut plan["parameters"]["psbt_001"];
+        let bytes = STANDARD.decode(stored.as_str().unwrap().replace('\n', ""));
+        let mut psbt = Psbt::deserialize(&bytes.unwrap()).unwrap();
+        edit(&mut psbt);
+        *stored = STANDARD.encode(psbt.serialize()).into();
+        it.desk.write("edited", &plan.to_string());
+        refused(it.offline("sign edited --chain-key a.key --yes"), 2, why);
+    }
+}
