@@ -27,6 +27,9 @@ const TURN_MS: u64 = 2_000;
 /// its own, because a liar can make attempts that only some members accept.
 const RIVAL_MS: u64 = 15_000;
 
+/// The same for this node's own attempt, which the others may refuse after the fees have moved.
+const OWN_RIVAL_MS: u64 = 5 * 60_000;
+
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// A request of this module that waits for its answer.
@@ -293,7 +296,7 @@ impl Engine {
         let is_due = now.mono_ms >= since + patience
             && self.signing_stopped(now).is_none()
             && self.state.attempt(&attempt.built.id).is_none()
-            && rivals.iter().all(|it| it.by != *own)
+            && rivals.iter().all(|it| it.by != *own || now.wall_ms >= it.time_ms + OWN_RIVAL_MS)
             // Proposals must not pile up while the store is unavailable.
             && self.unwritten_ms(now) < TURN_MS;
         if is_due && self.attempts.begin(now, Step::Propose(first)) {

@@ -18,7 +18,7 @@ use crate::payments::{DUST, btc};
 use crate::transaction::{
     FIXED_OUTPUTS, MAX_DEPOSITS, MAX_NONCES, Parameters, payment_of, total, txid_of, vsize,
 };
-use crate::view::{Anchor, Trail, View};
+use crate::view::{Anchor, Coin, Trail, View};
 
 /// The lowest target, which is 2 sat/vB. Every node relays half of it.
 pub const LEAST_RATE: u64 = 2_000;
@@ -96,8 +96,11 @@ impl Planner {
         };
         self.since = complete().map(since).collect();
         if let Some(trail) = view.trail(work, &work.rules) {
-            plan.start =
-                (trail.anchor != Anchor::Missing).then(|| work.rules.chain().start.clone());
+            let is_final = |coin: &Coin| view.depth(coin.mined.height) >= needed.into();
+            let exists = trail.last.is_some()
+                || trail.anchor != Anchor::Missing
+                    && view.coins.get(&trail.coin).is_some_and(is_final);
+            plan.start = exists.then(|| work.rules.chain().start.clone());
             let rivals = open
                 .iter()
                 .copied()
@@ -142,7 +145,7 @@ impl Planner {
             wait(plan, all, Cause::Account, detail);
             return None;
         }
-        let first = work.items.get(&trail.nonce).filter(|it| it.is_ready)?;
+
         let anchor = view.coins.get(&trail.coin)?;
         let confirmations = u64::from(work.rules.chain().confirmations);
         // Only the trustees can replace an anchor of their own, but the root is anybody's deposit.
@@ -160,6 +163,7 @@ impl Planner {
             );
             return None;
         }
+        let first = work.items.get(&trail.nonce).filter(|it| it.is_ready)?;
         let best = rivals.iter().rfind(|it| it.is_complete());
         let next = Next {
             work,
