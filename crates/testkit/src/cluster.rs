@@ -16,8 +16,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Choice, Domain, NodeId, PublicKey, Rules, TxId, Value};
 
 use crate::CHAINS;
-use crate::multisig::real_approval;
-use crate::scheme::{FakeVerifier, fake_approval, fake_key, fake_signature};
+use crate::scheme::{FakeVerifier, fake_approval, fake_key, fake_signature, real_approval};
 
 /// A time to start tests at: milliseconds since the Unix epoch, in November 2026.
 pub const NOW: u64 = 1_795_000_000_000;

@@ -3,19 +3,17 @@
 //! The account recovers its keys from the member records, so the chain keys are real secp256k1 keys.
 //! As in the rest of the fake scheme, a secret key follows from its public name.
 
-use bitcoin::secp256k1::{Message, Secp256k1, SecretKey};
 use bitcoin::{OutPoint, ScriptBuf, WPubkeyHash, hashes::Hash as _};
 use prost::Message as _;
 use quorate_bitcoin_rules::{digests, txid_of};
-use quorate_ethereum_rules::ChainAddress;
 use quorate_protocol::Value;
 use quorate_protocol::attempt::{Attempt, Draft};
-use quorate_protocol::chain_key::keccak;
 use quorate_protocol::statement::{AttemptBody, AttemptSignatureBody};
 use quorate_protocol::wire::{
     BitcoinPayment, ChainKind, ChainTarget, PayloadEncoding, SignedStatement,
 };
 
+use crate::scheme::sign;
 use crate::{Cluster, Options, data};
 
 const NETWORK: &str = "regtest";
@@ -33,20 +31,6 @@ pub fn bitcoin_payment(payee: u8, satoshis: u64) -> Value {
         network: NETWORK.into(),
     };
     data(&payment.encode_to_vec())
-}
-
-/// Signs a digest, and returns r, s and v.
-fn sign(signer: &ChainAddress, digest: [u8; 32]) -> Vec<u8> {
-    let secret = SecretKey::from_slice(blake3::hash(&signer.0).as_bytes()).expect("a valid key");
-    let (id, compact) = Secp256k1::signing_only()
-        .sign_ecdsa_recoverable(&Message::from_digest(digest), &secret)
-        .serialize_compact();
-    [&compact[..], &[27 + id.to_i32() as u8]].concat()
-}
-
-/// An approval from which the public key can be recovered.
-pub(crate) fn real_approval(signer: &ChainAddress, message: &[u8]) -> Vec<u8> {
-    sign(signer, keccak(&[message]))
 }
 
 impl Options {

@@ -2,10 +2,10 @@
 
 use std::cell::RefCell;
 
+use bitcoin::secp256k1::{Message, Secp256k1, SecretKey};
 use quorate_ethereum_rules::ChainAddress;
+use quorate_protocol::chain_key::keccak;
 use quorate_protocol::{Domain, PublicKey, Verifier};
-
-use crate::multisig::real_approval;
 
 /// How many signatures each thread remembers: every node of a cluster in one process
 /// verifies the same ones.
@@ -131,6 +131,20 @@ pub fn fake_approval(signer: &ChainAddress, message: &[u8]) -> Vec<u8> {
     let mut approval = vec![0; 65];
     hasher.finalize_xof().fill(&mut approval);
     approval
+}
+
+/// Signs a digest with a real secp256k1 key, and returns r, s and v.
+pub(crate) fn sign(signer: &ChainAddress, digest: [u8; 32]) -> Vec<u8> {
+    let secret = SecretKey::from_slice(blake3::hash(&signer.0).as_bytes()).expect("a valid key");
+    let (id, compact) = Secp256k1::signing_only()
+        .sign_ecdsa_recoverable(&Message::from_digest(digest), &secret)
+        .serialize_compact();
+    [&compact[..], &[27 + id.to_i32() as u8]].concat()
+}
+
+/// An approval from which the public key can be recovered.
+pub(crate) fn real_approval(signer: &ChainAddress, message: &[u8]) -> Vec<u8> {
+    sign(signer, keccak(&[message]))
 }
 
 #[cfg(test)]

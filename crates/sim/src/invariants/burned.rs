@@ -14,6 +14,8 @@ use quorate_protocol::{Choice, NodeId, Value};
 
 use super::limited::limited_amount;
 use super::{banned_by, honest_store};
+use crate::plan::Act;
+use crate::plan::bitcoin::BitcoinAct;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -72,6 +74,14 @@ impl Invariant for Burned {
 
 /// All honest clients that asked, asked for one value, and no policy refuses a direct vote for it.
 fn agree(world: &World, ballot: &Ballot) -> bool {
+    // A trustee that has paused does not agree, and its node abstains.
+    let has_paused = world.plan().steps.iter().any(|step| match step.act {
+        Act::Bitcoin(BitcoinAct::Pause { node, .. }) if !world.is_liar_member(node) => {
+            let vote = ballot.votes.get(world.node_id(node));
+            vote.is_some_and(|it| it.vote.body.choice == Choice::Abstention)
+        }
+        _ => false,
+    });
     let clients = world.clients().iter();
     let clients = clients.filter(|client| !world.is_liar_member(client.node));
     let clients = clients.filter(|client| client.tx.id() == ballot.tx_id);
@@ -84,5 +94,5 @@ fn agree(world: &World, ballot: &Ballot) -> bool {
             return false;
         }
     }
-    first.is_some_and(|value| limited_amount(value).is_none())
+    !has_paused && first.is_some_and(|value| limited_amount(value).is_none())
 }

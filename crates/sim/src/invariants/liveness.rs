@@ -4,6 +4,7 @@
 //!
 //! This needs the assumptions `store`, `trustees` and `progress`. After a change of the rules it also
 //! needs `endpoints` and `upgraded`, and the reason for a failure is checked under `finality`.
+//! On Bitcoin, all progress after a change of the rules needs `finality`.
 
 use std::collections::BTreeMap;
 

@@ -11,7 +11,7 @@ use quorate_protocol::ballot::{Ballot, is_aborted};
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::state::WITH_SETTINGS;
 use quorate_protocol::wire::BallotState;
-use quorate_protocol::{Choice, NodeId};
+use quorate_protocol::{Choice, NodeId, Rules};
 use quorate_testkit::{Cluster, FakeVerifier, ops};
 
 use super::{Due, World};
@@ -27,6 +27,8 @@ pub(super) struct Epochs {
     wanted: VecDeque<Act>,
     /// A new root for Bitcoin, which goes before those changes.
     pub(super) start: Option<String>,
+    /// The rules that the trustees want now. They are kept, because deriving an account is slow.
+    next: Option<Arc<Rules>>,
     looking: bool,
     /// Before this time nobody proposes, or votes on the same try, again.
     patient_until: u64,
@@ -77,6 +79,8 @@ impl World {
         let mut ballots = self.store.views[0].state().ballots();
         able.len() >= self.rules().threshold()
             && !self.pbft_may_stall()
+            // Assumption `finality`: no new attempt can spend an earlier address or an earlier root.
+            && (self.bitcoin.is_none() || self.rules().epoch() == 1 || self.broken_ms().is_none())
             && self.plan.liars.len() < self.least_threshold()
             // Assumption `upgraded`: only former members could observe an old result that is undone.
 && (self.rules().epoch() == 1 || self.undone_ms.is_none() || self.is_upgraded())
@@ -104,7 +108,7 @@ impl World {
     }
 
     pub(super) fn want_start(&mut self, start: String) {
-        self.epochs.start = Some(start);
+        (self.epochs.start, self.epochs.next) = (Some(start), None);
         if !self.epochs.looking {
             self.pursue_rules();
         }
@@ -136,15 +140,24 @@ impl World {
         )
     }
 
+    fn wanted_rules(&mut self, view: usize) -> Option<Arc<Rules>> {
+        if self.epochs.next.is_none() {
+            let document = self.wanted_document(view)?;
+            let next = self.cluster.rules().proposed(&document, &FakeVerifier);
+            self.epochs.next = next.ok().map(Arc::new);
+        }
+        self.epochs.next.clone()
+    }
+
     /// Proposes, or votes, or waits.
     pub(super) fn pursue_rules(&mut self) {
         self.epochs.looking = self.wants_rules();
         let view = self.largest_view();
-        let Some(document) = self.wanted_document(view) else {
+        if !self.epochs.looking {
             return;
-        };
+        }
         self.schedule(LOOK_MS, Due::Rules);
-        let Ok(next) = self.cluster.rules().proposed(&document, &FakeVerifier) else {
+        let Some(next) = self.wanted_rules(view) else {
             self.epochs.wanted.pop_front();
             return;
         };
@@ -179,7 +192,9 @@ impl World {
         let serves = |i: &usize| self.places[*i].engine().is_some_and(Engine::is_in_service);
         let serving: Vec<_> = members.into_iter().filter(serves).collect();
         if let Some(place) = self.rng.choice(serving) {
-            let act = OperatorAct::Propose { document };
+            let act = OperatorAct::Propose {
+                document: next.document().to_vec(),
+            };
             self.request(place, |request| Event::Operate { request, act });
         }
     }
@@ -190,7 +205,7 @@ impl World {
             true => self.epochs.start = None,
             false => drop(self.epochs.wanted.pop_front()),
         }
-        self.cluster = cluster;
+        (self.cluster, self.epochs.next) = (cluster, None);
         self.epochs.patient_until = 0;
         self.schedule(0, Due::Epoch);
     }

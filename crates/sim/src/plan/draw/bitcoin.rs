@@ -44,6 +44,17 @@ impl Draw {
         for kind in plan.liars.values_mut() {
             *kind = self.pick(&[*kind, LiarKind::Spoiler, LiarKind::Spoiler]);
         }
+        // A node that restarted during the night would have to be simulated for a whole day.
+        if let Some(night) = plan
+            .steps
+            .iter()
+            .position(|it| matches!(it.act, Act::Sleep { .. }))
+        {
+            plan.steps[night..]
+                .iter_mut()
+                .for_each(|it| it.at_ms += SPAN_MS);
+            plan.calm_ms += SPAN_MS;
+        }
         self.adapt_faults(plan);
         for acts in self.bitcoin_acts(plan) {
             let at_ms = self.rng.u64(0..SPAN_MS);
@@ -92,7 +103,7 @@ impl Draw {
                     }
                 }
                 // Their times depend on other steps.
-                Act::Crash { .. } | Act::Pause { .. } | Act::Sleep { .. } => continue,
+                Act::Crash { .. } | Act::Pause { .. } => continue,
                 _ => {}
             }
             if act.is_fault() && *at_ms < SPAN_MS {
