@@ -5,7 +5,7 @@ use quorate_engine::{Caller, Event, Handed, OperatorAct, Reject, Submit, Trust, 
 use quorate_protocol::Choice;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct::{self, Approve, Decline, Request, Unspecified, Withdraw};
-use quorate_protocol::wire::{BallotState, Paused};
+use quorate_protocol::wire::{BallotState, ChainOutcome, Paused};
 use quorate_sim::plan::{Act, Disk};
 use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, NOW, Options, number, tx};
@@ -411,14 +411,13 @@ fn a_trustee_that_starts_to_abstain_is_noticed_and_nobody_else() {
 
 #[test]
 fn only_a_person_approves_a_replacement() {
-    let mut world = ByHand::new(Cluster::with(
-        1,
-        1,
-        Options::default().bitcoin().times(10_000, 100, 1_000),
-    ));
+    let options = Options::default().bitcoin().times(10_000, 100, 1_000);
+    // No invariant watches, because the failure below is faked.
+    let mut world = ByHand::watched_by(Cluster::with(1, 1, options), Vec::new());
+    world.start(0);
+    world.run(2_000);
     let (failed, id) = (tx("x"), tx("replace:x"));
-    // The account cannot afford this, so the cancellation wins.
-    let value = quorate_testkit::bitcoin_payment(1, 2_000_000_000_000_000);
+    let value = quorate_testkit::bitcoin_payment(1, 1_000);
     let say = |world: &mut ByHand, client: &str, act, value: &quorate_protocol::Value| {
         let said = RequestBody::new(act, id.clone(), value.clone(), NOW + 600 * MINUTE);
         let call = world.operate(0, OperatorAct::Request(said, client.into()));
@@ -438,7 +437,22 @@ fn only_a_person_approves_a_replacement() {
             tx_id: failed.clone(),
         },
     );
+    world.run(2_000);
+    world.chain_away(true);
+    world.run(1_000);
+    let reserved = world
+        .log()
+        .ballot(&failed)
+        .unwrap()
+        .reservation
+        .as_ref()
+        .unwrap();
+    let seen = world
+        .cluster
+        .observation(0, &failed, reserved, ChainOutcome::Cancelled);
+    world.write(0, &quorate_testkit::ops::conclude(&failed, vec![seen]));
     world.until(|it| it.state(&failed) == Some(BallotState::Failed));
+    world.run(500);
 
     let other = quorate_testkit::bitcoin_payment(2, 1_000);
     assert!(say(&mut world, "ann", Request, &other).contains("the same payee"));

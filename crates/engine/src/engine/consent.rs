@@ -193,8 +193,8 @@ impl Engine {
         let rule = |clients| self.with_case(now_ms, asked, clients, |case| policy.rule(case));
         let clients = consent.clients();
         let mut ruling = rule(Some(&clients));
-        let lacks_person = self.is_replacement(asked.0) && !consent.has_person();
-        if lacks_person && *ruling.verdict == Verdict::Approve {
+        let is_replacement = self.is_replacement(asked.0);
+        if is_replacement && *ruling.verdict == Verdict::Approve {
             ruling.verdict = &Verdict::Allow;
         }
         let mut view = policy.view(ruling);
@@ -219,7 +219,7 @@ impl Engine {
                 _ => Grant::No,
             },
         };
-        if lacks_person && !matches!(grant, Grant::No | Grant::Never) {
+        if is_replacement && !consent.has_person() && !matches!(grant, Grant::No | Grant::Never) {
             view.message += ". It replaces a failed payment, so a person must approve it";
             return Some((Grant::Wanting, view));
         }
