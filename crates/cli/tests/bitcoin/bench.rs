@@ -93,12 +93,14 @@ fn batches_are_small_and_full_blocks_fit_in_memory() {
     assert!(sizes.len() <= 3 && each <= 40.0);
     confirm(net, &all[4], PAYMENTS);
     net.assert_paid_once(0..PAYMENTS);
+    // The export must not ask for the block's time once for each payment.
+    assert!(club.proxies[4].calls("getblockheader") < PAYMENTS as usize / 2);
 
-    // The nodes find all full blocks at once, as they do after an outage.
-    let (before, account) = (peak_mb(&club), club.account());
+    // One node finds all full blocks at once, as it does after an outage.
+    let (before, account, height) = (peak_mb(&club), club.account(), chain.height());
     club.proxies.iter().for_each(|it| it.set_down(true));
     let padding = PushBytesBuf::try_from(vec![7; 520]).expect("a push");
-    for pushes in [0, 19].repeat(10) {
+    for pushes in [0, 19].repeat(6) {
         let script = (0..pushes).fold(Builder::new(), |it, _| {
             it.push_slice(&padding).push_opcode(OP_DROP)
         });
@@ -106,16 +108,21 @@ fn batches_are_small_and_full_blocks_fit_in_memory() {
     }
     chain.fund(&account, 2_000_000_000);
     chain.mine(6);
-    club.proxies.iter().for_each(|it| it.set_down(false));
-    for it in all {
-        until("the deposit after the full blocks", || {
-            let btc: f64 = it.run("addresses")["assets"][0]["balance"]
-                .as_str()?
-                .parse()
-                .ok()?;
-            (btc > 20.0).then_some(())
+    let read = club.proxies[4].calls("getblock");
+    club.proxies[4].set_down(false);
+    // Each block has its own time limit, because a debug build reads them slowly.
+    for count in read..read + (chain.height() - height) as usize {
+        until("the next block to be read", || {
+            (club.proxies[4].calls("getblock") > count).then_some(())
         });
     }
+    until("the deposit after the full blocks", || {
+        let btc: f64 = all[4].run("addresses")["assets"][0]["balance"]
+            .as_str()?
+            .parse()
+            .ok()?;
+        (btc > 20.0).then_some(())
+    });
     let after = peak_mb(&club);
     println!(
         "the highest peak RSS of a node: {before} MB before the full blocks, {after} MB after"

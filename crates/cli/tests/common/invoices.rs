@@ -134,9 +134,7 @@ pub(crate) fn pay_through_faults<N: Network>(
     all[4].until("info", "signing_stopped");
     check(&all[4], 4, "a lost disk");
     if awaits_quarantine {
-        until("the quarantine to end", || {
-            (!all[4].run("info").to_string().contains("signing_stopped")).then_some(())
-        });
+        all[4].until_ready_says(r#""ready":true"#);
         all.swap(3, 4);
         nodes.swap(3, 4);
     }

@@ -52,6 +52,8 @@ pub(crate) struct Bitcoin {
     refusals: Mutex<BTreeMap<AttemptId, String>>,
     /// The heights of the transactions that [`Chain::take_transactions`] has yet to return.
     found: Mutex<BTreeMap<AttemptId, u64>>,
+    /// The height and the time of the final block that was last asked for. Many payments share it.
+    block_time: Mutex<Option<(u64, u64)>>,
     /// The follower ends when this is dropped.
     _tasks: JoinSet<()>,
 }
@@ -88,6 +90,7 @@ impl Bitcoin {
             signatures: Mutex::default(),
             refusals: Mutex::default(),
             found: Mutex::default(),
+            block_time: Mutex::default(),
             _tasks: JoinSet::from_iter([follower.run(demands)]),
         })
     }
@@ -351,8 +354,13 @@ impl Chain for Bitcoin {
     }
 
     async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
+        if let Some((_, time_ms)) = locked(&self.block_time).filter(|it| it.0 == number) {
+            return Ok(time_ms);
+        }
         let header = self.rpc.header(self.rpc.hash_at(number).await?).await?;
-        Ok(u64::from(header.time) * 1_000)
+        let time_ms = u64::from(header.time) * 1_000;
+        *locked(&self.block_time) = Some((number, time_ms));
+        Ok(time_ms)
     }
 
     fn expect_owners(&self, owners: Ownership) {
