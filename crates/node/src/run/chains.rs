@@ -18,7 +18,7 @@ pub(crate) fn open_chain(
 ) -> Result<Arc<dyn Chain>, StartError> {
     Ok(config.chain.provider(rules).open(Setup {
         data_dir: Some(&config.node.data_dir),
-        submits: config.chain.submit,
+        submits: config.chain.submits(rules),
         approver: keys.chain.clone(),
         wallet: keys.wallet.clone(),
         ..read_only(config, rules)
@@ -63,7 +63,7 @@ pub async fn with_wallet<'a>(
     }
     Ok(Setup {
         wallet,
-        submits: config.chain.submit,
+        submits: config.chain.submits(rules),
         ..read_only(config, rules)
     })
 }

@@ -24,7 +24,7 @@ pub fn open_keys(config: &Config, rules: &Rules) -> Result<Keys, StartError> {
         vote: sources.vote.as_ref().map(vote).transpose()?,
         node: sources.node.statement_key(&member.node_key, state)?,
         chain: approver.map(chain).transpose()?,
-        wallet: if config.chain.submit {
+        wallet: if config.chain.submits(rules) {
             open_wallet(config, rules)?
         } else {
             None

@@ -39,7 +39,10 @@ fn certificates(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {
 }
 
 fn chain(config: &Config, rules: &Rules) -> Result<(), StartError> {
-    Ok(config.chain.provider(rules).rehearse(config.chain.submit)?)
+    Ok(config
+        .chain
+        .provider(rules)
+        .rehearse(config.chain.submits(rules))?)
 }
 
 fn stores(config: &Config, rules: &Arc<Rules>) -> Result<(), StartError> {
