@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_bitcoin_rules::{Account, DUST, LEAST_RATE, btc, root_of};
+use quorate_bitcoin_rules::{Account, Coin, DUST, LEAST_RATE, btc, root_of};
 use quorate_chain::{ChainError, Finding, Setup, check_keys};
 use quorate_protocol::Rules;
 
@@ -151,7 +151,7 @@ async fn coins(
                 None => Finding::new(
                     "root",
                     Ok(format!(
-                        "the coin {at} is not unspent, as after any payment; `quorate doctor` checks the anchor"
+                        "the coin {at} has been spent, as by any payment; only `quorate doctor` checks that the anchor exists"
                     )),
                 ),
                 found => Finding::new("root", judge_root(named, found)),
@@ -159,13 +159,15 @@ async fn coins(
         }
     };
     let script = script_of(rules);
+    let is_own = |it: &Coin| it.spent.is_none() && Some(&it.script) == script.as_ref();
+    let is_empty = root_of(rules).is_some()
+        && view
+            .as_ref()
+            .is_some_and(|it| it.is_complete && !it.coins.values().any(is_own));
     let money = view.map_or(
         "counting it takes too long here: see `quorate info`".into(),
         |view| {
-            let own = view
-                .coins
-                .into_values()
-                .filter(|it| it.spent.is_none() && Some(&it.script) == script.as_ref());
+            let own = view.coins.into_values().filter(is_own);
             format!(
                 "{} at {}",
                 btc(own.map(|it| it.satoshis).fold(0, u64::saturating_add)),
@@ -173,7 +175,11 @@ async fn coins(
             )
         },
     );
-    let mut all = vec![root, Finding::new("money", Ok(money))];
+    let money = match is_empty {
+        true => Finding::warning("money", format!("{money}, so nothing can be paid")),
+        false => Finding::new("money", Ok(money)),
+    };
+    let mut all = vec![root, money];
     for at in &settings.coins {
         if rpc.unspent(*at).await?.map(|it| it.script) != script {
             all.push(Finding::warning(

@@ -193,8 +193,11 @@ impl Recovery for CoinRecovery<'_> {
             Unsigned {
                 hash: tx.compute_txid().to_string(),
                 summary: format!(
-                    "the coin {first} and {more} more on the network {network}, with a fee of {} \
-                     ({rate} sat/vB)",
+                    "{} on the network {network}, with a fee of {} ({rate} sat/vB)",
+                    match more {
+                        0 => format!("the coin {first}"),
+                        _ => format!("the coin {first} and {more} more"),
+                    },
                     btc(it.fee)
                 ),
                 messages: it.digests.iter().map(Vec::from).collect(),

@@ -152,7 +152,7 @@ impl Standing {
             let (needs, has) = (btc(needs), btc(has));
             let why = format!(
                 "the payment needs {needs} with its fee and change, but the account can spend \
-                 {has}: send a deposit first, or all later payments will wait"
+                 {has}: send a deposit first"
             );
             ("INSUFFICIENT_FUNDS", why)
         } else {
@@ -204,7 +204,7 @@ impl Standing {
                 let sum = btc(coins.map(|it| it.satoshis).reduce(u64::saturating_add)?);
                 Some(format!(
                     "{sum} is at the old address {address}, where removed keys still count: move \
-                     it with `quorate chain recover plan --epoch {epoch}`"
+                     it with `quorate chain recover plan --epoch {epoch} --config FILE --to ADDRESS`"
                 ))
             });
         let dropped = scan.dropped_from.map(|height| {

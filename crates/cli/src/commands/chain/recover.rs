@@ -169,8 +169,13 @@ async fn sign(args: SignArgs, out: Out) -> Outcome {
     file.signatures.insert(name.clone(), signatures);
     let path = args.output.unwrap_or(args.file);
     file.write(&path)?;
+    let next = if file.signatures.len() < rules.threshold() {
+        "the next trustee, or to "
+    } else {
+        ""
+    };
     out.line(format!(
-        "Signed as {name}. {} has {} of {} signatures. Pass it to the next trustee, or to whoever runs `quorate chain recover send`.",
+        "Signed as {name}. {} has {} of {} signatures. Pass it to {next}whoever runs `quorate chain recover send`.",
         path.display(),
         file.signatures.len(),
         rules.threshold()
@@ -245,7 +250,7 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
         "docs/guides/withdraw.md"
     };
     out.line(format!(
-        "Repeat this command when the block is final. Pending payments can survive a recovery, so \
+        "Until its block is final, repeat this command to check it. Pending payments can survive a recovery, so \
          read {page} before you refill the account or pay them by other means."
     ));
     let mut report = report(&file);

@@ -115,7 +115,7 @@ pub(super) struct SignArgs {
     pub(super) output: Option<PathBuf>,
 
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(long, short)]
     pub(super) yes: bool,
 
     #[command(flatten)]

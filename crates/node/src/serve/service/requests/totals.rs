@@ -91,10 +91,7 @@ pub(super) async fn totals(
                 let (has, mut needs, committed) =
                     (write(*balance), write(sum.units), write(sum.committed));
                 if kept > 0 {
-                    needs += &format!(
-                        ", and about {} for the fee and the least balance,",
-                        write(kept)
-                    );
+                    needs += &format!(", and about {} for the fee and the change,", write(kept));
                 }
                 let message = format!(
                     "the account has {has} {symbol}, but this needs {needs} in addition to the \
