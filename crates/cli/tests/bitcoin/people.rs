@@ -211,10 +211,8 @@ impl People {
         has(&self.says("status replace:big"), &["needs 1 more approval"]);
         run(&self.home, "approve replace:big --yes");
         self.until_state("replace:big", "CONFIRMED");
-        assert_eq!(
-            run(&self.home, "request --replace big --yes")["already_paid"],
-            1
-        );
+        let again = ["request", "--replace", "big", "--yes", "--json"];
+        assert_eq!(self.home.run(&again).expect(0).json()["already_paid"], 1);
         assert_eq!(self.chain.received(&payee), [6_000_000_000]);
         assert!(!self.says("doctor").contains("FAILED"));
     }
