@@ -273,7 +273,7 @@ fn a_broken_or_missing_file_and_a_pause_survive_kill_9() {
 
     let paused = home.run(&["pause", "--reason", "a stolen laptop"]);
     let said = paused.expect(0).stdout;
-    assert!(said.contains("until 1 of its 1 trustees"), "{said}");
+    assert!(said.contains("when 1 of its 1 trustees"), "{said}");
     std::fs::remove_file(&path).expect("a file");
     signal(dev.pid(1), "KILL");
     let state = until_policy(home, "node1", |it| it["mode"] == "UNUSABLE");

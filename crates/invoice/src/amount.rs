@@ -158,6 +158,28 @@ pub fn plain(digits: &str, power: i32) -> String {
     }
 }
 
+/// Whether a word is `sat` or its plural.
+pub fn is_sat(word: &str) -> bool {
+    word.eq_ignore_ascii_case("sat") || word.eq_ignore_ascii_case("sats")
+}
+
+/// Refuses an amount such as `600.000` for a unit without decimals, which [`read`] takes as 600.
+///
+/// # Errors
+/// A human-readable reason.
+pub fn check_whole(text: &str, symbol: &str) -> Result<(), String> {
+    let written: Written = text.parse()?;
+    let Some((point, comma)) = written.ambiguity() else {
+        return Ok(());
+    };
+    let large = if text.contains(',') { point } else { comma };
+    Err(format!(
+        "{} is ambiguous, and {symbol} has no decimals. Write only digits: {large} if the \
+         separator groups thousands",
+        quoted(text.trim())
+    ))
+}
+
 /// Checks that the currency beside an amount is that of the asset, so that $100 never pays 100 ETH.
 ///
 /// # Errors
@@ -167,6 +189,7 @@ pub fn check_unit(unit: &str, symbol: &str) -> Result<(), String> {
     let fits = |word: &str| {
         let currency = CURRENCIES.iter().find(|(names, _)| names.contains(&word));
         word == asset
+            || is_sat(word) && is_sat(symbol)
             || currency.is_some_and(|(_, parts)| parts.iter().any(|it| asset.contains(it)))
     };
     match unit.to_uppercase().split_whitespace().all(fits) {
@@ -311,6 +334,14 @@ mod tests {
             }
         }
         assert_eq!(write(1_250_500_000, 6), "1250.50");
+    }
+
+    #[test]
+    fn a_unit_without_decimals_takes_no_doubtful_separator() {
+        for text in ["600.000", "600,000 sats"] {
+            assert!(check_whole(text, "sat").unwrap_err().contains("600000"));
+        }
+        assert_eq!(check_whole("1,600,000", "sat"), Ok(()));
     }
 
     #[test]

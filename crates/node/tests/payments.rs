@@ -212,7 +212,7 @@ async fn what_the_chain_reports_is_told_where_people_look() {
     soon("not ready", wrong).await.unwrap();
     let (status, body) = get(nodes[0].health_addr().unwrap(), "/ready").await;
     assert!(
-        status == 503 && body.contains("Votes are still accepted"),
+        status == 503 && body.contains("does not approve or send payments"),
         "{body}"
     );
     let samples = Samples::of(&nodes[0]).await;

@@ -23,6 +23,11 @@ pub fn is_paid(payment: &Payment) -> bool {
     ["THRESHOLD_REACHED", "SUBMITTED", "CONFIRMED"].contains(&&*payment.status)
 }
 
+/// Whether this very value is decided but not yet confirmed, so that it can still fail.
+pub fn is_unconfirmed(payment: &Payment) -> bool {
+    is_paid(payment) && payment.status != "CONFIRMED"
+}
+
 /// The hash that block explorers know, once the node has found it.
 pub fn transaction_hash(submission: &Submission) -> Option<String> {
     match (&submission.transaction_hash, &submission.chain_tx_hash) {
@@ -79,8 +84,10 @@ pub struct Skipped {
 pub struct Answered {
     /// The requests whose answers are in the replicated log.
     pub recorded: Vec<Payment>,
-    /// How many the other trustees had paid before this trustee could approve them.
+    /// How many the other trustees had decided before this trustee could approve them.
     pub paid: usize,
+    /// How many of those are not yet confirmed.
+    pub unconfirmed: usize,
     /// The ids that the trustee's policy holds, each with what it waits for.
     pub held: Vec<(String, String)>,
     /// The answers that had no effect.
@@ -185,7 +192,9 @@ impl Session<'_> {
                         if act == RequestAct::Approve
                             && result.payment.as_ref().is_some_and(is_paid) =>
                     {
-                        all.paid += 1
+                        all.paid += 1;
+                        all.unconfirmed +=
+                            usize::from(result.payment.as_ref().is_some_and(is_unconfirmed));
                     }
                     Some(error) => all.skipped.push(Skipped {
                         tx_id,

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use quorate_invoice::amount::check_unit;
+use quorate_invoice::amount::{check_unit, doubt, is_sat};
 use quorate_invoice::{id, quoted};
 use quorate_protocol::TxId;
 use quorate_protocol::wire::request_item::What;
@@ -282,6 +282,21 @@ impl Reader<'_> {
         if currency.is_some_and(|it| !asset.contains("0x") && check_unit(&it.text, &asset).is_err())
         {
             self.warn("AMBIGUOUS_AMOUNT", line, "has a currency that is not its asset. The amount is paid in the asset, without a conversion");
+        }
+        let heading = columns.text(self.layout.header, "amount");
+        let words = || heading.split(|it: char| !it.is_alphabetic());
+        let in_sat = words().any(is_sat);
+        let in_btc = words().any(|it| it.eq_ignore_ascii_case("BTC"));
+        if in_sat != in_btc && in_sat != is_sat(&asset) {
+            self.warn("AMBIGUOUS_AMOUNT", line, "has an asset that is not the unit in the heading of the amounts. The amount is paid in the asset, without a conversion");
+        }
+        // Keep the zeros of `600.000`, so that the node can refuse it. Only the node knows whether
+        // the asset is a unit without decimals or a token with the same symbol.
+        if is_sat(&asset)
+            && amount.parse::<u16>().is_ok_and(|it| it < 1000)
+            && doubt(columns.text(line, "amount")).is_some()
+        {
+            amount += ".000";
         }
         if asset.contains("0x") && !unit.is_empty() {
             // Only the node knows which currency the token at an address has.

@@ -64,6 +64,23 @@ fn errors_name_the_row_and_the_column() {
 }
 
 #[test]
+fn an_amount_in_sat_is_not_misread() {
+    assert_eq!(amount("id,payee,amount,asset\na,b,5000 sats,sat"), "5000");
+    assert_eq!(amount("id,payee,amount,asset\na,b,600.000,sat"), "600.000");
+    let options = Options {
+        headings: vec![("amount", "amount (sat)".into())],
+        ..Options::default()
+    };
+    for (asset, warns) in [("BTC", true), ("sats", false)] {
+        let said = told_with(
+            format!("id,payee,amount (sat),asset\na,b,30,{asset}"),
+            &options,
+        );
+        assert_eq!(said.contains("AMBIGUOUS_AMOUNT"), warns, "{said}");
+    }
+}
+
+#[test]
 fn no_exported_cell_is_a_formula() {
     let payment = Payment {
         tx_id: "-1".into(),

@@ -1,6 +1,8 @@
 //! `quorate give-up` records that a trustee wants to cancel a submitted payment. A cancellation is
 //! sent to the chain once t trustees have asked for it.
 
+use std::sync::OnceLock;
+
 use clap::Args;
 use quorate_wire::v1::{GiveUpRequest, GiveUpResponse};
 use serde_json::json;
@@ -39,10 +41,18 @@ pub(crate) struct GiveUpArgs {
 
 pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
     let tx_id = args.tx.tx_id();
+    let unknown = OnceLock::new();
     let act = async |target: &Target| {
         let tx_id = tx_id.clone();
         let request = GiveUpRequest { tx_id };
-        Client::connect(target)?.give_up(request).await
+        let answer = Client::connect(target)?.give_up(request).await;
+        if answer
+            .as_ref()
+            .is_err_and(|it| it.reason() == Some("UNKNOWN_TRANSACTION"))
+        {
+            unknown.get_or_init(|| ());
+        }
+        answer
     };
     let round = each(args.operator.targets()?, act).await;
     out.json_pretty(&json!({
@@ -57,6 +67,12 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
             "the payment may still be made until {tx_id} is FAILED. Follow it with `quorate \
              watch {tx_id} --until-final`"
         ));
+    } else if unknown.get().is_some() {
+        let hint = format!(
+            "only a SUBMITTED payment can be given up. If `quorate status {tx_id}` shows a request \
+             that still waits, each trustee that has approved it can run `quorate withdraw {tx_id}`"
+        );
+        return shown.map_err(|it| it.hint(hint));
     }
     shown
 }
@@ -69,7 +85,9 @@ fn told(answer: &GiveUpResponse) -> String {
         answer.acts_by.join(", ")
     );
     match answer.given_up {
-        true => format!("{count}; the cancellation is being sent to the chain"),
+        true => format!(
+            "{count}; the cancellation is approved, and `quorate status ID` shows what it waits for"
+        ),
         false => format!("request recorded; {count}"),
     }
 }

@@ -87,7 +87,7 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
     out.json_pretty(&json!({ "nodes": round.json("PauseResponse") }));
     round.shown(out, |_| {
         let needed = needed.get().map_or("enough", String::as_str);
-        format!("is paused. The cluster can still pay until {needed} trustees have paused")
+        format!("is paused. The cluster stops paying only when {needed} trustees are paused")
     })
 }
 

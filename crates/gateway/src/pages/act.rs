@@ -21,7 +21,7 @@ use quorate_protocol::{Choice, NodeId, Value};
 use serde::{Deserialize, Serialize};
 
 use super::words::{ballot_url, choice, warnings};
-use super::{Page, View, rules};
+use super::{Page, View, rules, settlement_of};
 use crate::error::Problem;
 
 #[derive(Deserialize)]
@@ -258,7 +258,7 @@ pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
                 p .notice.warn {
                     "When " (t) " trustees have approved, a cancellation competes with the payment for its nonce. "
                     "Until the ballot is FAILED the payment may still come. "
-                    @if rules.encoding() == quorate_protocol::wire::PayloadEncoding::EvmCall { "To repeat it, use only " code { "quorate vote --again" } ", which cannot pay twice." }
+                    @if settlement_of(&view.rules).is_some_and(|it| it.shares_markers()) { "To repeat it, use only " code { "quorate vote --again" } ", which cannot pay twice." }
                     @else { "Do not repeat it before then, and follow the advice on its page afterwards." }
                 }
             };

@@ -20,7 +20,7 @@ use super::act::vote_url;
 use super::words::{
     advice, badge, ballot_url, choice, copy, copyable, moment, outcome, payment_url, state, table,
 };
-use super::{Page, View, rules};
+use super::{Page, View, rules, settlement_of};
 use crate::access::Site;
 
 #[derive(Deserialize)]
@@ -61,6 +61,9 @@ pub(super) async fn page(
         .map(|(cluster_id, tx_id)| TraceId::of(&cluster_id, &tx_id).to_string())
         .unwrap_or_default();
     let encoding = view.summary().encoding();
+    // An attempt is itself the chain's transaction, so it has no second hash.
+    let has_own_hash =
+        settlement_of(&view.rules).is_some_and(|it| it.has_owners() && it.attempts().is_none());
     let file = format!("./v1/ballot/proof?tx_id={tx_id}");
     let main = html! {
         div #ballot data-live data-spoken={ (tx_id) " is " (state_name(ballot.state())) } {
@@ -103,7 +106,7 @@ pub(super) async fn page(
                                 (copy(&real, "hash"))
                             }
                         }
-                        @if matches!(encoding, PayloadEncoding::EvmCall | PayloadEncoding::EvmTemplate) {
+                        @if has_own_hash {
                             dt { "Safe's own hash" }
                             dd {
                                 @if submission.chain_tx_hash.is_empty() { "block " (submission.block_number) ", " }

@@ -33,6 +33,7 @@ pub(super) async fn submit(view: View, Form(form): Form<Pairs>) -> Result<Respon
     let Answered {
         recorded,
         paid,
+        unconfirmed,
         held,
         skipped,
     } = if intent.act == RequestAct::Request {
@@ -78,7 +79,7 @@ pub(super) async fn submit(view: View, Form(form): Form<Pairs>) -> Result<Respon
         table(["Id", "Reason"], all.iter().map(row))
     };
     let main = html! {
-        @if paid > 0 { p .notice { "The other trustees have paid " (count(paid, "request")) " in the meantime." } }
+        @if paid > 0 { p .notice { "The other trustees have " @if unconfirmed > 0 { "decided " } @else { "paid " } (count(paid, "request")) " in the meantime." } }
         @if !held.is_empty() {
             p .notice.warn { "Your policy holds " (count(held.len(), "request")) "." }
             (reasons(&held))

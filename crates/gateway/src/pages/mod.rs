@@ -33,6 +33,7 @@ use axum::routing::{get, post};
 use maud::{DOCTYPE, Markup, html};
 use prost::Message;
 use quorate_chains::CHAINS;
+use quorate_protocol::Settlement;
 use quorate_protocol::payment::PaymentFormat;
 use quorate_protocol::rules::chain_of;
 use quorate_protocol::wire::{
@@ -109,9 +110,14 @@ fn field<'a>(pairs: &'a Pairs, name: &str) -> &'a str {
 
 /// How the cluster writes payments. That cannot change after the genesis.
 fn payments_of(rules: &GetRulesResponse) -> Option<Arc<dyn PaymentFormat>> {
+    settlement_of(rules)?.payments()
+}
+
+/// The settlement of the genesis. Ask it only what a change of rules cannot alter.
+fn settlement_of(rules: &GetRulesResponse) -> Option<Arc<dyn Settlement>> {
     let genesis = &rules.rules.as_ref()?.links.first()?.document;
     let target = RulesDocument::decode(&**genesis).ok()?.chain?;
-    chain_of(&target, CHAINS)?.read(&target).ok()?.payments()
+    chain_of(&target, CHAINS)?.read(&target).ok()
 }
 
 /// The data that every page needs, gathered while one page is rendered.

@@ -127,7 +127,8 @@ causes! {
     AccountWrong, "account_wrong", "The paying account is not as the rules expect, so this node \
         does not approve or send payments. First check whether this node has missed a change of \
         rules: compare `quorate rules show` with the other trustees. Then follow the detail, and \
-        QuorateAccountWrong in docs/alerts.md. If the account's owners were changed, find out why \
+        QuorateAccountWrong in docs/alerts.md, which has the steps for each chain and for a lost \
+        anchor. If the account's owners were changed, find out why \
         before anybody changes them back, because that could restore a removed key.";
     EndpointsDisagree, "endpoints_disagree", "Find out which endpoint is right, for example by \
          asking a third one, and remove the wrong one from chain.endpoints. Votes are still \

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_protocol::TxId;
-use quorate_review::{Answered, Pick, Skipped, Source, exact, is_open, is_paid};
+use quorate_review::{Answered, Pick, Skipped, Source, exact, is_open, is_paid, is_unconfirmed};
 use quorate_wire::v1::{Payment, RequestAct};
 use serde_json::{Value, json};
 
@@ -185,11 +185,21 @@ fn to_json(report: &Answered, out: Out) -> Value {
     })
 }
 
+/// Counts decided payments for a summary. Only the confirmed ones are called paid.
+pub(super) fn already_paid(decided: usize, unconfirmed: usize) -> String {
+    let waiting = format!("{unconfirmed} already decided but not yet confirmed");
+    match (decided - unconfirmed, unconfirmed) {
+        (paid, 0) => format!("{paid} already paid"),
+        (0, _) => waiting,
+        (paid, _) => format!("{paid} already paid, {waiting}"),
+    }
+}
+
 /// Prints the summary, and fails if anything was skipped.
 fn finish(report: &Answered, out: Out, done: &str) -> Outcome {
     let paid = match report.paid {
         0 => String::new(),
-        paid => format!(", {paid} already paid"),
+        paid => format!(", {}", already_paid(paid, report.unconfirmed)),
     };
     let held = match report.held.len() {
         0 => String::new(),
@@ -229,6 +239,11 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
     )
     .await?;
     report.paid += plan.done.len();
+    report.unconfirmed += plan
+        .done
+        .iter()
+        .filter(|it| is_unconfirmed(&it.payment))
+        .count();
     report.skipped.splice(..0, plan.skipped.drain(..));
     let mut json = review::add_to(to_json(&report, out), &plan);
     json["held"] = report
@@ -257,4 +272,16 @@ async fn answer(which: &Which, act: (RequestAct, &str), done: &str, out: Out) ->
     show::print_table(out, &report.recorded);
     out.json_pretty(&to_json(&report, out));
     finish(&report, out, done)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::already_paid;
+
+    #[test]
+    fn only_a_confirmed_payment_is_called_paid() {
+        assert_eq!(already_paid(2, 0), "2 already paid");
+        assert!(!already_paid(1, 1).contains("paid"));
+        assert!(already_paid(3, 1).starts_with("2 already paid, 1 already decided"));
+    }
 }

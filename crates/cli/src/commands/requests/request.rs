@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args};
 use quorate_protocol::TxId;
 use quorate_protocol::request::MAX_LIFETIME_MS;
-use quorate_review::{Entry, Plan, Source, is_paid};
+use quorate_review::{Entry, Plan, Source, is_paid, is_unconfirmed};
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::request_item::What;
 use quorate_wire::v1::{Choice, PaymentOrder, RequestAct, RequestItem};
@@ -215,9 +215,11 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
         plan.done.iter().map(|it| &it.payment),
     );
     let paid = known.clone().filter(|it| is_paid(it)).count();
+    let unconfirmed = known.clone().filter(|it| is_unconfirmed(it)).count();
     let requested = (new.len() + known.len()).saturating_sub(created + paid);
     out.line(format!(
-        "{created} requested, {requested} already requested, {paid} already paid"
+        "{created} requested, {requested} already requested, {}",
+        super::answer::already_paid(paid, unconfirmed)
     ));
     if created > 0 {
         let which = match &args.file {

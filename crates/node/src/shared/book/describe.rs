@@ -51,6 +51,11 @@ impl Book {
             self.payee(order.payee.trim())?,
             self.known_asset(order.asset.trim())?,
         );
+        // Programs rely on how the amounts of tokens are read, so those only get a warning.
+        if asset.decimals == 0 && asset.token.is_none() {
+            amount::check_whole(&order.amount, &asset.symbol)
+                .map_err(|why| item_error("amount", "BAD_AMOUNT", why))?;
+        }
         let units = amount::read(&order.amount, &asset.symbol, asset.decimals);
         let units = units.map_err(|why| item_error("amount", "BAD_AMOUNT", why))?;
         if units == 0 {
