@@ -51,8 +51,8 @@ impl Book {
             self.payee(order.payee.trim())?,
             self.known_asset(order.asset.trim())?,
         );
-        // Programs rely on how the amounts of tokens are read, so those only get a warning.
-        if asset.decimals == 0 && asset.token.is_none() {
+        // Programs rely on how tokens and the ledger's assets are read, so those get only a warning.
+        if asset.decimals == 0 && asset.token.is_none() && rules.settlement().has_owners() {
             amount::check_whole(&order.amount, &asset.symbol)
                 .map_err(|why| item_error("amount", "BAD_AMOUNT", why))?;
         }
