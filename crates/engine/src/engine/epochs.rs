@@ -1,6 +1,7 @@
 //! Proposes changes of rules for this node's operator, and moves the engine into a new epoch. All
 //! streams are closed when an epoch ends, so both ends of a stream always use the same rules.
 
+use quorate_protocol::TxId;
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::OperatorActBody;
 use quorate_protocol::wire::log_message::Said;
@@ -56,6 +57,21 @@ impl Engine {
             self.alert(Alert::StoreTampering { detail });
         }
         false
+    }
+
+    /// Discards the aborts in hand, because the current members now sign for this ballot. After an
+    /// upgrade, that can happen long after their epoch began.
+    pub(super) fn superseded(&mut self, now: Now, tx_id: &TxId) {
+        if self.is_live()
+            && self
+                .state
+                .ballot(tx_id)
+                .is_some_and(|it| it.closers.is_some())
+        {
+            let local = self.local(now, tx_id);
+            (local.aborts, local.own_outcome, local.written) = Default::default();
+            self.touch(tx_id);
+        }
     }
 
     /// Why this node's keys do not count, if they do not.
@@ -159,14 +175,7 @@ impl Engine {
             self.out.push(Effect::Admit { node_id, welcome });
         }
         // Proofs are assembled again from the statements of the remaining members.
-        for (tx_id, local) in &mut self.locals {
-            if self
-                .state
-                .ballot(tx_id)
-                .is_some_and(|it| it.closers.is_some())
-            {
-                (local.aborts, local.own_outcome) = Default::default();
-            }
+        for local in self.locals.values_mut() {
             local.decisions.retain(|by, _| rules.keeps(before, by));
             local.aborts.retain(|by, _| rules.keeps(before, by));
             local.own_vote_mono = 0;

@@ -87,6 +87,8 @@ pub(super) struct Local {
     pub(super) alarm: Option<u64>,
     /// Finished, and only watched for a reorganisation.
     pub(super) afterwards: bool,
+    /// Whether the last look at the chain found nothing to correct.
+    pub(super) is_checked: bool,
     /// The journal was asked to remember its end.
     pub(super) end_persisted: bool,
 }

@@ -88,10 +88,14 @@ impl Engine {
         }
     }
 
-    /// Stops watching a collected ballot.
+    /// Stops watching a collected ballot, unless its result still has to be checked. After a long
+    /// outage, a ballot is collected before the node's first look at the chain.
     pub(super) fn unwatch(&mut self, tx_id: &TxId) {
         if self.state.ballot(tx_id).is_none()
-            && self.locals.get(tx_id).is_some_and(|it| it.is_idle())
+            && self
+                .locals
+                .get(tx_id)
+                .is_some_and(|it| it.is_idle() && (it.is_checked || !it.afterwards))
         {
             self.drop_local(tx_id);
         }
@@ -191,7 +195,9 @@ impl Engine {
             Sighting::Included { .. } => local.handover.seen(now, ballot),
             Sighting::Pending { .. } | Sighting::Unused { .. } | Sighting::Final { .. } => {}
         }
-        let Some(body) = observation_of(ballot, &seen) else {
+        let body = observation_of(ballot, &seen);
+        local.is_checked = body.is_none();
+        let Some(body) = body else {
             self.reports.forget(tx_id);
             return;
         };

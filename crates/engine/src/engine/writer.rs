@@ -14,6 +14,7 @@ use quorate_protocol::log::{first, next};
 use quorate_protocol::segment::{Head, Void, pack};
 
 use quorate_protocol::statement::{BatchBody, SignedHead};
+use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{
     BallotState, BoardEntry, LogBatch, LogMessage, SignedStatement, Supports,
@@ -309,6 +310,11 @@ impl Engine {
         for entry in &applied.entries {
             for event in &entry.events {
                 self.happened(now, event, entry);
+            }
+            if let Some(Op::Supersede(op)) = entry.op.as_ref().and_then(|it| it.op.as_ref())
+                && let Ok(tx_id) = TxId::new(&op.tx_id)
+            {
+                self.superseded(now, &tx_id);
             }
         }
         if protocol != self.state.protocol() && self.state.rules().epoch() > 1 {

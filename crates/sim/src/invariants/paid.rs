@@ -32,6 +32,8 @@ use crate::world::{NOTICED_MS, World};
 pub(super) struct Paid {
     /// By member and transaction: the nonces that it has approved.
     approved: BTreeMap<(usize, TxId), BTreeSet<u64>>,
+    /// The ballots for which an honest node has signed a decision.
+    decided: BTreeSet<TxId>,
     /// The nonces and payloads that any branch has reserved for each ballot.
     reserved: BTreeMap<TxId, Vec<(u64, Vec<u8>)>>,
     /// The strongest evidence of a failure that any branch has shown to clients.
@@ -141,7 +143,10 @@ impl Paid {
             }
             _ => return Ok(()),
         };
-        match self.is_paid_by_cluster(world, tx_id) && is_binding(world) {
+        // Two branches can give one nonce to two tries of a handover. Without an honest decision for
+        // this try, the chain has executed the other one.
+        let is_other_try = tx_id.is_rules() && !self.decided.contains(tx_id);
+        match self.is_paid_by_cluster(world, tx_id) && !is_other_try && is_binding(world) {
             true => Err(format!("{tx_id} is paid, although it has {evidence}")),
             false => Ok(()),
         }
@@ -236,6 +241,9 @@ impl Paid {
         let parsed = parse::<DecisionBody>(statement);
         let (_, body) = parsed.map_err(|error| error.to_string())?;
         let member = world.places()[place].member();
+        if !world.is_liar_member(member) {
+            self.decided.insert(body.tx_id.clone());
+        }
         let forgot = world.has_forgotten(member) && !honest_store(world);
         let Some(reservation) = body.reservation.filter(|_| !forgot) else {
             return Ok(());

@@ -296,7 +296,9 @@ impl World {
             return false;
         }
         if !self.is_live() && self.now >= self.plan.calm_ms + UNSURE_MS {
-            return true;
+            // An accusation may be on its way to the log.
+            return self.unexplained_refusal().is_none()
+                || self.now >= self.plan.calm_ms + 2 * UNSURE_MS;
         }
         let asking = self.clients.iter().any(|client| {
             !client.is_done() && !self.is_liar_member(client.node) && self.may_answer(client)
