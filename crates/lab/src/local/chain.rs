@@ -139,8 +139,13 @@ impl LocalChain {
             binary: software.needs(&format!("bin/{}", software.name()))?,
             args: Vec::new(),
             dir,
-            // anvil and geth write their chain to disk when they are asked to end.
-            end: "-TERM",
+            // anvil and geth write their chain to disk when they are asked to end. btcd keeps
+            // nothing, and never ends by itself once its directory has been deleted.
+            end: if software == Software::Bitcoin {
+                "-9"
+            } else {
+                "-TERM"
+            },
             not_for_it: &format!("{}_", software.name().to_uppercase()),
         };
         let (port, claim) = claim_port().map_err(|e| tool.cannot(&e))?;
