@@ -90,6 +90,8 @@ fn wrong_settings_are_named() {
     for (key, value, words) in [
         ("chain.max_fee", "'0.005'", "with its unit"),
         ("chain.fee_rate", "9000", "2 to 5000"),
+        ("chain.poll_ms", "1", "50"),
+        ("chain.scan_from", "'soon'", "number"),
         ("chain.coins", "['abc:1']", "TXID:VOUT"),
         (
             "keys.chain_signer_url",
