@@ -3,12 +3,13 @@
 //! invalidates every existing signature.
 
 use quorate_ethereum_rules::ChainAddress;
+use quorate_protocol::attempt::Draft;
 use quorate_protocol::proof::{Fact, verify};
 use quorate_protocol::rules::digest_of;
 use quorate_protocol::statement::{
-    AbortBody, AccusationBody, AddressBody, BatchBody, Body, BootBody, CheckpointBody,
-    DecisionBody, HeadBody, HelloBody, KeyRole, ObservationBody, OperatorActBody, PbftVoteBody,
-    ReportBody, RequestBody, VoteBody, bytes_to_sign, parse,
+    AbortBody, AccusationBody, AddressBody, AttemptBody, AttemptSignatureBody, BatchBody, Body,
+    BootBody, CheckpointBody, DecisionBody, HeadBody, HelloBody, KeyRole, ObservationBody,
+    OperatorActBody, PbftVoteBody, ReportBody, RequestBody, VoteBody, bytes_to_sign, parse,
 };
 use quorate_protocol::wire::{
     AbortReason, AccusationKind, ChainOutcome, OperatorActKind, PbftPhase, RequestAct, Reservation,
@@ -319,6 +320,19 @@ fn every_statement() {
     };
     walk.next("bob", &approval);
 
+    let draft = Draft {
+        nonces: 7..9,
+        parameters: vec![1, 2],
+    };
+    walk.next("carol", &AttemptBody { number: 1, draft });
+    let (attempt, signatures) = ([9; 32], vec![5; 64]);
+    walk.next(
+        "carol",
+        &AttemptSignatureBody {
+            attempt,
+            signatures,
+        },
+    );
     assert_eq!(walk.left.len(), 0, "vectors that nobody checks");
 }
 
