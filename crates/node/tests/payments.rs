@@ -40,6 +40,7 @@ impl Chain for Played {
     async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
         let mut world = self.world.lock().unwrap();
         match ask {
+            ChainAsk::Plan(_) | ChainAsk::Sign(_) => unreachable!("this chain has no attempts"),
             ChainAsk::Look { reservation, .. } => {
                 let sighting = |outcome: &ChainOutcome| Sighting::Final {
                     outcome: *outcome,
@@ -211,7 +212,7 @@ async fn what_the_chain_reports_is_told_where_people_look() {
     soon("not ready", wrong).await.unwrap();
     let (status, body) = get(nodes[0].health_addr().unwrap(), "/ready").await;
     assert!(
-        status == 503 && body.contains("Votes are still accepted"),
+        status == 503 && body.contains("does not approve or send payments"),
         "{body}"
     );
     let samples = Samples::of(&nodes[0]).await;

@@ -6,7 +6,7 @@ use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{
     AnswerRequestsRequest, AnswerResult, ApproveUnlessDeclinedRequest, CreateRequestsRequest,
     CreateRequestsResponse, ItemError, Payment, RequestAct, RequestItem, RequestName,
-    ReviewRequest, ReviewResponse,
+    ReviewRequest, ReviewResponse, Submission,
 };
 use tonic::{Code, Status};
 
@@ -21,6 +21,25 @@ pub fn is_open(payment: &Payment) -> bool {
 /// Whether this very value is paid, or is decided and on its way to the chain.
 pub fn is_paid(payment: &Payment) -> bool {
     ["THRESHOLD_REACHED", "SUBMITTED", "CONFIRMED"].contains(&&*payment.status)
+}
+
+/// Whether this very value is decided but not yet confirmed, so that it can still fail.
+pub fn is_unconfirmed(payment: &Payment) -> bool {
+    is_paid(payment) && payment.status != "CONFIRMED"
+}
+
+/// The hash that block explorers know, once the node has found it.
+pub fn transaction_hash(submission: &Submission) -> Option<String> {
+    match (&submission.transaction_hash, &submission.chain_tx_hash) {
+        (_, bytes) if bytes.is_empty() => None,
+        // An older node sends only the bytes.
+        (text, bytes) if text.is_empty() => Some(
+            bytes
+                .iter()
+                .fold("0x".to_owned(), |all, it| format!("{all}{it:02x}")),
+        ),
+        (text, _) => Some(text.clone()),
+    }
 }
 
 /// The item for exactly the reviewed bytes, which no later change of the address book can alter.
@@ -65,8 +84,10 @@ pub struct Skipped {
 pub struct Answered {
     /// The requests whose answers are in the replicated log.
     pub recorded: Vec<Payment>,
-    /// How many the other trustees had paid before this trustee could approve them.
+    /// How many the other trustees had decided before this trustee could approve them.
     pub paid: usize,
+    /// How many of those are not yet confirmed.
+    pub unconfirmed: usize,
     /// The ids that the trustee's policy holds, each with what it waits for.
     pub held: Vec<(String, String)>,
     /// The answers that had no effect.
@@ -171,7 +192,9 @@ impl Session<'_> {
                         if act == RequestAct::Approve
                             && result.payment.as_ref().is_some_and(is_paid) =>
                     {
-                        all.paid += 1
+                        all.paid += 1;
+                        all.unconfirmed +=
+                            usize::from(result.payment.as_ref().is_some_and(is_unconfirmed));
                     }
                     Some(error) => all.skipped.push(Skipped {
                         tx_id,

@@ -2,7 +2,9 @@
 
 use std::cell::RefCell;
 
+use bitcoin::secp256k1::{Message, Secp256k1, SecretKey};
 use quorate_ethereum_rules::ChainAddress;
+use quorate_protocol::chain_key::keccak;
 use quorate_protocol::{Domain, PublicKey, Verifier};
 
 /// How many signatures each thread remembers: every node of a cluster in one process
@@ -116,6 +118,8 @@ impl Verifier for FakeVerifier {
 
     fn approves(&self, signer: &ChainAddress, message: &[u8], signature: &[u8]) -> bool {
         fake_approval(signer, message) == signature
+            || matches!(signature.last(), Some(27 | 28))
+                && real_approval(signer, message) == signature
     }
 }
 
@@ -127,6 +131,20 @@ pub fn fake_approval(signer: &ChainAddress, message: &[u8]) -> Vec<u8> {
     let mut approval = vec![0; 65];
     hasher.finalize_xof().fill(&mut approval);
     approval
+}
+
+/// Signs a digest with a real secp256k1 key, and returns r, s and v.
+pub(crate) fn sign(signer: &ChainAddress, digest: [u8; 32]) -> Vec<u8> {
+    let secret = SecretKey::from_slice(blake3::hash(&signer.0).as_bytes()).expect("a valid key");
+    let (id, compact) = Secp256k1::signing_only()
+        .sign_ecdsa_recoverable(&Message::from_digest(digest), &secret)
+        .serialize_compact();
+    [&compact[..], &[27 + id.to_i32() as u8]].concat()
+}
+
+/// An approval from which the public key can be recovered.
+pub(crate) fn real_approval(signer: &ChainAddress, message: &[u8]) -> Vec<u8> {
+    sign(signer, keccak(&[message]))
 }
 
 #[cfg(test)]

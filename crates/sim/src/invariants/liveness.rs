@@ -4,6 +4,7 @@
 //!
 //! This needs the assumptions `store`, `trustees` and `progress`. After a change of the rules it also
 //! needs `endpoints` and `upgraded`, and the reason for a failure is checked under `finality`.
+//! On Bitcoin, all progress after a change of the rules needs `finality`.
 
 use std::collections::BTreeMap;
 
@@ -133,6 +134,7 @@ impl Liveness {
                     |act: &Act| matches!(act, Act::Revert { tx } if tx.id() == ballot.tx_id);
                 let stated = match observed {
                     _ if ballot.given_up => true,
+                    _ if world.bitcoin().is_some() => false,
                     // A failed ballot stays failed, whatever replaces the undone blocks.
                     _ if world.safe().is_some_and(|safe| safe.broken_ms().is_some()) => true,
                     Some(outcome) if world.safe().is_some() => {

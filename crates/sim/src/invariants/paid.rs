@@ -32,6 +32,8 @@ use crate::world::{NOTICED_MS, World};
 pub(super) struct Paid {
     /// By member and transaction: the nonces that it has approved.
     approved: BTreeMap<(usize, TxId), BTreeSet<u64>>,
+    /// The ballots for which an honest node has signed a decision.
+    decided: BTreeSet<TxId>,
     /// The nonces and payloads that any branch has reserved for each ballot.
     reserved: BTreeMap<TxId, Vec<(u64, Vec<u8>)>>,
     /// The strongest evidence of a failure that any branch has shown to clients.
@@ -42,10 +44,7 @@ pub(super) struct Paid {
 
 /// Whether the chain may have undone a final block. The ledger's model undoes blocks of any depth.
 fn is_finality_broken(world: &World) -> bool {
-    world
-        .safe()
-        .map_or(world.undone_ms, |it| it.broken_ms())
-        .is_some()
+    world.broken_ms().is_some() || !world.has_owners() && world.undone_ms.is_some()
 }
 
 impl Invariant for Paid {
@@ -85,8 +84,8 @@ impl Invariant for Paid {
     }
 
     fn ends(&mut self, world: &World) -> Result<(), String> {
-        // The world waits until nodes notice a Safe's reorganisation, but not always the ledger's.
-        let is_noticed = world.safe().is_some()
+        // The world waits until nodes notice a reorganisation, but not always on the ledger.
+        let is_noticed = world.has_owners()
             || world
                 .undone_ms
                 .is_none_or(|at| world.now_ms() >= at + NOTICED_MS);
@@ -144,7 +143,10 @@ impl Paid {
             }
             _ => return Ok(()),
         };
-        match self.is_paid_by_cluster(world, tx_id) && is_binding(world) {
+        // Two branches can give one nonce to two tries of a handover. Without an honest decision for
+        // this try, the chain has executed the other one.
+        let is_other_try = tx_id.is_rules() && !self.decided.contains(tx_id);
+        match self.is_paid_by_cluster(world, tx_id) && !is_other_try && is_binding(world) {
             true => Err(format!("{tx_id} is paid, although it has {evidence}")),
             false => Ok(()),
         }
@@ -204,9 +206,18 @@ impl Paid {
                 .iter()
                 .any(|it| it.0 == mined.nonce)
         };
+        // On Bitcoin a nonce also ends with its anchor, which needs the assumption `finality`.
+        let is_void = || {
+            world
+                .bitcoin()
+                .zip(nonce)
+                .is_some_and(|(chain, nonce)| !chain.may_pay(nonce) || is_finality_broken(world))
+        };
         let wrong = match changed.row {
             11 if !is_paid() => "CONFIRMED, but the payee was not paid",
-            12 if !ever().any(|it| Some(it.nonce) == nonce) => "FAILED, but can still be paid",
+            12 if !ever().any(|it| Some(it.nonce) == nonce) && !is_void() => {
+                "FAILED, but can still be paid"
+            }
             // A failed handover is corrected if another try succeeds.
             13 if !self
                 .undone
@@ -230,6 +241,9 @@ impl Paid {
         let parsed = parse::<DecisionBody>(statement);
         let (_, body) = parsed.map_err(|error| error.to_string())?;
         let member = world.places()[place].member();
+        if !world.is_liar_member(member) {
+            self.decided.insert(body.tx_id.clone());
+        }
         let forgot = world.has_forgotten(member) && !honest_store(world);
         let Some(reservation) = body.reservation.filter(|_| !forgot) else {
             return Ok(());

@@ -27,7 +27,7 @@ pub struct Mined {
     /// Sent by somebody else than the nodes, or by operators to cancel; of a Safe, whatever
     /// is no payment of the trustees' multi-send.
     pub foreign: bool,
-    /// Whom a Safe has paid with it.
+    /// Whom a Safe or a Bitcoin account has paid with it.
     pub payee: Option<ChainAddress>,
 }
 
@@ -164,6 +164,9 @@ impl Chain {
     pub(super) fn answer(&mut self, ask: ChainAsk) -> ChainAnswer {
         match ask {
             ChainAsk::Look { reservation, .. } => ChainAnswer::Seen(self.look(reservation.nonce)),
+            ChainAsk::Plan(_) | ChainAsk::Sign(_) => {
+                ChainAnswer::Unavailable("this chain has no attempts".into())
+            }
             ChainAsk::Deliver(delivery) => {
                 self.take(delivery.nonce, delivery.call, false);
                 ChainAnswer::Delivered

@@ -11,7 +11,7 @@ use quorate_protocol::ballot::{Ballot, is_aborted};
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::state::WITH_SETTINGS;
 use quorate_protocol::wire::BallotState;
-use quorate_protocol::{Choice, NodeId};
+use quorate_protocol::{Choice, NodeId, Rules};
 use quorate_testkit::{Cluster, FakeVerifier, ops};
 
 use super::{Due, World};
@@ -25,6 +25,10 @@ const LOOK_MS: u64 = 500;
 pub(super) struct Epochs {
     /// Each an [`Act::Rules`]; the first is under way.
     wanted: VecDeque<Act>,
+    /// A new root for Bitcoin, which goes before those changes.
+    pub(super) start: Option<String>,
+    /// The rules that the trustees want now. They are kept, because deriving an account is slow.
+    next: Option<Arc<Rules>>,
     looking: bool,
     /// Before this time nobody proposes, or votes on the same try, again.
     patient_until: u64,
@@ -60,7 +64,7 @@ impl World {
 
     /// Whether the trustees still want other rules.
     pub fn wants_rules(&self) -> bool {
-        !self.epochs.wanted.is_empty()
+        !self.epochs.wanted.is_empty() || self.epochs.start.is_some()
     }
 
     /// Whether these members are t of the rules in force, and of each ballot that lacks its proof.
@@ -75,6 +79,8 @@ impl World {
         let mut ballots = self.store.views[0].state().ballots();
         able.len() >= self.rules().threshold()
             && !self.pbft_may_stall()
+            // Assumption `finality`: no new attempt can spend an earlier address or an earlier root.
+            && (self.bitcoin.is_none() || self.rules().epoch() == 1 || self.broken_ms().is_none())
             && self.plan.liars.len() < self.least_threshold()
             // Assumption `upgraded`: only former members could observe an old result that is undone.
 && (self.rules().epoch() == 1 || self.undone_ms.is_none() || self.is_upgraded())
@@ -101,10 +107,17 @@ impl World {
         }
     }
 
-    /// Proposes, or votes, or waits.
-    pub(super) fn pursue_rules(&mut self) {
-        self.epochs.looking = self.wants_rules();
-        let view = self.largest_view();
+    pub(super) fn want_start(&mut self, start: String) {
+        (self.epochs.start, self.epochs.next) = (Some(start), None);
+        if !self.epochs.looking {
+            self.pursue_rules();
+        }
+    }
+
+    fn wanted_document(&mut self, view: usize) -> Option<Vec<u8>> {
+        if let Some(start) = &self.epochs.start {
+            return Some(self.cluster.restarted(start));
+        }
         let Some(Act::Rules {
             remove,
             renew,
@@ -112,7 +125,7 @@ impl World {
             settings,
         }) = self.epochs.wanted.front_mut()
         else {
-            return;
+            return None;
         };
         // The trustees do not wait for a member that has never started its node.
         if self.store.views[view].state().protocol() < WITH_SETTINGS {
@@ -121,11 +134,30 @@ impl World {
         let rules = self.cluster.rules();
         let mut settings = settings.unwrap_or(rules.settings());
         settings.call_gas = rules.safe().map_or(0, |_| settings.call_gas);
-        let document = self
-            .cluster
-            .amended_with(remove, renew, *threshold, settings);
+        Some(
+            self.cluster
+                .amended_with(remove, renew, *threshold, settings),
+        )
+    }
+
+    fn wanted_rules(&mut self, view: usize) -> Option<Arc<Rules>> {
+        if self.epochs.next.is_none() {
+            let document = self.wanted_document(view)?;
+            let next = self.cluster.rules().proposed(&document, &FakeVerifier);
+            self.epochs.next = next.ok().map(Arc::new);
+        }
+        self.epochs.next.clone()
+    }
+
+    /// Proposes, or votes, or waits.
+    pub(super) fn pursue_rules(&mut self) {
+        self.epochs.looking = self.wants_rules();
+        let view = self.largest_view();
+        if !self.epochs.looking {
+            return;
+        }
         self.schedule(LOOK_MS, Due::Rules);
-        let Ok(next) = self.cluster.rules().proposed(&document, &FakeVerifier) else {
+        let Some(next) = self.wanted_rules(view) else {
             self.epochs.wanted.pop_front();
             return;
         };
@@ -147,28 +179,33 @@ impl World {
             .filter(|i| self.is_member(*i))
             .collect();
         if let Some(tx) = latest {
+            // The wish for a new root may have come after the proposal.
+            let proposed = state
+                .proposals()
+                .find(|(_, it)| self.bitcoin.is_some() && it.tx_id == tx.id());
+            let digest = proposed.map_or(next.digest(), |(_, it)| it.rules.digest());
             for member in members {
-                self.client(
-                    member,
-                    tx,
-                    rules_value(next.digest()).into(),
-                    Handed::Choice,
-                );
+                self.client(member, tx, rules_value(digest).into(), Handed::Choice);
             }
             return;
         }
         let serves = |i: &usize| self.places[*i].engine().is_some_and(Engine::is_in_service);
         let serving: Vec<_> = members.into_iter().filter(serves).collect();
         if let Some(place) = self.rng.choice(serving) {
-            let act = OperatorAct::Propose { document };
+            let act = OperatorAct::Propose {
+                document: next.document().to_vec(),
+            };
             self.request(place, |request| Event::Operate { request, act });
         }
     }
 
     /// The trustees learn of new rules from the first branch that enacts them.
     pub(super) fn adopt_rules(&mut self, cluster: Arc<Cluster>) {
-        self.cluster = cluster;
-        self.epochs.wanted.pop_front();
+        match cluster.rules().starts_afresh() {
+            true => self.epochs.start = None,
+            false => drop(self.epochs.wanted.pop_front()),
+        }
+        (self.cluster, self.epochs.next) = (cluster, None);
         self.epochs.patient_until = 0;
         self.schedule(0, Due::Epoch);
     }

@@ -133,12 +133,17 @@ fn chain_operation(ask: &ChainAsk) -> &'static str {
     match ask {
         ChainAsk::Look { .. } => "look",
         ChainAsk::Deliver(_) => "deliver",
+        ChainAsk::Plan(_) => "plan",
+        ChainAsk::Sign(_) => "sign",
     }
 }
 
 fn of_chain(answer: &ChainAnswer) -> &'static str {
     match answer {
-        ChainAnswer::Seen(_) | ChainAnswer::Delivered => "ok",
+        ChainAnswer::Seen(_)
+        | ChainAnswer::Delivered
+        | ChainAnswer::Planned(_)
+        | ChainAnswer::Signed(_) => "ok",
         ChainAnswer::Unavailable(_) => "unavailable",
     }
 }
@@ -213,6 +218,18 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
 
     async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
         self.inner.block_time_ms(number).await
+    }
+
+    fn hash_text(&self, hash: &[u8]) -> String {
+        self.inner.hash_text(hash)
+    }
+
+    fn cost(&self, payments: usize) -> Option<quorate_chain::Cost> {
+        self.inner.cost(payments)
+    }
+
+    fn unknown_spends(&self) -> Vec<[u8; 32]> {
+        self.inner.unknown_spends()
     }
 
     fn expect_owners(&self, owners: Ownership) {
