@@ -28,7 +28,7 @@ const TURN_MS: u64 = 2_000;
 const RIVAL_MS: u64 = 15_000;
 
 /// The same for this node's own attempt, which the others may refuse after the fees have moved.
-const OWN_RIVAL_MS: u64 = 5 * 60_000;
+const OWN_RIVAL_MS: u64 = 60_000;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
