@@ -43,6 +43,8 @@ pub struct Misbehaviour {
     pub behind: u64,
     /// The block that it calls `finalized` is never a later one.
     pub last_final: Option<u64>,
+    /// It denies this many times that it has a receipt, although it shows the block's state.
+    pub late_receipts: usize,
     /// It finds no logs.
     pub hides_logs: bool,
     /// It shows this receipt and its first log, although there is no such transaction.
@@ -305,6 +307,11 @@ impl Shared {
         if method == "eth_getTransactionByHash" {
             self.show_transaction(&view, &params[0], &mut result);
         } else if read_height(&result["blockNumber"]).is_some_and(|at| at > view.latest) {
+            result = Value::Null;
+        }
+        if method == "eth_getTransactionReceipt" && !result.is_null() && behaviour.late_receipts > 0
+        {
+            self.lock().behaviour.late_receipts = behaviour.late_receipts - 1;
             result = Value::Null;
         }
         behaviour.rewrite(method, &params, &mut result);

@@ -21,7 +21,7 @@ use super::fees::{Fees, words};
 use super::network::Network;
 use super::refusal::Refusal;
 use super::rpc::{Endpoints, RpcError};
-use super::wallet::{Call, GasWallet, Receipt};
+use super::wallet::{Call, GasWallet};
 use super::{GWEI, Options};
 use quorate_chain::ChainError;
 
@@ -30,6 +30,9 @@ const LOOK: Duration = Duration::from_millis(500);
 
 /// How long it is waited for: some 50 blocks of Ethereum.
 const PATIENCE: Duration = Duration::from_secs(600);
+
+/// How long a receipt is waited for. An endpoint can show a block's state before its receipts.
+const RECEIPT_LAG: Duration = Duration::from_secs(30);
 
 /// After this many blocks and this much time it pays more.
 const LATE: (u64, Duration) = (2, Duration::from_secs(4));
@@ -164,6 +167,7 @@ pub(super) struct Maker {
 }
 
 /// What was sent last, and all that was sent at its nonce.
+#[derive(Clone)]
 struct Sent {
     nonce: u64,
     fees: Fees,
@@ -267,24 +271,32 @@ impl Maker {
         let begun = Instant::now();
         let mut sent = None;
         while begun.elapsed() < PATIENCE {
-            let pushed = self.push(what, call, sent).await;
-            let is_there = is_done().await?;
-            sent = match pushed {
-                Ok(sent) => Some(sent),
-                Err(_) if is_there => return Ok(CreationOutcome::Was),
-                Err(error) => return Err(error),
-            };
-            if is_there {
-                let hashes = sent.map(|sent| sent.hashes).unwrap_or_default();
-                let made = self.wallet.receipt(&hashes).await?;
-                let made = made.filter(Receipt::succeeded);
-                return Ok(made.map_or(CreationOutcome::Was, |made| {
-                    CreationOutcome::Made(made.transaction_hash.0)
-                }));
+            let pushed = self.push(what, call, sent.clone()).await;
+            let pushed = pushed.map(|it| sent = Some(it));
+            if is_done().await? {
+                return Ok(self.outcome(sent).await?);
             }
+            pushed?;
             sleep(LOOK).await;
         }
         Err(CreateError::Late { what })
+    }
+
+    /// Whether an effect that the chain shows was caused by this wallet's transaction.
+    async fn outcome(&self, sent: Option<Sent>) -> Result<CreationOutcome, RpcError> {
+        let (begun, latest) = (Instant::now(), json!("latest"));
+        while let Some(sent) = sent.as_ref().filter(|_| begun.elapsed() < RECEIPT_LAG) {
+            match self.wallet.receipt(&sent.hashes).await? {
+                Some(it) if it.succeeded() => {
+                    return Ok(CreationOutcome::Made(it.transaction_hash.0));
+                }
+                None if sent.nonce < self.wallet.standing(&latest).await?.nonce => {
+                    sleep(LOOK).await;
+                }
+                _ => break,
+            }
+        }
+        Ok(CreationOutcome::Was)
     }
 
     /// Sends a call, or sees to it that the one sent gets into a block.
@@ -382,7 +394,7 @@ mod tests {
     use quorate_crypto::EthereumKey;
     use quorate_ethereum_rules::keccak;
     use quorate_testkit::Cluster;
-    use quorate_testkit::servers::{Anvil, AnvilOptions};
+    use quorate_testkit::servers::{Anvil, AnvilOptions, Misbehaving};
 
     use super::*;
 
@@ -400,6 +412,16 @@ mod tests {
             max_fee_gwei: 100,
             requests: Default::default(),
         }
+    }
+
+    #[tokio::test]
+    async fn a_transaction_is_reported_although_its_receipt_comes_late() {
+        let anvil = Anvil::start(&AnvilOptions::default());
+        let (proxy, mut options) = (Misbehaving::before(&anvil), options(&anvil, 0));
+        options.endpoints = vec![proxy.endpoint().parse().unwrap()];
+        proxy.set(|it| it.late_receipts = 2);
+        let made = create_account(&options).await.unwrap();
+        assert!(matches!(made.account, CreationOutcome::Made(_)), "{made:?}");
     }
 
     #[tokio::test]
