@@ -128,11 +128,12 @@ async fn tip_of(server: &Server) -> Result<Tip, RpcError> {
         Some((tip, it["initialblockdownload"] == true))
     };
     match server.call("getblockchaininfo", &json!([]), read).await? {
-(tip, false) if tip.height > 0 => Ok(tip),
-(Tip { height, .. }, _) => Err(server.unreachable(format!(
-            "it is at block {height} of its initial block download: wait, or on regtest mine a block"
-))),
-}
+        (tip, false) if tip.height > 0 => Ok(tip),
+        (Tip { height, .. }, _) => Err(server.unreachable(format!(
+            "it is at block {height} of its initial block download: wait, or on regtest mine a \
+             block"
+        ))),
+    }
 }
 
 /// Decodes one transaction at a time, because a decoded block takes many times its size.

@@ -127,9 +127,13 @@ impl Book {
             None => {
                 let message = format!("the payee {payee} is not in your address book");
                 payment.warnings.push(warning("UNKNOWN_PAYEE", message));
-                payment.warnings.extend(self.former_names.get(&transfer.payee).map(|name| {
-    warning("FORMER_ADDRESS", format!("{payee} was the address of {name}, but has been removed from your address book"))
-}));
+                if let Some(name) = self.former_names.get(&transfer.payee) {
+                    let message = format!(
+                        "{payee} was the address of {name}, but has been removed from your \
+                         address book"
+                    );
+                    payment.warnings.push(warning("FORMER_ADDRESS", message));
+                }
                 format!("{what} to {payee}")
             }
         };

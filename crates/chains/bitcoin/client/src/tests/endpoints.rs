@@ -19,17 +19,21 @@ use crate::settings::BitcoinSettings;
 async fn serve(answer: impl Fn(&str, &Value) -> Value + Send + Sync + 'static) -> BitcoinSettings {
     let answer = std::sync::Arc::new(answer);
     let router = axum::Router::new().fallback(move |headers: HeaderMap, body: String| {
-let request: Value = serde_json::from_str(&body).unwrap();
-let result = match &request["params"][0] {
-first if first == 0 => genesis_block(Network::Regtest).block_hash().to_string().into(),
-first => answer(request["method"].as_str().unwrap(), first),
-};
-let error = json!({ "error": { "code": -1, "message": format!("S3CRET {:?}", headers["authorization"]) } });
-std::future::ready(match result {
-Value::Null => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
-_ => (StatusCode::OK, format!("{{\"result\":{result}}}")),
-})
-});
+        let request: Value = serde_json::from_str(&body).unwrap();
+        let result = match &request["params"][0] {
+            first if first == 0 => genesis_block(Network::Regtest)
+                .block_hash()
+                .to_string()
+                .into(),
+            first => answer(request["method"].as_str().unwrap(), first),
+        };
+        let message = format!("S3CRET {:?}", headers["authorization"]);
+        let error = json!({ "error": { "code": -1, "message": message } });
+        std::future::ready(match result {
+            Value::Null => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+            _ => (StatusCode::OK, format!("{{\"result\":{result}}}")),
+        })
+    });
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let text = format!(
         "chain.endpoints = ['http://me:S3CRET@{}']\nchain.scan_from = 1",
