@@ -96,6 +96,10 @@ impl World {
         {
             return true;
         }
+        // The assumption `progress` excludes delays that outlast the vote timeout.
+        if self.is_reconnecting() {
+            return true;
+        }
         let able = |member: &usize| {
             let place = &self.places[*member];
             let now = self.now_of(place);

@@ -14,6 +14,7 @@ use quorate_protocol::wire::BallotState;
 use quorate_protocol::{Choice, NodeId, Rules};
 use quorate_testkit::{Cluster, FakeVerifier, ops};
 
+use super::net::REDIAL_MS;
 use super::{Due, World};
 use crate::plan::{Act, Disk, Handed};
 use crate::tx::Tx;
@@ -33,6 +34,8 @@ pub(super) struct Epochs {
     /// Before this time nobody proposes, or votes on the same try, again.
     patient_until: u64,
     voted: Option<Tx>,
+    /// When the latest epoch began, unless that is the first.
+    began_ms: Option<u64>,
 }
 
 impl World {
@@ -45,6 +48,15 @@ impl World {
     /// Whether a ballot has lost members since it opened.
     pub fn has_lost_members(&self, ballot: &Ballot) -> bool {
         ballot.rules.members_not_in(self.rules()).next().is_some()
+    }
+
+    /// Whether the nodes may still be opening the streams that a new epoch has closed. On a slow
+    /// network, reading the log and the four frames of a handshake outlast the shortest vote timeout.
+    pub(super) fn is_reconnecting(&self) -> bool {
+        let noise = &self.plan.noise;
+        let takes_ms = noise.watch_ms.1 + REDIAL_MS + 4 * noise.frame_ms.1;
+        let began_ms = self.epochs.began_ms;
+        began_ms.is_some_and(|at| self.now < at + takes_ms)
     }
 
     /// The least t that there has been.
@@ -157,6 +169,10 @@ impl World {
             return;
         }
         self.schedule(LOOK_MS, Due::Rules);
+        // While all nodes are down for a day, new clients would pile up and poll without end.
+        if self.places.iter().all(|it| it.engine().is_none()) {
+            return;
+        }
         let Some(next) = self.wanted_rules(view) else {
             self.epochs.wanted.pop_front();
             return;
@@ -206,7 +222,7 @@ impl World {
             false => drop(self.epochs.wanted.pop_front()),
         }
         (self.cluster, self.epochs.next) = (cluster, None);
-        self.epochs.patient_until = 0;
+        (self.epochs.patient_until, self.epochs.began_ms) = (0, Some(self.now));
         self.schedule(0, Due::Epoch);
     }
 

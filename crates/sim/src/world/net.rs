@@ -13,7 +13,7 @@ use crate::liars::votes;
 use crate::tx::Tx;
 
 /// After a stream ended both ends try again.
-const REDIAL_MS: u64 = 700;
+pub(super) const REDIAL_MS: u64 = 700;
 
 /// A dead connection is noticed after so long.
 const KEEPALIVE_MS: u64 = 1_500;
