@@ -17,7 +17,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use quorate_engine::Written;
@@ -35,6 +35,10 @@ use file::LogFile;
 
 /// How often to look whether other processes have written something.
 const POLL: Duration = Duration::from_millis(5);
+
+/// The same after a second without a change. At the higher rate, looking would take most of an idle
+/// node's processor time.
+const IDLE_POLL: Duration = Duration::from_millis(25);
 
 /// How a handle works; the defaults fit a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,18 +120,19 @@ impl Embedded {
 
 /// Does what is asked until nobody can ask any more.
 fn serve(file: &LogFile, jobs: &Receiver<Job>, notice: &watch::Sender<u64>) {
-    let mut seen = None;
+    let (mut seen, mut changed) = (None, Instant::now());
     loop {
         match file.changes().and_then(|at| Ok((at, file.greatest()?))) {
             Ok((at, last)) if seen != Some((at, last)) => {
-                seen = Some((at, last));
+                (seen, changed) = (Some((at, last)), Instant::now());
                 notice.send_replace(last);
             }
             Ok(_) => {}
             // The next look tries again, and whoever asks hears of it.
             Err(error) => tracing::debug!(%error, "log_store.not_read"),
         }
-        match jobs.recv_timeout(POLL) {
+        let is_idle = changed.elapsed() >= Duration::from_secs(1);
+        match jobs.recv_timeout(if is_idle { IDLE_POLL } else { POLL }) {
             Ok(job) => job(file),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
