@@ -107,6 +107,11 @@ pub trait Recovery {
         wallet: Option<AccountKey>,
     ) -> Result<Vec<String>, RecoveryError>;
 
+    /// The fewest confirmations of any of the plan's transactions, if [`Self::send`] does not wait.
+    async fn confirmations(&self, _plan: &Plan) -> Result<Option<u64>, RecoveryError> {
+        Ok(None)
+    }
+
     /// What remains in the account after a plan that was sent, or `None` if that is not known.
     async fn balance(&self, plan: &Plan, token: &Token) -> Result<Option<u128>, RecoveryError>;
 }

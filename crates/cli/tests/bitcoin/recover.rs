@@ -124,8 +124,10 @@ fn a_recovery_spends_the_anchor_first_and_continues_after_a_part_was_mined() {
     ];
     it.desk.home.run(&listed).expect(0);
     it.sign("listed");
-    let moved = refused(it.online("send listed"), 1, "ASSETS_REMAIN").json();
+    let moved = it.online("send listed").expect(0).json();
+    assert_eq!(moved["confirmations"], 0);
     chain.mine(1);
+    let moved_at = chain.height();
     refused(it.online("send rival"), 1, "OUTDATED_PLAN");
     refused(it.plan(&to, &format!("--coin {root}")), 2, "unspent coin");
 
@@ -136,6 +138,13 @@ fn a_recovery_spends_the_anchor_first_and_continues_after_a_part_was_mined() {
         0,
         "none of these coins is the anchor",
     );
+    // A search that has skipped blocks cannot know that the account is empty.
+    let lone = chain.fund(account, 50_000);
+    let other = Bitcoin::payee(2);
+    it.plan(&other, &format!("--coin {lone} -o lone")).expect(0);
+    it.sign("lone");
+    refused(it.online("send lone"), 1, "ASSETS_REMAIN");
+    chain.mine(1);
     it.core.set_estimate(Some(10));
     let plan = refused(it.plan(&to, "-o all"), 0, "0.000006 BTC is in coins").json();
     it.sign("all");
@@ -166,9 +175,11 @@ fn a_recovery_spends_the_anchor_first_and_continues_after_a_part_was_mined() {
     let again = refused(it.online("send all"), 1, "ASSETS_REMAIN").json();
     assert_eq!(again["sent"], json!([]));
     assert_eq!(again["remaining"][0]["units"], "70000");
+    assert_eq!(again["confirmations"], 2);
     // A plan counts as executed even if its recipient has spent the money.
-    let again = refused(it.online("send listed"), 1, "ASSETS_REMAIN").json();
+    let again = it.online("send listed").expect(0).json();
     assert_eq!(again["sent"], json!([]));
+    assert_eq!(again["confirmations"], chain.height() - moved_at + 1);
 }
 
 #[test]

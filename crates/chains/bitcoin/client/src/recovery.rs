@@ -92,6 +92,7 @@ async fn received(rpc: &Rpc, script: &ScriptBuf, after: u64) -> Result<View, Rpc
         let mined = Mined { height, hash };
         let read = rpc.fold_block(hash, view, move |view, tx| view.read(&tx, mined, &scripts));
         view = read.await?.1;
+        view.height = height;
     }
     view.coins.retain(|_, it| it.script == *script);
     Ok(view)
@@ -107,8 +108,8 @@ async fn missing_input(rpc: &Rpc, sweep: &Sweep) -> Result<Option<OutPoint>, Rpc
     Ok(None)
 }
 
-/// Whether each transaction is in a block. Fails if any of the others has lost an input.
-async fn executed(rpc: &Rpc, plan: &Plan, sweeps: &[Sweep]) -> Result<Vec<bool>, RecoveryError> {
+/// The confirmations of each transaction. Fails if one that is in no block has lost an input.
+async fn depths(rpc: &Rpc, plan: &Plan, sweeps: &[Sweep]) -> Result<Vec<u64>, RecoveryError> {
     let (block, height) = (block_of(plan)?, rpc.tip().await?.height);
     if height < block {
         let why = format!("the plan is of block {block}, but the endpoint is only at {height}");
@@ -118,21 +119,25 @@ async fn executed(rpc: &Rpc, plan: &Plan, sweeps: &[Sweep]) -> Result<Vec<bool>,
     for sweep in sweeps {
         let missing = missing_input(rpc, sweep).await?;
         let output = OutPoint::new(sweep.tx().compute_txid(), 0);
-        let mut is_mined = missing.is_some();
-        if is_mined && !seen.coins.contains_key(&output) && rpc.unspent(output).await?.is_none() {
+        let unspent = rpc.unspent(output).await?.map(|it| it.confirmations);
+        if missing.is_some() && unspent.is_none() && !seen.coins.contains_key(&output) {
             // The recipient may have spent its coin, and a reorganisation may have moved it.
             let after = block.saturating_sub(plan.rules.chain().confirmations.into());
             seen = received(rpc, &sweep.tx().output[0].script_pubkey, after).await?;
-            is_mined = seen.coins.contains_key(&output);
         }
-        lost = lost.or(missing.filter(|_| !is_mined));
-        all.push(is_mined);
+        let spent = seen
+            .coins
+            .get(&output)
+            .map(|it| seen.depth(it.mined.height));
+        let depth = unspent.or(spent).unwrap_or(0);
+        lost = lost.or(missing.filter(|_| depth == 0));
+        all.push(depth);
     }
     let Some(coin) = lost else {
         return Ok(all);
     };
     let why = format!("the coin {coin} is gone. A pending payment may have spent it");
-    Err(match all.contains(&true) {
+    Err(match all.iter().any(|it| *it > 0) {
         true => RecoveryError::WouldFail(format!(
             "{why}. A part of the plan is executed, and the rest needs a new plan"
         )),
@@ -234,9 +239,9 @@ impl Recovery for CoinRecovery<'_> {
         let (account, sweeps) = (account_of(&plan.rules)?, sweeps_of(plan)?);
         let rpc = self.0.rpc(&plan.rules)?;
         let (mut sent, mut range) = (Vec::new(), 0..0);
-        for (sweep, is_executed) in sweeps.iter().zip(executed(&rpc, plan, &sweeps).await?) {
+        for (sweep, depth) in sweeps.iter().zip(depths(&rpc, plan, &sweeps).await?) {
             range = range.end..range.end + sweep.digests.len();
-            if is_executed {
+            if depth > 0 {
                 continue;
             }
             let own = signatures
@@ -257,6 +262,11 @@ impl Recovery for CoinRecovery<'_> {
             sent.push(txid.to_string());
         }
         Ok(sent)
+    }
+
+    async fn confirmations(&self, plan: &Plan) -> Result<Option<u64>, RecoveryError> {
+        let all = depths(&self.0.rpc(&plan.rules)?, plan, &sweeps_of(plan)?).await?;
+        Ok(all.into_iter().min())
     }
 
     /// Adds later deposits to what the plan has left. As in a node's balance, dust does not count.

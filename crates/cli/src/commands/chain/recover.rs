@@ -80,11 +80,13 @@ async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
     }
     let (plan, left_out) = chain.plan(rules, &to, &tokens).await.map_err(failure)?;
     for (token, why) in &left_out {
-        let part = if has_coins { "a part of " } else { "" };
-        out.note(format!(
-            "warning: the plan leaves out {part}{}, because {why}",
-            asset(token)
-        ));
+        out.note(match has_coins {
+            true => format!("warning: the plan does not move everything, because {why}"),
+            false => format!(
+                "warning: the plan leaves out {}, because {why}",
+                asset(token)
+            ),
+        });
     }
     if plan.amounts.is_empty() {
         let account = &rules.chain().account;
@@ -233,8 +235,19 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
         out.line("The endpoint has accepted these transactions, but they are in no block yet.");
     }
 
+    let confirmations = chain.confirmations(&file.plan).await.map_err(failure)?;
+    if let Some(has) = confirmations {
+        let needs = rules.chain().confirmations;
+        out.line(match has >= u64::from(needs) {
+            true => format!("The plan is final, with {has} confirmations."),
+            false => format!("The plan is not final, with {has} of {needs} confirmations."),
+        });
+    }
+
+    // A plan that pays the account itself is meant to leave the money there.
+    let empties = file.plan.to.as_str() != rules.chain().account;
     let (mut remaining, mut is_empty) = (Vec::new(), true);
-    for token in file.assets() {
+    for token in file.assets().into_iter().filter(|_| empties) {
         let units = chain.balance(&file.plan, &token).await.map_err(failure)?;
         is_empty &= units == Some(0);
         out.line(match units {
@@ -255,6 +268,7 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
     ));
     let mut report = report(&file);
     (report["sent"], report["remaining"]) = (sent.into(), remaining.into());
+    report["confirmations"] = confirmations.into();
     out.json_pretty(&report);
     if is_empty {
         return Ok(());
