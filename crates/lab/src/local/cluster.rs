@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use quorate_chains::CHAINS;
 use quorate_chains::genesis::read_rules;
+use quorate_console::operator::as_operator;
 use quorate_console::waiting::until_some;
 use quorate_crypto::Ed25519Verifier;
 use quorate_node::{Config, Faults, Hurt, Loop, Network, Node, NodeHandle, Parts, Stopped};
@@ -14,6 +15,7 @@ use quorate_protocol::proof::verify_rules;
 use quorate_protocol::{NodeId, Rules};
 use quorate_telemetry::LogHandle;
 use quorate_tls::pki;
+use quorate_wire::v1::InfoRequest;
 use tokio::sync::watch;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -227,7 +229,18 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until this node says that it is in service, or that its keys have left the rules.
+    /// Whether a node refuses payments until its operators have repaired the account.
+    pub(crate) async fn has_wrong_account(&self, node_id: &NodeId) -> bool {
+        let info = async {
+            let client = Client::connect(&as_operator(self.target(node_id))?)?;
+            client.info(InfoRequest {}).await
+        };
+        let causes = info.await.map(|it| it.causes).unwrap_or_default();
+        causes.iter().any(|it| it.cause == "account_wrong")
+    }
+
+    /// Waits until this node says that it is in service, that its keys have left the rules, or
+    /// that its account needs a repair. The commands of a repair need the running cluster.
     ///
     /// # Errors
     /// When it does not.
@@ -247,7 +260,10 @@ impl Cluster {
                         .ok()?;
                 (!rules.last()?.keeps(&self.rules, node_id)).then_some(())
             };
-            Ok(if serving { Some(()) } else { has_left().await })
+            Ok(match serving || self.has_wrong_account(node_id).await {
+                true => Some(()),
+                false => has_left().await,
+            })
         })
         .await;
         waited.map_err(|failure| {
@@ -332,11 +348,15 @@ impl Cluster {
     /// # Errors
     /// When its certificate cannot be read.
     pub(crate) fn client(&self, node_id: &NodeId) -> Outcome<Client> {
-        Client::connect(&Target {
+        Client::connect(&self.target(node_id))
+    }
+
+    fn target(&self, node_id: &NodeId) -> Target {
+        Target {
             name: node_id.to_string(),
             context: self.context(node_id),
             timeout: ANSWER,
-        })
+        }
     }
 
     /// The content of the ready file.

@@ -191,6 +191,11 @@ impl Playground {
             true => {
                 format!("{node_id} is running honestly again; if it was banned, the ban remains")
             }
+            false
+                if self.reaches_log(&node_id) && self.cluster.has_wrong_account(&node_id).await =>
+            {
+                format!("{node_id} is running, but refuses payments: `quorate doctor` says why")
+            }
             false => format!("{node_id} is running"),
         })
     }
