@@ -1,6 +1,7 @@
 //! `quorate give-up` records that a trustee wants to cancel a submitted payment. A cancellation is
 //! sent to the chain once t trustees have asked for it.
 
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
 use clap::Args;
@@ -61,7 +62,16 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         "nodes": round.json("GiveUpResponse"),
     }));
     let is_said = round.good().next().is_some();
+    // Nodes that are asked at the same time answer before they have heard of each other.
+    let askers = BTreeSet::from_iter(round.good().flat_map(|it| &it.acts_by)).len();
+    let is_enough = |it: &GiveUpResponse| !it.given_up && askers >= it.threshold as usize;
+    let is_imminent = is_said && round.good().all(is_enough);
     let shown = round.shown_until(|answer| answer.given_up, out, told);
+    if is_imminent {
+        out.line(format!(
+            "together, {askers} trustees have asked, which is enough to approve the cancellation"
+        ));
+    }
     if is_said {
         out.line(format!(
             "the payment may still be made until {tx_id} is FAILED. Follow it with `quorate \

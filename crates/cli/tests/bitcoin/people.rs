@@ -161,6 +161,11 @@ impl People {
             &format!("vote big --pay {payee} --amount 60BTC --yes"),
         );
         self.until_says("status big", "send a deposit");
+        run(
+            &self.home,
+            &format!("vote behind --pay {BASE58} --amount 800sat --yes"),
+        );
+        self.until_says("status behind", "which belongs to big");
         self.until_says("info --json", "QuorateSubmissionStuck");
         has(&self.says("doctor"), &["payment_stuck", "big"]);
         has(&self.page("/health"), &["send a deposit"]);
@@ -211,6 +216,9 @@ impl People {
         has(&self.says("status replace:big"), &["needs 1 more approval"]);
         run(&self.home, "approve replace:big --yes");
         self.until_state("replace:big", "CONFIRMED");
+        let status = self.says("status big");
+        has(&status, &["which replaces it and is CONFIRMED"]);
+        assert!(!status.contains("--replace"), "{status}");
         let again = ["request", "--replace", "big", "--yes", "--json"];
         assert_eq!(self.home.run(&again).expect(0).json()["already_paid"], 1);
         assert_eq!(self.chain.received(&payee), [6_000_000_000]);
@@ -239,6 +247,11 @@ impl People {
                 &["ACCOUNT_BLOCKED", "anchor"],
             );
         }
+        run(&self.home, "dev --data-dir cluster stop node1");
+        has(
+            &self.says("dev --data-dir cluster start node1"),
+            &["refuses payments"],
+        );
     }
 }
 

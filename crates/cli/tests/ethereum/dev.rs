@@ -132,8 +132,12 @@ fn four_trustees_pay_and_the_payee_has_it() {
         (&one["given_up"], &one["nodes"][0]["answer"]["threshold"]),
         (&json!(false), &json!(4))
     );
+    let status = home.run(&["status", "rent", "--json"]).expect(0).stdout;
+    assert!(status.contains("1 of 4 trustees have asked"), "{status}");
     let all = home.run(&["give-up", "rent", "--all"]).expect(0).stdout;
     assert!(all.contains("may still be made"), "{all}");
+    // The answers may come before the nodes have heard of each other.
+    assert!(all.contains("approve"), "{all}");
     until("its cancellation", || {
         let said = home.run(&["give-up", "rent", "--all", "--json"]);
         (said.json()["given_up"] == true).then_some(())

@@ -58,6 +58,9 @@ impl Tries {
                 "It may have been paid, because Quorate does not know which transaction has taken \
                  its nonce."
             }
+            FailureEvidence::Unspecified if self.is_requested => {
+                return format!("An open request can still pay {id}, so do not use a new id.");
+            }
             FailureEvidence::Unspecified => {
                 return format!(
                     "Another try has paid {id} or can still pay it, so do not use a new id."
@@ -137,19 +140,24 @@ fn repeated(state: &LogState, tx_id: &TxId, failed: &Ballot) -> Option<String> {
     ))
 }
 
-/// Names the replacement of a failed payment, if that is requested or decided.
+/// The advice for a failed payment whose replacement is requested or decided.
 fn replaced(state: &LogState, tx_id: &TxId) -> Option<String> {
     state.rules().settlement().attempts()?;
-    let (next, value) = (
-        TxId::new(&successor(tx_id)).ok()?,
-        failed_value(state, &tx_id.user_id())?,
-    );
-    let is_requested = state
-        .requested(&next)
-        .is_some_and(|it| it.of_value(&value).is_some());
-    (is_requested || state.is_used(&next)).then(|| {
-        format!("It has a replacement, so see `quorate status {next}` before you do anything.")
-    })
+    let next = TxId::new(&successor(tx_id)).ok()?;
+    let value = failed_value(state, &tx_id.user_id())?;
+    if state.is_used(&next) {
+        let latest = state.view_of_any_age(&state.ballots_of(&next).pop()?)?;
+        return Some(format!(
+            "Do not repeat it, and see `quorate status {next}`, which replaces it and is {}.",
+            state_name(latest.state())
+        ));
+    }
+    // The approvers of the replacement still have to check the failure.
+    state.requested(&next)?.of_value(&value)?;
+    Some(format!(
+        "It has a replacement, so see `quorate status {next}` before you do anything. {}",
+        Tries::of(state, tx_id).advice()
+    ))
 }
 
 /// The text of [`Ballot::advice`].
@@ -170,10 +178,11 @@ pub(crate) fn advice(state: &LogState, tx_id: &TxId, ballot: &Ballot) -> String 
     });
     let has_failed = ballot.failure() != FailureEvidence::Unspecified;
     let failed = has_failed.then(|| {
-        repeated(state, tx_id, ballot).unwrap_or_else(|| Tries::of(state, tx_id).advice())
+        repeated(state, tx_id, ballot)
+            .or_else(|| replaced(state, tx_id))
+            .unwrap_or_else(|| Tries::of(state, tx_id).advice())
     });
-    let replaced = has_failed.then(|| replaced(state, tx_id)).flatten();
-    Vec::from_iter(undone.into_iter().chain(replaced).chain(failed)).join(" ")
+    Vec::from_iter(undone.into_iter().chain(failed)).join(" ")
 }
 
 #[cfg(test)]

@@ -2,12 +2,21 @@
 
 use quorate_engine::Engine;
 use quorate_protocol::TxId;
-use quorate_protocol::ballot::is_final;
+use quorate_protocol::ballot::{self, is_final};
 use quorate_protocol::wire::{self, Ballot};
 
 use crate::shared::outcome::advice;
 use crate::watch::payments::attempts::wait_of;
 use crate::watch::payments::waits::Waits;
+
+/// Names the trustees that have run `quorate give-up`, while they are too few.
+fn asked_to_cancel(engine: &Engine, ballot: &ballot::Ballot) -> Option<String> {
+    let acts = engine.give_up_acts(ballot);
+    let names = Vec::from_iter(acts.iter().map(|(by, _)| by.as_str())).join(", ");
+    let (count, threshold) = (acts.len(), ballot.rules.threshold());
+    (count > 0 && !ballot.given_up && ballot.state == wire::BallotState::Submitted)
+        .then(|| format!("{count} of {threshold} trustees have asked to cancel it: {names}"))
+}
 
 /// Returns the view of a ballot of any age, with the reason why its payment waits.
 pub(super) fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Ballot> {
@@ -16,11 +25,12 @@ pub(super) fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) ->
         .view(tx_id)
         .or_else(|| state.view_of_any_age(tx_id))?;
     if let Some(ballot) = state.ballot(tx_id) {
-        let planned = wait_of(engine, ballot).map(|it| it.detail.clone());
+        let planned = wait_of(engine, ballot).map(|(_, detail)| detail);
         for wait in waits
             .and_then(|it| it.of(ballot, state))
             .into_iter()
             .chain(planned)
+            .chain(asked_to_cancel(engine, ballot))
         {
             if !view.reason.contains(&wait) {
                 view.reason = format!("{}; {wait}", view.reason);

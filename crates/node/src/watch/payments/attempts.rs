@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use quorate_engine::Engine;
-use quorate_protocol::attempt::{Cause, Waiting};
+use quorate_protocol::attempt::Cause;
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::wire::BallotState;
 
@@ -22,11 +22,23 @@ const UNSIGNED: Duration = Duration::from_secs(5 * 60);
 const UNCONFIRMED: Duration = Duration::from_secs(3 * 3600);
 
 /// What the account's transactions make a SUBMITTED ballot wait for.
-pub(crate) fn wait_of<'a>(engine: &'a Engine, ballot: &Ballot) -> Option<&'a Waiting> {
-    let wait = engine.attempt_wait(ballot.reservation.as_ref()?.nonce)?;
+pub(crate) fn wait_of(engine: &Engine, ballot: &Ballot) -> Option<(Cause, String)> {
+    let nonce = ballot.reservation.as_ref()?.nonce;
+    let wait = engine.attempt_wait(nonce)?;
     let is_approved = ballot.certificate.is_some() || ballot.given_up;
     let applies = is_approved || matches!(wait.cause, Cause::Account | Cause::Unavailable);
-    (ballot.state == BallotState::Submitted && applies).then_some(wait)
+    (ballot.state == BallotState::Submitted && applies).then_some(())?;
+    // The advice to give a payment up must not be taken for this one.
+    let first = wait.nonces.start;
+    let ahead = engine.state().reserved_for(first);
+    let detail = match ahead.filter(|_| wait.cause == Cause::Funds && first != nonce) {
+        Some(id) => format!(
+            "it waits for nonce {first}, which belongs to {id}; {}",
+            wait.detail
+        ),
+        None => wait.detail.clone(),
+    };
+    Some((wait.cause, detail))
 }
 
 /// The first of the ballots that wait for the same cause.
@@ -51,13 +63,14 @@ pub(crate) fn delays(engine: &Engine, now_ms: u64) -> Vec<Delay> {
     let submitted = submitted.filter_map(|it| Some((it.reservation.as_ref()?.nonce, it)));
     for (nonce, ballot) in submitted.collect::<BTreeMap<_, _>>() {
         let (cause, detail) = match wait_of(engine, ballot) {
-            Some(wait) => (wait.cause, &*wait.detail),
-            None if ballot.certificate.is_some() => {
-                (Cause::Unavailable, "this node is still reading the chain")
-            }
+            Some(wait) => wait,
+            None if ballot.certificate.is_some() => (
+                Cause::Unavailable,
+                "this node is still reading the chain".into(),
+            ),
             None => (
                 Cause::Signatures,
-                "fewer than t trustees have signed its decision",
+                "fewer than t trustees have signed its decision".into(),
             ),
         };
         if found.iter().all(|it| it.cause != cause) {

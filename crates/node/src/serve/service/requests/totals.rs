@@ -88,15 +88,16 @@ pub(super) async fn totals(
             Ok(balance)
                 if balance.saturating_sub(kept) >= sum.units.saturating_add(sum.committed) => {}
             Ok(balance) => {
-                let (has, mut needs, committed) =
-                    (write(*balance), write(sum.units), write(sum.committed));
+                let shown = |units| format!("{} {symbol}", write(units));
+                let (has, needs) = (shown(*balance), shown(sum.units));
+                let mut message = format!("the account has {has}, but this needs {needs}");
                 if kept > 0 {
-                    needs += &format!(", and about {} for the fee and the change,", write(kept));
+                    message += &format!(" and about {} for the fee and the change", shown(kept));
                 }
-                let message = format!(
-                    "the account has {has} {symbol}, but this needs {needs} in addition to the \
-                     {committed} that are already approved. What it cannot cover waits until it is funded"
-                );
+                if sum.committed > 0 {
+                    message += &format!(", and {} are already approved", shown(sum.committed));
+                }
+                message += ". What the account cannot cover waits until it is funded";
                 warnings.push(warning("BALANCE_TOO_LOW", message));
             }
             Err(why) => {
