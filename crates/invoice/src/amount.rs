@@ -221,9 +221,10 @@ pub fn read(text: &str, symbol: &str, decimals: u32) -> Result<u128, String> {
     let (whole, part) = number.split_once('.').unwrap_or((&number, ""));
     let (found, decimals) = (part.len(), decimals as usize);
     if found > decimals {
-        return Err(format!(
-            "{shown} has {found} decimals, but the asset has only {decimals}"
-        ));
+        return Err(match decimals {
+            0 => format!("{shown} is not a whole number, but this unit has no decimals"),
+            _ => format!("{shown} has {found} decimals, but the asset has only {decimals}"),
+        });
     }
     let units = format!("{whole}{part:0<decimals$}").parse();
     units.map_err(|_| format!("{shown} is too large"))

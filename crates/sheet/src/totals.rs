@@ -124,9 +124,13 @@ impl Totals {
             } else {
                 format!(" in {}", quoted(&asset.to_uppercase()))
             };
+            let mixed = match asset.is_empty() && self.all.len() > 2 {
+                true => " Amounts are not converted, so give each asset or unit its own total.",
+                false => "",
+            };
             columns.note(*line, "amount", format!(
-                "the total is {total}, but the payments{of} add up to {found}. Look for a row that \
-                 is missing, hidden or changed. If this row is a payment, give it an id and a payee"
+                "the total is {total}, but the payments{of} add up to {found}.{mixed} Look for a row \
+                 that is missing, hidden or changed. If this row is a payment, give it an id and a payee"
             ))
         })
     }

@@ -154,7 +154,6 @@ fn one(node: &Seen, findings: &mut Findings) {
             "automation_stopped" | "watcher_doubtful" if found.contains("watcher:") => "bridge",
             "paused" | "policy_invalid" | "automation_stopped" => "policy",
             "signer_slow" => "keys",
-            "payment_stuck" => "alerts",
             "webhook_failing" => "notifications",
             "address_book_invalid" | "waits_for_money" => "approvals",
             _ => "operations",
@@ -163,6 +162,9 @@ fn one(node: &Seen, findings: &mut Findings) {
             "waits_for_money" => format!(
                 "fund the account that `quorate info` shows, or withdraw the approval (see docs/{page}.md)"
             ),
+            "payment_stuck" => "follow QuorateSubmissionStuck in docs/alerts.md, and never pay a \
+                 waiting payment by other means"
+                .to_owned(),
             _ => format!("docs/{page}.md has the procedure"),
         };
         findings.add(level, "ready", (name, found), &advice);
@@ -228,7 +230,7 @@ fn one(node: &Seen, findings: &mut Findings) {
         );
     }
     if let Some(chain) = &info.chain_status {
-        chain_of(name, chain, findings);
+        chain_of(name, &info.chain, chain, findings);
     }
     let lag = info.queues.map_or(0, |queues| queues.audit_lag);
     if lag > AUDIT_LAG {
@@ -240,7 +242,7 @@ fn one(node: &Seen, findings: &mut Findings) {
 }
 
 /// Reports the problems that a node has with its chain.
-fn chain_of(name: &str, chain: &ChainStatus, findings: &mut Findings) {
+fn chain_of(name: &str, kind: &str, chain: &ChainStatus, findings: &mut Findings) {
     for trouble in &chain.troubles {
         let level = match trouble.trouble.as_str() {
             "account_wrong" | "away" | "endpoints_disagree" | "finality_broken" | "refused"
@@ -248,8 +250,9 @@ fn chain_of(name: &str, chain: &ChainStatus, findings: &mut Findings) {
             _ => Level::Warn,
         };
         let found = format!("{}: {}", trouble.trouble, trouble.detail);
-        let advice = "see the page of this chain in docs/chains, which lists what a payment can wait for and what to do";
-        findings.add(level, "chain", (name, found), advice);
+        let advice =
+            format!("docs/chains/{kind}.md lists what a payment can wait for and what to do");
+        findings.add(level, "chain", (name, found), &advice);
     }
     if chain.troubles.is_empty() {
         let found = format!(

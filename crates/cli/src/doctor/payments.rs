@@ -76,6 +76,10 @@ async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
             None => ballot.advice,
         };
         let found = format!("FAILED at {}: {}", clock(ballot.since_ms), ballot.reason);
+        let advice = format!(
+            "{}. If it is no longer owed, do nothing, because this warning ends after a week",
+            advice.trim_end_matches('.')
+        );
         findings.warn("payments", (tx_id, found), &advice);
     }
     Ok(())

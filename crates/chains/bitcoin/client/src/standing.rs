@@ -144,10 +144,14 @@ impl Standing {
         let (reason, detail) = if let Some(why) = self.blocked() {
             ("ACCOUNT_BLOCKED", why)
         } else if scripts_of(&self.demand.owners).contains(&payment.script_pubkey) {
-            (
-                "OWN_ADDRESS",
-                "the payee is one of the paying account's own addresses".into(),
-            )
+            let why = match script_of(self.rules()).as_ref() == Some(&payment.script_pubkey) {
+                true => "the payee is the paying account itself",
+                false => {
+                    "the payee is the account's address under other rules. The cluster does not \
+                     pay from it now, and keys that are not in the current rules may spend from it"
+                }
+            };
+            ("OWN_ADDRESS", why.into())
         } else if needs > has {
             let (needs, has) = (btc(needs), btc(has));
             let why = format!(
@@ -203,7 +207,7 @@ impl Standing {
                 });
                 let sum = btc(coins.map(|it| it.satoshis).reduce(u64::saturating_add)?);
                 Some(format!(
-                    "{sum} is at the old address {address}, where removed keys still count: move \
+                    "{sum} is at the old address {address}, from which the old keys can spend: move \
                      it with `quorate chain recover plan --epoch {epoch} --config FILE --to ADDRESS`"
                 ))
             });

@@ -76,12 +76,18 @@ impl Payments {
                 () if lower.starts_with("0x") => "this is an Ethereum address, but the cluster pays on Bitcoin",
                 () if lower.starts_with("bitcoin:") => "this is a payment link: use only the address after \"bitcoin:\"",
                 () if !self.is_address(text) || has(|it| !it.is_ascii_alphanumeric()) => "this is not a Bitcoin address",
+                () if lower.parse::<bitcoin::Address<NetworkUnchecked>>().is_ok() => "the address mixes upper and lower case, which its format forbids: copy it again",
                 () => "the address has a typing error, because its checksum does not match: copy it again",
             }.into());
         };
+        let fits = NETWORKS
+            .iter()
+            .filter(|it| address.is_valid_for_network(it.1));
+        let others = Vec::from_iter(fits.map(|it| it.0)).join(" or ");
         let address = address.require_network(self.network).map_err(|_| {
             format!(
-                "the address is for another network, but the cluster pays on the network \"{}\"",
+                "the address is for another network ({others}), but the cluster pays on the \
+                 network \"{}\"",
                 self.name
             )
         })?;
@@ -107,7 +113,7 @@ impl Payments {
         if payment.satoshis < DUST {
             let (amount, least) = (btc(payment.satoshis), btc(DUST));
             return Err(format!(
-                "{amount} is dust, which Bitcoin does not relay: pay at least {least}"
+                "{amount} is dust, which Bitcoin does not relay: pay at least {least} ({DUST} sat)"
             ));
         }
         if value > Amount::MAX_MONEY {

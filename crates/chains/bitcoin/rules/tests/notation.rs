@@ -35,7 +35,7 @@ fn what_cannot_be_paid_is_refused_by_name() {
         (
             "1 BTC",
             "tb1qw508d6qejxtdg4y5r3zarvary0c5xw7kxpjzsx",
-            "another network",
+            "another network (testnet4 or signet)",
         ),
         (
             "1 BTC",
@@ -44,6 +44,7 @@ fn what_cannot_be_paid_is_refused_by_name() {
         ),
         ("1 BTC", "bc1zw508d6qejxtdg4y5r3zarvaryvaxxpcs", "P2TR"),
         ("1 BTC", "0x00", "Ethereum"),
+        ("1 BTC", &good.replace('w', "W"), "upper and lower case"),
         ("545 sat", good, "dust"),
         ("21000001 BTC", good, "21 million"),
         ("0.000000001 BTC", good, "8 decimals"),

@@ -13,7 +13,7 @@ use super::file::ReadArgs;
 use super::{count, payments_json, progress, review, show};
 use crate::args::parse_tx_id;
 use crate::client::Client;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, Tone};
 use crate::remote::RemoteArgs;
 
@@ -118,7 +118,12 @@ impl Which {
         }
         let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
         for id in &self.ids {
-            let payments = client.get_payment(id.as_str()).await?.payments;
+            let known = client.get_payment(id.as_str()).await;
+            let explain = |it: Failure| match it.exit() {
+                Exit::NotFound => it.hint("check the id. `quorate inbox` lists the open requests"),
+                _ => it,
+            };
+            let payments = known.map_err(explain)?.payments;
             let payment = self.choose(id, payments, act)?;
             if seen.insert(payment.tx_id.clone()) {
                 found.push(payment);

@@ -30,9 +30,13 @@ impl Typed<'_> {
             let message = format!("this cluster pays {}, and has no assets", chain.place());
             Failure::named("NO_CALLS_HERE", message).hint("vote with --value or --data")
         })?;
-        format
-            .address(payee)
-            .map_err(|why| Failure::named("BAD_ADDRESS", format!("--pay {payee:?}: {why}")))?;
+        format.address(payee).map_err(|why| {
+            let failure = Failure::named("BAD_ADDRESS", format!("--pay {payee:?}: {why}"));
+            match format.is_address(payee) {
+                true => failure,
+                false => failure.hint("only `quorate request` takes names from the address book"),
+            }
+        })?;
         let value = format
             .parse(amount, payee)
             .map_err(|why| Failure::named("BAD_AMOUNT", format!("--amount {amount:?}: {why}")))?;
