@@ -74,8 +74,20 @@ impl Engine {
 
     /// Watches the collected ballots that any deep reorganisation would undo first.
     pub(super) fn watch_collected(&mut self, now: Now) {
-        let last = self.state.last_collected().map(|it| it.tx_id.clone());
-        let last: Vec<_> = last.collect();
+        // A failure that names no transaction is never seen as undone, so it cannot stand for
+        // older results. The nearest result that can be seen as undone is watched as well.
+        let witness = |ballot: &Ballot| {
+            let (first, nonce) = (
+                self.state.reserved_nonces().start,
+                ballot.observed.as_ref()?.nonce,
+            );
+            let mut nonces = (first..=nonce).rev().take(WATCHED_AFTERWARDS);
+            nonces.find_map(|it| self.state.sent_with(it))
+        };
+        let last = self.state.last_collected();
+        let last = last.flat_map(|it| [Some(it), witness(it)]).flatten();
+        let mut last: Vec<_> = last.map(|it| it.tx_id.clone()).collect();
+        last.dedup();
         let before = std::mem::replace(&mut self.last_collected, last.clone());
         for tx_id in before.iter().filter(|it| !last.contains(it)) {
             self.unwatch(tx_id);
