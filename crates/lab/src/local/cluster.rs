@@ -231,6 +231,10 @@ impl Cluster {
 
     /// Whether a node refuses payments until its operators have repaired the account.
     pub(crate) async fn has_wrong_account(&self, node_id: &NodeId) -> bool {
+        // A new Safe has the same cause until its block is final, and that needs no repair.
+        if self.rules.settlement().attempts().is_none() {
+            return false;
+        }
         let info = async {
             let client = Client::connect(&as_operator(self.target(node_id))?)?;
             client.info(InfoRequest {}).await
