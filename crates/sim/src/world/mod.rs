@@ -352,12 +352,15 @@ impl World {
         self.are_enough(&able) && able.iter().any(|i| *i < self.plan.shape.submitters)
     }
 
-    /// Whether an honest engine holds a vote that the log may lack: it is recorded in its
-    /// turn, or too old in the end.
+    /// Whether an honest engine holds a vote that the log may lack. In the end such a vote is
+    /// recorded, refused or too old. If the engine keeps it for ever, `bounded` fails.
     fn holds_votes(&self) -> bool {
         let mut honest = self.places.iter().enumerate();
         honest.any(|(index, place)| {
-            let holds = |engine: &Engine| engine.is_member() && engine.load().held_votes > 0;
+            let holds = |engine: &Engine| {
+                let load = engine.load();
+                engine.is_member() && load.own_votes + load.held_votes > 0
+            };
             !self.is_liar(index) && place.engine().is_some_and(holds)
         })
     }
