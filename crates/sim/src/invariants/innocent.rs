@@ -144,14 +144,15 @@ fn dissents(world: &World, view: usize, tx_id: &str, node_id: &NodeId) -> Result
     }
 }
 
-/// A client of this trustee voted directly for another value than an honest trustee has approved.
-/// Its node refuses such a vote, unless a forked log hides the release from it.
+/// One honest trustee has approved a value, a client of another has voted directly for a different
+/// one, and this trustee is one of the two. A node refuses such a vote, unless a forked log hides
+/// the release from it. The approver is in a minority too if the direct votes reach t.
 fn opposes_a_request(world: &World, tx_id: &TxId, node_id: &NodeId) -> bool {
     let member = world.cluster().index(node_id);
-    let own = world
+    let direct = world
         .clients()
         .iter()
-        .filter(|it| Some(it.node) == member && it.tx.id() == *tx_id);
+        .filter(|it| !world.is_liar_member(it.node) && it.tx.id() == *tx_id);
     !honest_store(world)
         && world.plan().steps.iter().any(|step| match step.act {
             Act::Request {
@@ -162,7 +163,8 @@ fn opposes_a_request(world: &World, tx_id: &TxId, node_id: &NodeId) -> bool {
                 ..
             } if tx.id() == *tx_id && !world.is_liar_member(node) => {
                 let approved = calls::choice(world.rules(), tx_id, Value::Number(of).into());
-                own.clone().any(|it| it.choice != approved)
+                let mut opposed = direct.clone().filter(|it| it.choice != approved);
+                opposed.any(|it| [Some(it.node), Some(node)].contains(&member))
             }
             _ => false,
         })
