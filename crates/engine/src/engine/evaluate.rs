@@ -25,8 +25,6 @@ pub(super) enum Proof {
     Certificate(u64),
     Abort,
     Seen(ObservationBody),
-    /// Their acts that give a nonce up.
-    GivenUp(u64),
 }
 
 /// The earlier of two times, where none is never.
@@ -129,9 +127,7 @@ impl Engine {
             .as_ref()
             .map_or(0, |reserved| reserved.nonce);
         let tx_id = &ballot.tx_id;
-        if let Some(acts) = self.give_up_in_hand(ballot) {
-            self.write_proof(now, tx_id, Proof::GivenUp(nonce), acts, Said::Act);
-        }
+        self.write_give_up(now, ballot);
         if ballot.certificate.is_none()
             && self.has_certificate(ballot)
             && let Some(decisions) = self.certificate_in_hand(ballot)

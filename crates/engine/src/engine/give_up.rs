@@ -1,7 +1,8 @@
 //! Signs and collects the acts with which operators give a payment up.
 
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::statement::{OperatorActBody, Signed};
+use quorate_protocol::statement::{OperatorActBody, Signed, parse};
+use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{BallotState, OperatorActKind, Reservation, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
 
@@ -82,15 +83,28 @@ impl Engine {
             .collect()
     }
 
-    /// t acts that give a submission up, if they are in hand.
-    pub(super) fn give_up_in_hand(&self, ballot: &Ballot) -> Option<Vec<SignedStatement>> {
-        if ballot.given_up || ballot.state != BallotState::Submitted {
-            return None;
+    /// Queues t acts that give a submission up, for as long as they are in hand. They can stop
+    /// counting before they are written, because a signer is banned or the chain shows a result that
+    /// is later undone. Fewer than t would be written again and again, so they are then taken back.
+    pub(super) fn write_give_up(&mut self, now: Now, ballot: &Ballot) {
+        let local = self.locals.get(&ballot.tx_id);
+        let is_open = !ballot.given_up && ballot.state == BallotState::Submitted;
+        if !is_open || local.is_none_or(|it| it.give_ups.is_empty()) {
+            return;
         }
         let t = ballot.rules.threshold();
         let acts = self.give_up_acts(ballot).into_iter().take(t);
-        let acts: Vec<_> = acts.map(|(_, signed)| signed.clone()).collect();
-        (acts.len() == t).then_some(acts)
+        let acts: Vec<_> = acts.map(|(_, signed)| Said::Act(signed.clone())).collect();
+        let backlog = &mut self.writer.backlog;
+        if acts.len() == t {
+            return acts.into_iter().for_each(|act| backlog.put(now, act));
+        }
+        backlog.keep(0, |message| match &message.said {
+            Some(Said::Act(act)) => {
+                !parse(&act.statement).is_ok_and(|(_, body)| ballot.is_given_up_by(&body))
+            }
+            _ => true,
+        });
     }
 
     /// The acts in hand that give something up, for a peer that may not have heard them.

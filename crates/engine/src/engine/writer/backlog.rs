@@ -218,7 +218,7 @@ impl Backlog {
         });
     }
 
-    pub(super) fn keep(&mut self, from: u64, keeps: impl Fn(&LogMessage) -> bool) {
+    pub(in crate::engine) fn keep(&mut self, from: u64, keeps: impl Fn(&LogMessage) -> bool) {
         self.retain(from, |waiting| keeps(&waiting.message));
     }
 
