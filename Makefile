@@ -19,7 +19,7 @@ SLOW := gossip_network:: two_hundred_members
 #: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate vectors descriptor
 #: For changes to pages, monitoring and packaging: browser trace scrape deploy-test
 #: For maintainers who make a release: nightly test-full upgrade-test deny sbom release
-#: To measure performance: bench bench-against bench-sizes bench-peers bench-keys bench-chain bench-bitcoin bench-idle bench-requests bench-policy bench-signals bench-sdk
+#: To measure performance: bench bench-against bench-sizes bench-peers bench-keys bench-chain bench-bitcoin bench-chains bench-idle bench-requests bench-policy bench-signals bench-sdk
 .PHONY: help
 help: ## List all targets
 	@awk -F ':.*## |: ' ' \
@@ -80,6 +80,7 @@ MORE_FILES := ulimit -Sn hard;
 .PHONY: test
 test: ## Run every test, and repeat the main node tests on etcd with PostgreSQL and on PBFT
 	@tools/setup test
+	node --test tools/solana/check.test.mjs
 	$(MORE_FILES) cargo test --workspace --locked
 	$(MORE_FILES) QUORATE_TEST_BOARD=etcd QUORATE_TEST_AUDIT=postgres cargo test --workspace --locked \
 		--test node -- decide:: collected:: killed:: restart:: streams:: roles::
@@ -108,7 +109,7 @@ limits-speed:
 .PHONY: nightly
 nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
 	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 test-full hunt fuzz load-test invoices spreadsheet bridge-load \
-		bench-bitcoin upgrade-test spec-full mutants spec-mutants
+		bench-bitcoin bench-chains upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
 # starts at HUNT_SEED, or at a random seed. `make soak` runs for SOAK_MINUTES.
@@ -163,6 +164,7 @@ verify: ## Check formatting, lints, docs, proto files, alerts, crate dependencie
 	tools/check-alerts
 	tools/check-links
 	tools/check-scripts
+	sdk/typescript/node_modules/.bin/tsc --project tools/solana
 	tools/mutants --check-patches
 	tools/pbft-mutants --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
@@ -244,6 +246,8 @@ sdk-test-%:
 sdk-lint: sdk-build ## Lint and type-check the SDKs, and check that their generated code is current
 	tools/sdk lint $(SDKS)
 	cd tools/jaeger/elasticsearch && go vet -trimpath -gcflags=all=-dwarf=false ./...
+	@# `go vet` would compile the whole Cosmos SDK again.
+	gofmt -d tools/cosmos/*.go | diff /dev/null -
 
 .PHONY: sdk-generate
 sdk-generate: ## Regenerate the committed code of the SDKs, and format them
@@ -311,6 +315,11 @@ bench-chain: ## Measure payments a minute from one Ethereum account, in bundles 
 bench-bitcoin: ## Measure the size of 500 payments in bitcoin, and a node's memory while it scans full blocks
 	@tools/setup bitcoin
 	cargo test --workspace --locked --test cli -- --ignored --nocapture bitcoin::bench
+
+.PHONY: bench-chains
+bench-chains: ## Measure the payments a minute, the memory and the idle requests on Cosmos and Solana (10 minutes)
+	@tools/setup cosmos solana
+	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 multisig::bench
 
 .PHONY: bench-idle
 bench-idle: ## Count the requests of an idle node on each network profile, in real time (20 minutes)

@@ -37,3 +37,5 @@ inputs:
       - quorate.v1.Payload
       - quorate.v1.EvmCall
       - quorate.v1.BitcoinPayment
+      - quorate.v1.CosmosPayment
+      - quorate.v1.SolanaPayment

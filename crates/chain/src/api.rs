@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
-use quorate_protocol::payment::Token;
+use quorate_protocol::payment::{Token, Transfer};
 pub use quorate_protocol::settlement::ChainTransaction;
 use quorate_protocol::{Rules, Value};
 
@@ -73,6 +73,12 @@ pub enum ChainError {
     Account(String),
 }
 
+impl From<quorate_settings::ConfigError> for ChainError {
+    fn from(error: quorate_settings::ConfigError) -> Self {
+        Self::Settings(error.to_string())
+    }
+}
+
 /// The health of a remote chain and of this node's connection to it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
@@ -118,12 +124,31 @@ pub struct Doubt {
     pub detail: String,
 }
 
+impl Doubt {
+    /// A doubt with this name and this description.
+    pub fn new(reason: &str, detail: impl ToString) -> Self {
+        let (reason, detail) = (reason.to_owned(), detail.to_string());
+        Self { reason, detail }
+    }
+}
+
+/// What the chain's state says about a payment, before anybody approves it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Inspection {
+    /// Why the payee or the token cannot be paid correctly.
+    pub refusal: Option<Doubt>,
+    /// The token's decimals, if the chain fixes them.
+    pub decimals: Option<u32>,
+    /// What the payment costs beside its amount and its fee, as a sentence.
+    pub cost: String,
+}
+
 /// The wallet that pays for gas.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Wallet {
     /// Its address, with its checksum.
     pub address: String,
-    /// What is in it, in wei.
+    /// What is in it, as if the native asset had 18 decimals like ether.
     pub balance: u128,
     /// How many payments that is enough for, at today's fee.
     pub payments: u64,
@@ -137,6 +162,14 @@ pub struct Trouble {
     /// A human-readable description of the problem and its remedy. It never includes an endpoint's
     /// path, which may hold an API key.
     pub detail: String,
+}
+
+impl Trouble {
+    /// A problem of this kind.
+    pub fn new(kind: TroubleKind, detail: impl ToString) -> Self {
+        let detail = detail.to_string();
+        Self { kind, detail }
+    }
 }
 
 /// The kinds of problem with a chain or the connection to it.
@@ -211,9 +244,9 @@ pub trait Chain: Send + Sync + 'static {
         None
     }
 
-    /// The hash of the chain's own transaction that carried the account's transaction
-    /// `tx_hash` in a final block, if an endpoint shows it.
-    async fn transaction(&self, _tx_hash: &[u8; 32], _block: u64) -> Option<[u8; 32]> {
+    /// The chain's own transaction that carried the account's transaction `tx_hash` in a final
+    /// block, if an endpoint shows it. The block is 0 if observations name none.
+    async fn transaction(&self, _tx_hash: &[u8; 32], _block: u64) -> Option<ChainTransaction> {
         None
     }
 
@@ -244,6 +277,14 @@ pub trait Chain: Send + Sync + 'static {
     /// [`ChainError::Unavailable`] when no endpoint simulates it.
     async fn simulate(&self, _value: &Value) -> Result<Option<Doubt>, ChainError> {
         Ok(None)
+    }
+
+    /// Inspects each of these payments. The answer is empty if the chain has nothing to say.
+    ///
+    /// # Errors
+    /// [`ChainError::Unavailable`].
+    async fn inspect(&self, _transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
+        Ok(Vec::new())
     }
 
     /// The gas limit with which any wallet can send an approval to the paying account.

@@ -9,17 +9,27 @@ pub mod contracts;
 #[cfg(feature = "suite")]
 pub mod faults;
 mod none;
+mod poller;
 mod provider;
 pub mod recovery;
 mod remote;
+pub mod rpc;
 pub mod source;
 #[cfg(feature = "suite")]
 pub mod suite;
 
 pub use api::{
-    Block, BlockTransaction, Chain, ChainError, ChainTransaction, Cost, Doubt, Ownership, Report,
-    Trouble, TroubleKind, Wallet,
+    Block, BlockTransaction, Chain, ChainError, ChainTransaction, Cost, Doubt, Inspection,
+    Ownership, Report, Trouble, TroubleKind, Wallet,
 };
 pub use none::NoChain;
-pub use provider::{ChainClient, ChainProvider, Finding, KeySources, Setup, check_keys};
-pub use remote::Remote;
+pub use poller::Poller;
+pub use provider::{ChainClient, ChainProvider, Finding, KeySources, Setup, check_keys, curve_of};
+pub use remote::{GasWallet, Remote};
+
+/// Locks a mutex, even if a thread has panicked while it held the lock.
+pub fn locked<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex
+        .lock()
+        .unwrap_or_else(std::sync::PoisonError::into_inner)
+}

@@ -5,13 +5,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_protocol::chain_key::ChainAddress;
+use quorate_protocol::chain_key::{ChainKey, Curve};
+use quorate_protocol::payment::Address;
+use quorate_protocol::wire::ChainTarget;
 use quorate_protocol::{NodeId, Rules};
 use quorate_settings::{ConfigError, Key, Settings};
 use quorate_signer::{AccountKey, KeySource};
 
 use crate::api::{Chain, ChainError};
 use crate::recovery::Recovery;
+use crate::remote::Remote;
 
 type Read = fn(&Settings) -> Result<Arc<dyn ChainProvider>, ConfigError>;
 
@@ -38,7 +41,7 @@ pub struct KeySources<'a> {
     /// The wallet that pays fees.
     pub wallet: Option<&'a KeySource>,
     /// The address of a wallet that is not in a file.
-    pub wallet_address: Option<ChainAddress>,
+    pub wallet_address: Option<ChainKey>,
     /// A secret file that the client reads by itself.
     pub own_file: Option<&'a PathBuf>,
 }
@@ -74,7 +77,7 @@ pub trait ChainProvider: fmt::Debug + Send + Sync {
     fn keys(&self) -> KeySources<'_>;
 
     /// Fails if a setting is missing that a node needs when the rules name this chain.
-    fn check_complete(&self) -> Result<(), ConfigError> {
+    fn check_complete(&self, _rules: &Rules) -> Result<(), ConfigError> {
         Ok(())
     }
 
@@ -93,6 +96,36 @@ pub trait ChainProvider: fmt::Debug + Send + Sync {
         Err(ChainError::Settings(format!(
             "this cluster pays {place}, and needs no starting point"
         )))
+    }
+
+    /// Checks a network at the endpoints, and returns its part of a genesis. `fee_asset` describes
+    /// the native asset of a network that the client does not know.
+    async fn target(
+        &self,
+        _network: &str,
+        _fee_asset: Option<&str>,
+    ) -> Result<ChainTarget, ChainError> {
+        Err(ChainError::Settings(
+            "this chain has flags of its own".into(),
+        ))
+    }
+
+    /// The number in the starting point of rules that have a new account or a new start. The rules
+    /// that are passed in have any other number.
+    async fn start_number(&self, _draft: &Rules) -> Result<u64, ChainError> {
+        Err(ChainError::Settings(
+            "name the starting point with --start".into(),
+        ))
+    }
+
+    /// Creates what the account needs on the chain, and what it needs to receive these tokens. It is
+    /// safe to repeat. The wallet pays. Returns nothing if an account needs no creation.
+    async fn create(
+        &self,
+        _setup: Setup<'_>,
+        _tokens: &[Address],
+    ) -> Result<Vec<Finding>, ChainError> {
+        Ok(Vec::new())
     }
 
     /// How the account is emptied without a node, if the trustees' chain keys control it.
@@ -147,6 +180,35 @@ impl Finding {
     }
 }
 
+impl Finding {
+    /// Whether a node's chain key is its trustee's, and signs.
+    pub async fn of_chain_key(remote: &Remote, setup: &Setup<'_>) -> Self {
+        let checked = async {
+            let source = remote
+                .chain_key
+                .as_ref()
+                .ok_or("there is none: set keys.chain_key_path")?;
+            let key = source.find_chain_key(curve_of(setup.rules), None).await;
+            let key = key.map_err(|it| it.to_string())?;
+            check_keys(setup.rules, setup.node_id, Some(&key), None)
+                .map_err(|it| it.to_string())?;
+            key.key().check().await.map_err(|it| it.to_string())?;
+            Ok(format!(
+                "it is in {}, and signs for {}",
+                key.key().place(),
+                setup.node_id
+            ))
+        };
+        Self::new("chain key", checked.await)
+    }
+}
+
+/// The curve of the chain keys and gas wallets of a cluster.
+pub fn curve_of(rules: &Rules) -> Curve {
+    let key = rules.members().find_map(|it| it.chain_key);
+    key.map_or(Curve::Secp256k1, ChainKey::curve)
+}
+
 /// Checks that the approver's key is this trustee's, and that the wallet's key approves for nobody.
 /// A wallet's key is more exposed, so it must not also be an owner of the account.
 ///
@@ -158,10 +220,8 @@ pub fn check_keys(
     approver: Option<&AccountKey>,
     wallet: Option<&AccountKey>,
 ) -> Result<(), ChainError> {
-    let own = rules
-        .member(node_id)
-        .and_then(|member| member.chain_address);
-    let key = approver.map(AccountKey::address);
+    let own = rules.member(node_id).and_then(|member| member.chain_key);
+    let key = approver.map(AccountKey::id);
     if let (Some(key), Some(own)) = (key, own)
         && key != own
     {
@@ -171,10 +231,10 @@ pub fn check_keys(
         );
         return Err(ChainError::Key(why));
     }
-    let wallet = wallet.map(AccountKey::address);
+    let wallet = wallet.map(AccountKey::id);
     let owner = rules
         .members()
-        .find(|member| wallet.is_some() && member.chain_address == wallet);
+        .find(|member| wallet.is_some() && member.chain_key == wallet);
     match owner {
         Some(owner) => Err(ChainError::Key(format!(
             "the gas wallet uses the key that approves for {}: use a separate key for the wallet",

@@ -10,6 +10,7 @@ use quorate_protocol::{NodeId, Rules};
 use quorate_signer::{AccountKey, SignError};
 
 use crate::api::ChainError;
+use crate::rpc::RpcError;
 
 /// What a recovery moves. Trustees get it from each other, so it holds no bytes to sign.
 #[derive(Clone, Debug)]
@@ -22,6 +23,20 @@ pub struct Plan {
     pub amounts: BTreeMap<Token, u128>,
     /// What else the chain needs to build the transactions, such as a nonce, coins or a fee.
     pub parameters: BTreeMap<String, String>,
+}
+
+/// What a trustee asks a plan to do.
+pub struct Wish<'a> {
+    /// The epoch whose account is emptied.
+    pub rules: &'a Arc<Rules>,
+    /// Who gets everything.
+    pub to: &'a Address,
+    /// The tokens to move beside the native asset.
+    pub tokens: &'a [Address],
+    /// The t members that will sign, if [`Recovery::names_signers`].
+    pub signers: &'a [NodeId],
+    /// In that case, also the wallet that will send the plan.
+    pub wallet: Option<AccountKey>,
 }
 
 /// A transaction that was built from a plan.
@@ -72,20 +87,45 @@ pub enum RecoveryError {
     NotSent(String),
 }
 
+impl From<RpcError> for RecoveryError {
+    fn from(error: RpcError) -> Self {
+        Self::Chain(error.into())
+    }
+}
+
+impl Plan {
+    /// Reads a parameter.
+    pub fn parameter<T: std::str::FromStr>(&self, name: &str) -> Result<T, RecoveryError> {
+        let value = self.parameters.get(name).and_then(|it| it.parse().ok());
+        value.ok_or_else(|| RecoveryError::Invalid(format!("its {name} is missing or not valid")))
+    }
+}
+
+/// Refuses an earlier address of the account as the recipient.
+pub fn check_recipient(rules: &Arc<Rules>, to: &Address) -> Result<(), RecoveryError> {
+    let is_at = |it: &Arc<Rules>| it.chain().account == to.as_str();
+    match !is_at(rules) && rules.history().any(is_at) {
+        true => Err(RecoveryError::Invalid(format!(
+            "{to} is an earlier address of the account, from which removed keys may spend"
+        ))),
+        false => Ok(()),
+    }
+}
+
 /// A chain's part of a recovery. The methods that build, sign and verify use no endpoint.
 #[async_trait(?Send)]
 pub trait Recovery {
     /// Fails with [`RecoveryError::OtherOwners`] unless this epoch's members control its account.
     async fn check_owners(&self, rules: &Arc<Rules>) -> Result<(), RecoveryError>;
 
-    /// Plans to move the native asset and these tokens. A chain that can list an account's tokens
-    /// may add others. The plan must not expire with time.
-    async fn plan(
-        &self,
-        rules: &Arc<Rules>,
-        to: &Address,
-        tokens: &[Address],
-    ) -> Result<(Plan, LeftOut), RecoveryError>;
+    /// Whether signatures cover who else signs and who pays the fee, so that a plan must name them.
+    fn names_signers(&self) -> bool {
+        false
+    }
+
+    /// Plans to move the native asset and the wanted tokens. A chain that can list an account's
+    /// tokens may add others. The plan must not expire with time.
+    async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, LeftOut), RecoveryError>;
 
     /// Builds the transactions. Whatever the parameters are, they must move nothing but the plan's
     /// amounts to its recipient, and the fees that their summaries name.

@@ -3,8 +3,11 @@
 use std::path::PathBuf;
 
 use quorate_http::Endpoint;
+use quorate_protocol::Rules;
+use quorate_protocol::attempt::Ceilings;
+use quorate_protocol::chain_key::ChainKey;
 use quorate_settings::{ConfigError, Key, Kind, Settings, de, lists};
-use quorate_signer::KeySource;
+use quorate_signer::{KeySource, ONLY_KECCAK};
 use serde::{Deserialize, Deserializer};
 
 const KEYS: &[Key] = &[
@@ -35,6 +38,45 @@ pub struct Remote {
     /// The block explorer that responses link to, without a trailing slash.
     #[serde(default, deserialize_with = "explorer")]
     pub explorer_url: Option<String>,
+    /// All settings, for the values that only the rules make readable.
+    #[serde(skip)]
+    settings: Settings,
+}
+
+/// The wallet that pays for a node's transactions.
+#[derive(Clone, Debug, Default)]
+pub struct GasWallet {
+    /// Its key. Without it, the node sends no payments.
+    pub source: Option<KeySource>,
+    /// Its address, unless the key is in a file.
+    pub address: Option<ChainKey>,
+}
+
+impl GasWallet {
+    /// A node can submit payments if one of these keys is set.
+    pub const PLACES: [&str; 3] = [
+        "chain.wallet_key_path",
+        "chain.wallet_key_uri",
+        "chain.wallet_signer_url",
+    ];
+
+    /// Reads the wallet's keys, none of which is required.
+    ///
+    /// # Errors
+    /// [`ConfigError`] if a value is not valid, or if the values do not fit together.
+    pub fn read(settings: &Settings) -> Result<Self, ConfigError> {
+        let source =
+            KeySource::account_from_settings(settings, Self::PLACES, "chain.wallet_password_path")?;
+        let address = settings.parse("chain.wallet")?;
+        match (
+            source.as_ref().is_some_and(|it| it.path().is_none()),
+            address,
+        ) {
+            (true, None) => Err(ConfigError::missing("chain.wallet")),
+            (false, Some(_)) => Err(ConfigError::missing("chain.wallet_signer_url")),
+            _ => Ok(Self { source, address }),
+        }
+    }
 }
 
 impl Remote {
@@ -66,6 +108,7 @@ impl Remote {
                 places,
                 "keys.chain_password_path",
             )?,
+            settings: settings.clone(),
             ..settings.section(KEYS, "chain")?
         };
         if let Some(text) = settings.secret("chain.endpoints")? {
@@ -78,6 +121,48 @@ impl Remote {
             }
         }
         Ok(read)
+    }
+
+    /// Reads the ceilings on fees, in the native asset of these rules. The defaults are in
+    /// thousandths of a whole unit.
+    pub fn ceilings(&self, rules: &Rules, defaults: [u64; 2]) -> Result<Ceilings, ConfigError> {
+        let mut units = rules
+            .settlement()
+            .payments()
+            .map_or(Vec::new(), |it| it.assets());
+        units.retain(|it| it.token.is_none());
+        let read = |key: &'static str, thousandths: u64| {
+            let native = units.first().ok_or_else(|| ConfigError::missing(key))?;
+            let default = 10_u128.pow(native.decimals) * u128::from(thousandths) / 1_000;
+            let amount = match self.settings.text(key) {
+                None => Some(default),
+                Some(text) => units.iter().find_map(|it| it.read(text)),
+            };
+            let why = format!(
+                "must be a positive amount with its unit, as in {:?}",
+                native.write(default)
+            );
+            let amount = amount.ok_or_else(|| self.settings.invalid(key, why))?;
+            Ok::<_, ConfigError>(amount.try_into().unwrap_or(u64::MAX))
+        };
+        Ok(Ceilings {
+            max_fee: read("chain.max_fee", defaults[0])?,
+            max_daily_fees: read("chain.max_daily_fees", defaults[1])?,
+        })
+    }
+
+    /// Like [`Self::check_complete`], for a chain with attempts. None of those uses Keccak-256.
+    pub fn check_for_attempts(&self, rules: &Rules) -> Result<(), ConfigError> {
+        let key = "keys.chain_signer_url";
+        if self.settings.is_set(key) {
+            let why = format!(
+                "cannot be used {}. {ONLY_KECCAK}",
+                rules.settlement().place()
+            );
+            return Err(self.settings.invalid(key, why));
+        }
+        self.ceilings(rules, [1_000; 2])?;
+        self.check_complete()
     }
 
     /// Fails unless there are an endpoint and a chain key.

@@ -113,7 +113,7 @@ impl Cli {
     pub(crate) async fn run(self, out: Out) -> Outcome {
         match self.command {
             #[cfg(feature = "lab")]
-            Command::Lab(command) => command.run(out).await,
+            Command::Lab(command) => Box::pin(command.run(out)).await,
             Command::Setup(args) => setup::run(args, out).await,
             Command::Run(args) => run::run(args, out).await,
             Command::Request(args) => request::run(args, out).await,

@@ -7,6 +7,7 @@
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 
 mod archive;
+mod chains;
 mod cli;
 mod commands;
 mod doctor;

@@ -18,6 +18,7 @@ use quorate_protocol::wire::{
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 
+use crate::chains::{self, Chain};
 use crate::failure::{Failure, Outcome};
 use crate::files;
 
@@ -73,6 +74,8 @@ pub(crate) struct Invitation {
     pub(crate) terms: Option<Terms>,
     /// The Bitcoin network that the cluster pays on, if any.
     pub(crate) bitcoin: Option<BitcoinTerms>,
+    /// The network of Cosmos or Solana that the cluster pays on, if any.
+    pub(crate) network: Option<chains::Network>,
 }
 
 /// What a genesis will say, other than its members.
@@ -110,10 +113,11 @@ impl Terms {
 
     pub(crate) fn params(&self, of: &Invitation) -> GenesisParams {
         let defaults = GenesisParams::new(&of.cluster, self.threshold);
-        let chain = match (of.chain_id, &of.bitcoin) {
-            (Some(chain_id), _) => target(chain_id, self.call_gas.unwrap_or_default()),
-            (None, Some(bitcoin)) => bitcoin.target(),
-            (None, None) => ChainTarget {
+        let chain = match (of.chain_id, &of.bitcoin, &of.network) {
+            (Some(chain_id), ..) => target(chain_id, self.call_gas.unwrap_or_default()),
+            (None, Some(bitcoin), _) => bitcoin.target(),
+            (None, None, Some(network)) => network.target(),
+            (None, None, None) => ChainTarget {
                 kind: ChainKind::None.into(),
                 chain_id: "none".into(),
                 confirmations: 0,
@@ -146,7 +150,20 @@ impl Terms {
 pub(crate) enum Place {
     Ethereum(u64),
     Bitcoin(Network),
+    /// Cosmos or Solana, whose network is named separately.
+    Other(Chain),
     Nowhere,
+}
+
+impl Place {
+    pub(crate) fn chain(&self) -> Chain {
+        match self {
+            Self::Ethereum(_) => Chain::Ethereum,
+            Self::Bitcoin(_) => Chain::Bitcoin,
+            Self::Other(chain) => *chain,
+            Self::Nowhere => Chain::None,
+        }
+    }
 }
 
 impl FromStr for Place {
@@ -157,7 +174,9 @@ impl FromStr for Place {
             (Ok(id), _) => Ok(Self::Ethereum(id)),
             (_, Ok(network)) => Ok(Self::Bitcoin(network)),
             _ if text == "none" => Ok(Self::Nowhere),
-            _ => Err("give a number, the name of a Bitcoin network, or none"),
+            _ if text == "cosmos" => Ok(Self::Other(Chain::Cosmos)),
+            _ if text == "solana" => Ok(Self::Other(Chain::Solana)),
+            _ => Err("give a number, the name of a Bitcoin network, cosmos, solana or none"),
         }
     }
 }
@@ -167,7 +186,10 @@ impl Invitation {
         match (self.chain_id, &self.bitcoin) {
             (Some(id), _) => Place::Ethereum(id),
             (None, Some(it)) => Place::Bitcoin(it.network.clone()),
-            (None, None) => Place::Nowhere,
+            (None, None) => self
+                .network
+                .as_ref()
+                .map_or(Place::Nowhere, |it| Place::Other(it.chain)),
         }
     }
 
@@ -183,10 +205,11 @@ impl Invitation {
 
     /// Says what a trustee agrees to.
     pub(crate) fn summary(&self) -> String {
-        let pays = match (self.chain_id, &self.bitcoin) {
-            (Some(id), _) => format!("pays on {}", network_name(id)),
-            (None, Some(bitcoin)) => format!("pays on {bitcoin}"),
-            (None, None) => "issues decision certificates and pays on no chain".into(),
+        let pays = match (self.chain_id, &self.bitcoin, &self.network) {
+            (Some(id), ..) => format!("pays on {}", network_name(id)),
+            (None, Some(bitcoin), _) => format!("pays on {bitcoin}"),
+            (None, None, Some(network)) => format!("pays on {network}"),
+            (None, None, None) => "issues decision certificates and pays on no chain".into(),
         };
         let (cluster, names) = (&self.cluster, self.names());
         match &self.terms {

@@ -86,6 +86,7 @@ const COMMANDS: &[&[&str]] = &[
     &["rules", "export"],
     &["chain"],
     &["chain", "check"],
+    &["chain", "create"],
     &["chain", "repair"],
     &["chain", "recover"],
     &["chain", "recover", "plan"],

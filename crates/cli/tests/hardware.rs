@@ -1,7 +1,7 @@
 //! Tests real nodes whose keys are in SoftHSM and in imitated clouds, also while those fail.
 
 #[path = "../../signer/tests/clouds/mod.rs"]
-mod clouds;
+pub(crate) mod clouds;
 
 use quorate_testkit::servers::{
     Anvil, AnvilOptions, Blocks, Certificates, Moto, SoftHsm, TokenFault,

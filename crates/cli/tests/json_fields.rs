@@ -116,6 +116,7 @@ fn fields_keep_their_names() {
     guided_setup(&mut seen);
     with_operators(&mut seen);
     with_ethereum(&mut seen);
+    with_solana(&mut seen);
     with_rules_and_pages(&mut seen);
     none_is_missing(&home, &seen);
     compare(&seen);
@@ -460,6 +461,13 @@ fn with_requests(home: &Home, seen: &mut Seen, payee: &str) {
     seen.run(home, "export", &[]);
     seen.run(home, "export", &["-o", "paid.csv"]);
     seen.run(home, "addresses", &[]);
+}
+
+fn with_solana(seen: &mut Seen) {
+    let home = &Home::new();
+    let dev = Dev::start(home, &["--chain", "solana", "--nodes", "1"]);
+    let config = dev.node(1)["config"].as_str().expect("a path").to_owned();
+    seen.run(home, "chain create", &["--config", &config]);
 }
 
 fn with_rules_and_pages(seen: &mut Seen) {

@@ -24,6 +24,7 @@ mod large;
 mod ledger;
 mod load;
 mod manual;
+mod multisig;
 mod operator;
 mod output;
 mod pbft;

@@ -7,7 +7,7 @@ use clap::Args;
 use quorate_crypto::member::{chain_message, unsigned_record};
 use quorate_crypto::{Ed25519Verifier, EthereumKeyError, SigningKey};
 use quorate_http::{BadEndpoint, ClientCertificate};
-use quorate_protocol::chain_key::ChainAddress;
+use quorate_protocol::chain_key::{ChainAddress, ChainKey};
 use quorate_protocol::wire::SignedMemberRecord;
 use quorate_protocol::{Domain, NodeId};
 use quorate_signer::{
@@ -46,7 +46,7 @@ pub struct KeyArgs {
     #[arg(long, value_name = "URI", conflicts_with_all = ["chain_key", "chain_password_file", "chain_signer"])]
     chain_key_uri: Option<String>,
 
-    /// Use an existing chain key: a keystore, or a file with 64 hexadecimal digits
+    /// Use an existing chain key: a keystore, a file with 64 hexadecimal digits, or a Solana keypair
     #[arg(long, value_name = "FILE")]
     chain_key: Option<PathBuf>,
 
@@ -84,6 +84,7 @@ pub struct TrusteeKeys<'a> {
     pub node: KeySource,
     /// The key that signs for the chain, if there is one.
     pub chain: Option<KeySource>,
+    curve: Curve,
     args: &'a KeyArgs,
     trustee: (&'a str, &'a NodeId),
 }
@@ -135,14 +136,14 @@ pub fn settings_of(prefix: &str, source: &KeySource) -> Vec<Setting> {
 }
 
 impl KeyArgs {
-    /// Decides where each key is. Nothing is created or contacted.
+    /// Decides where each key is. `curve` is that of the chain key, if there is one. Nothing is created or contacted.
     pub fn locate<'a>(
         &'a self,
         dir: &Path,
         trustee: (&'a str, &'a NodeId),
-        has_chain_key: bool,
+        curve: Option<Curve>,
     ) -> Outcome<TrusteeKeys<'a>> {
-        let (cluster, node_id) = trustee;
+        let ((cluster, node_id), has_chain_key) = (trustee, curve.is_some());
         let in_token = |role: &str| {
             let named = |token: &String| {
                 token
@@ -157,11 +158,11 @@ impl KeyArgs {
         let (given, password) = (self.given_chain_key()?, self.chain_password_file.clone());
         if !has_chain_key && (given.is_some() || password.is_some()) {
             return Err(Failure::usage(
-                "a chain key is only used in a cluster that pays on Ethereum or Bitcoin",
+                "a chain key is only used in a cluster that pays on a public chain",
             )
             .hint(
                 "remove the chain key options. With `certs request`, you can add \
-                 --chain ethereum or --chain bitcoin instead",
+                 --chain ethereum, bitcoin, cosmos or solana instead",
             ));
         }
         let end = if password.is_some() { "json" } else { "key" };
@@ -179,19 +180,21 @@ impl KeyArgs {
             vote: vote.unwrap_or(KeySource::file(files.vote_key)),
             node: node.unwrap_or(KeySource::file(files.node_key)),
             chain: has_chain_key.then_some(chain),
+            curve: curve.unwrap_or(Curve::Secp256k1),
             args: self,
             trustee,
         })
     }
 
-    /// Refuses a chain key that could enrol for Bitcoin, but could never sign a payment.
-    pub fn check_signs_digests(&self) -> Outcome {
+    /// Refuses a chain key that could enrol for this chain, but could never sign a payment.
+    pub fn check_signs_digests(&self, chain: &str) -> Outcome {
         if self.chain_signer.is_none() {
             return Ok(());
         }
-        let message = "a Web3Signer cannot sign for Bitcoin, because it always hashes with Keccak";
+        let message =
+            format!("a Web3Signer cannot sign for {chain}, because it always hashes with Keccak");
         Err(Failure::named("SIGNER_UNSUPPORTED", message)
-            .hint("keep the chain key in a file, a PKCS#11 token, AWS KMS or Azure Key Vault"))
+            .hint("keep the chain key in a file, a PKCS#11 token, AWS KMS or, except on Solana, Azure Key Vault"))
     }
 
     fn given_chain_key(&self) -> Outcome<Option<KeySource>> {
@@ -254,24 +257,26 @@ impl TrusteeKeys<'_> {
         };
         if self.args.chain_key.is_none() {
             source
-                .generate_if_missing(Curve::Secp256k1)
+                .generate_chain_key(self.curve)
                 .await
                 .map_err(Failure::failed)?;
         }
         Ok(Some(
-            source.find_account_key(self.args.chain_address).await?,
+            source
+                .find_chain_key(self.curve, self.args.chain_address)
+                .await?,
         ))
     }
 
     /// Generates the keys that do not exist, and has all keys sign the member record. Also returns
     /// the chain key's address.
-    pub async fn enrol(&self) -> Outcome<(SignedMemberRecord, Option<ChainAddress>)> {
+    pub async fn enrol(&self) -> Outcome<(SignedMemberRecord, Option<ChainKey>)> {
         let chain = self.chain_key().await?;
         let (vote, node) = (
             self.statement_key(&self.vote).await?,
             self.statement_key(&self.node).await?,
         );
-        let ((cluster, node_id), address) = (self.trustee, chain.as_ref().map(AccountKey::address));
+        let ((cluster, node_id), address) = (self.trustee, chain.as_ref().map(AccountKey::id));
         let record = unsigned_record(
             cluster,
             node_id,
@@ -288,14 +293,14 @@ impl TrusteeKeys<'_> {
         let signed = SignedMemberRecord {
             vote_signature: sign(&vote).await?,
             node_signature: sign(&node).await?,
-            chain_signature: match chain {
-                Some(key) => key
-                    .sign(&chain_message(&record))
-                    .await
-                    .map_err(Failure::failed)?
-                    .into(),
-                None => Vec::new(),
-            },
+            chain_signature: match (chain, self.curve) {
+                (Some(key), Curve::Secp256k1) => {
+                    key.sign(&chain_message(&record)).await.map(Vec::from)
+                }
+                (Some(key), Curve::Ed25519) => key.sign_ed25519(&chain_message(&record)).await,
+                (None, _) => Ok(Vec::new()),
+            }
+            .map_err(Failure::failed)?,
             record,
         };
         Ok((signed, address))

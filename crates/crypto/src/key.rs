@@ -1,5 +1,6 @@
 //! Signing keys and their files. A key file is PKCS#8 in PEM with mode 0600. The file of a hybrid
-//! key has a second block with ML-DSA-87 after the Ed25519 block.
+//! key has a second block with ML-DSA-87 after the Ed25519 block. A key for Solana is in the format
+//! of Solana's own tools, which is a JSON array of the seed's and the public key's 64 bytes.
 
 use std::path::{Path, PathBuf};
 
@@ -21,8 +22,8 @@ pub enum KeyError {
     File(#[from] FileError),
     /// The file is there, but holds no such key.
     #[error(
-        "{} does not contain an Ed25519 private key in PKCS#8 PEM: `openssl pkey -in FILE -noout \
-         -text` shows what it contains",
+        "{} does not contain an Ed25519 private key in PKCS#8 PEM or a Solana keypair: `openssl \
+         pkey -in FILE -noout -text` shows what it contains",
         .0.display()
     )]
     Malformed(PathBuf),
@@ -121,8 +122,28 @@ impl SigningKey {
         let pem = file::read_secret(path)?;
         file::text(&pem)
             .map(Zeroizing::new)
-            .and_then(|pem| Self::from_pem(&pem))
+            .and_then(|text| Self::from_pem(&text).or_else(|| Self::from_keypair(&text)))
             .ok_or_else(|| KeyError::Malformed(path.to_owned()))
+    }
+
+    fn from_keypair(text: &str) -> Option<Self> {
+        let bytes = Zeroizing::new(serde_json::from_str::<Vec<u8>>(text).ok()?);
+        let first =
+            ed25519_dalek::SigningKey::from_keypair_bytes(bytes[..].try_into().ok()?).ok()?;
+        Some(Self {
+            first,
+            second: None,
+        })
+    }
+
+    /// Like [`Self::write_new`], in the format of Solana's tools.
+    ///
+    /// # Errors
+    /// [`FileError::Exists`] or another [`FileError`].
+    pub fn write_keypair(&self, path: &Path) -> Result<(), KeyError> {
+        let bytes = Zeroizing::new(self.first.to_keypair_bytes());
+        let text = Zeroizing::new(format!("{:?}\n", &bytes[..]));
+        Ok(file::write_new(path, text.as_bytes(), file::SECRET)?)
     }
 
     fn from_pem(text: &str) -> Option<Self> {

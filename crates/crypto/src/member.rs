@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use prost::Message;
-use quorate_protocol::chain_key::ChainAddress;
+use quorate_protocol::chain_key::ChainKey;
 use quorate_protocol::ids::{NameError, check_cluster_name};
 use quorate_protocol::rules::{self, Member, RulesError};
 use quorate_protocol::wire::{MemberRecord, SignedMemberRecord};
@@ -52,7 +52,7 @@ pub fn make_member_record(
     node_key: &SigningKey,
     chain_key: Option<&EthereumKey>,
 ) -> Result<SignedMemberRecord, MemberError> {
-    let address = chain_key.map(EthereumKey::address);
+    let address = chain_key.map(|it| it.address().into());
     let (vote, node) = (vote_key.public_key(), node_key.public_key());
     let record = unsigned_record(cluster_name, node_id, vote, node, address)?;
     Ok(SignedMemberRecord {
@@ -60,6 +60,29 @@ pub fn make_member_record(
         node_signature: node_key.sign(Domain::Member, &record),
         chain_signature: chain_key
             .map_or_else(Vec::new, |key| key.sign(&chain_message(&record)).into()),
+        record,
+    })
+}
+
+/// Like [`make_member_record`], with an Ed25519 chain key.
+///
+/// # Errors
+/// As [`make_member_record`].
+pub fn make_ed25519_record(
+    cluster_name: &str,
+    node_id: &NodeId,
+    [vote_key, node_key, chain_key]: [&SigningKey; 3],
+) -> Result<SignedMemberRecord, MemberError> {
+    let chain = chain_key.public_key().bytes[..]
+        .try_into()
+        .ok()
+        .map(ChainKey::Ed25519);
+    let (vote, node) = (vote_key.public_key(), node_key.public_key());
+    let record = unsigned_record(cluster_name, node_id, vote, node, chain)?;
+    Ok(SignedMemberRecord {
+        vote_signature: vote_key.sign(Domain::Member, &record),
+        node_signature: node_key.sign(Domain::Member, &record),
+        chain_signature: chain_key.sign(Domain::Member, &record),
         record,
     })
 }
@@ -74,7 +97,7 @@ pub fn unsigned_record(
     node_id: &NodeId,
     vote: PublicKey,
     node: PublicKey,
-    chain_address: Option<ChainAddress>,
+    chain_key: Option<ChainKey>,
 ) -> Result<Vec<u8>, MemberError> {
     check_cluster_name(cluster_name)?;
     if vote == node {
@@ -86,7 +109,7 @@ pub fn unsigned_record(
         scheme: vote.scheme.into(),
         vote_key: vote.bytes.into(),
         node_key: node.bytes.into(),
-        chain_address: chain_address.map_or_else(Vec::new, |address| address.0.into()),
+        chain_address: chain_key.map_or_else(Vec::new, |it| it.as_bytes().into()),
     };
     Ok(record.encode_to_vec())
 }

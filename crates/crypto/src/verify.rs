@@ -57,6 +57,17 @@ impl Verifier for Ed25519Verifier {
     }
 }
 
+/// Verifies an Ed25519 signature as Solana does, which refuses some that ZIP-215 accepts.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the chain's predicate decides here, not ours"
+)]
+pub fn verifies_strictly(key: &[u8; 32], message: &[u8], signature: &[u8]) -> bool {
+    let key = ed25519_dalek::VerifyingKey::from_bytes(key).ok();
+    let both = key.zip(ed25519_dalek::Signature::from_slice(signature).ok());
+    both.is_some_and(|(key, signature)| key.verify_strict(message, &signature).is_ok())
+}
+
 /// Recovers the address that signed the Keccak-256 of a message. Returns `None` unless the
 /// signature is r, s and v, with s in the lower half and v 27 or 28.
 pub fn signer_of(message: &[u8], signature: &[u8]) -> Option<ChainAddress> {

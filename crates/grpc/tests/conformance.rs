@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 247] = messages![
+const MESSAGES: [(&str, Again); 254] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
@@ -58,6 +58,13 @@ const MESSAGES: [(&str, Again); 247] = messages![
     BitcoinAttempt,
     BitcoinCoin,
     BitcoinPayment,
+    CosmosAttempt,
+    CosmosCoin,
+    CosmosNetwork,
+    CosmosPayment,
+    SolanaAttempt,
+    SolanaPayment,
+    SolanaToken,
     BoardEntry,
     BoardEvent,
     BoardOp,

@@ -8,9 +8,13 @@ use quorate_protocol::wire::{ItemError, Payment, Warning};
 use crate::{id, listed};
 
 /// The reasons that could change a decision, in the order in which a review shows them.
-const DECISIVE: [&str; 20] = [
+const DECISIVE: [&str; 24] = [
     "REPLACEMENT",
     "ACCOUNT_BLOCKED",
+    "UNPAYABLE_PAYEE",
+    "UNPAYABLE_TOKEN",
+    "WRONG_DECIMALS",
+    "CHAIN_MEMO_REQUIRED",
     "DECLINED",
     "DECLINED_BEFORE",
     "DUPLICATE_ROW",
@@ -32,7 +36,8 @@ const DECISIVE: [&str; 20] = [
 ];
 
 /// The reasons that ordinary files have, often in every row.
-const ROUTINE: [&str; 4] = [
+const ROUTINE: [&str; 5] = [
+    "COST",
     "UNREAD_COLUMN",
     "SAME_CALL",
     "FIRST_PAYMENT",
@@ -89,7 +94,8 @@ pub fn item_error(field: &str, reason: &str, message: impl ToString) -> ItemErro
 pub fn compare<'a>(payments: impl IntoIterator<Item = &'a mut Payment>) {
     let payments: &mut Vec<_> = &mut payments.into_iter().collect();
     let transfer = |it: &Payment| {
-        (!it.payee.is_empty()).then(|| [&it.payee, &it.token, &it.amount].map(String::clone))
+        (!it.payee.is_empty())
+            .then(|| [&it.payee, &it.token, &it.amount, &it.chain_memo].map(String::clone))
     };
     warn_of_equal(payments, "DUPLICATE_ROW", transfer, |others| {
         format!(

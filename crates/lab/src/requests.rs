@@ -18,7 +18,7 @@ use crate::failure::{Exit, Failure, Outcome};
 /// The id of the first example request.
 pub(crate) const EXAMPLE: &str = "inv-101";
 
-/// The examples: the id, the memo, the payee and the amount of ether or bitcoin, and the number
+/// The examples: the id, the memo, the payee and the amount of the native asset, and the number
 /// that is requested on other chains. The last payee is in no address book, so it gets a warning.
 const EXAMPLES: [(&str, &str, &str, &str, u64); 3] = [
     (EXAMPLE, "March hosting", "acme", "1.25", 1250),
@@ -126,15 +126,11 @@ pub(crate) async fn make_examples(cluster: &Cluster) -> Outcome {
         if let Some(software) = Software::of(cluster.rules()) {
             let [.., stranger] = software.payees();
             let payee = if payee == STRANGER { stranger } else { payee };
-            let asset = if software == Software::Bitcoin {
-                "BTC"
-            } else {
-                "ETH"
-            };
             item.what = Some(What::Order(PaymentOrder {
                 payee: payee.to_owned(),
                 amount: coins.to_owned(),
-                asset: asset.to_owned(),
+                asset: software.chain().1.to_owned(),
+                chain_memo: String::new(),
             }));
         } else if cluster.has_ledger_assets() {
             // The sample policy would decline a stranger, and the examples should stay open.
@@ -143,6 +139,7 @@ pub(crate) async fn make_examples(cluster: &Cluster) -> Outcome {
                 payee: payee.to_owned(),
                 amount: number.to_string(),
                 asset: "USD".to_owned(),
+                chain_memo: String::new(),
             }));
         }
         item

@@ -1,6 +1,6 @@
 //! Names a member's chain key. A member record is verified before any rules name a chain, so the
-//! signature scheme belongs to the protocol: secp256k1 over Keccak-256, with a key that is known by
-//! its 20-byte address. An address in mixed case carries an ERC-55 checksum, which is verified.
+//! signature schemes belong to the protocol: Ed25519, or secp256k1 over Keccak-256 with a key that
+//! is known by its 20-byte address. An address in mixed case carries an ERC-55 checksum, which is verified.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,6 +13,77 @@ pub fn keccak(parts: &[&[u8]]) -> [u8; 32] {
         hasher.update(part);
     }
     hasher.finalize().into()
+}
+
+/// The algorithm of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Curve {
+    /// For vote keys and node keys, and for chain keys and gas wallets on Solana.
+    Ed25519,
+    /// For chain keys and gas wallets on the other chains.
+    Secp256k1,
+}
+
+/// The public name of a chain key or a gas wallet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ChainKey {
+    /// The key's address.
+    Secp256k1(ChainAddress),
+    /// The public key, which is shown in Base58.
+    Ed25519([u8; 32]),
+}
+
+impl ChainKey {
+    /// Its algorithm.
+    pub fn curve(self) -> Curve {
+        match self {
+            Self::Secp256k1(_) => Curve::Secp256k1,
+            Self::Ed25519(_) => Curve::Ed25519,
+        }
+    }
+
+    /// The address of a secp256k1 key.
+    pub fn address(self) -> Option<ChainAddress> {
+        match self {
+            Self::Secp256k1(address) => Some(address),
+            Self::Ed25519(_) => None,
+        }
+    }
+
+    /// The bytes in a member record.
+    pub fn as_bytes(&self) -> &[u8] {
+        match self {
+            Self::Secp256k1(address) => &address.0,
+            Self::Ed25519(key) => key,
+        }
+    }
+}
+
+impl From<ChainAddress> for ChainKey {
+    fn from(address: ChainAddress) -> Self {
+        Self::Secp256k1(address)
+    }
+}
+
+impl FromStr for ChainKey {
+    type Err = ChainAddressError;
+
+    fn from_str(text: &str) -> Result<Self, ChainAddressError> {
+        let mut key = [0; 32];
+        match bs58::decode(text).onto(&mut key) {
+            Ok(32) => Ok(Self::Ed25519(key)),
+            _ => text.parse().map(Self::Secp256k1),
+        }
+    }
+}
+
+impl fmt::Display for ChainKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Secp256k1(address) => address.fmt(f),
+            Self::Ed25519(key) => bs58::encode(key).into_string().fmt(f),
+        }
+    }
 }
 
 /// An address on the chain. Shown with its checksum.

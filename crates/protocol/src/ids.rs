@@ -184,6 +184,10 @@ impl TxId {
         self.as_str().starts_with("rules:")
     }
 
+    /// What the id of a replacement has before the id of the failed payment. It must never change,
+    /// because a second id for one replacement would pay twice.
+    pub const REPLACES: &str = "replace:";
+
     /// The id of a ballot on the rules of an epoch, for the given try.
     pub fn rules(epoch: u64, attempt: u64) -> Self {
         Self(Name::new(&format!("rules:{epoch}:{attempt}")))

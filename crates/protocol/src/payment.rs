@@ -48,6 +48,33 @@ pub struct Denomination {
     pub decimals: u32,
 }
 
+impl Denomination {
+    /// An amount such as "1.5 SOL". It is part of stored texts, so it must not change.
+    pub fn write(&self, units: u128) -> String {
+        let digits = format!("{units:0>width$}", width = self.decimals as usize + 1);
+        let (whole, part) = digits.split_at(digits.len() - self.decimals as usize);
+        let number = format!("{whole}.{}", part.trim_end_matches('0'));
+        format!("{} {}", number.trim_end_matches('.'), self.symbol)
+    }
+
+    /// Reads a positive amount of this asset, with a decimal point and without separators.
+    pub fn read(&self, text: &str) -> Option<u128> {
+        let text = text.trim();
+        let (number, unit) = text.split_at(text.find(char::is_alphabetic)?);
+        let (whole, part) = number
+            .trim_end()
+            .split_once('.')
+            .unwrap_or((number.trim_end(), ""));
+        let mut names = self.alias.into_iter().chain([&*self.symbol]);
+        let digits = format!("{whole}{part:0<width$}", width = self.decimals as usize);
+        let is_valid = names.any(|it| it.eq_ignore_ascii_case(unit))
+            && !whole.is_empty()
+            && part.len() <= self.decimals as usize
+            && digits.bytes().all(|it| it.is_ascii_digit());
+        digits.parse().ok().filter(|it| is_valid && *it > 0)
+    }
+}
+
 /// A plain payment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transfer {
@@ -57,6 +84,8 @@ pub struct Transfer {
     pub token: Token,
     /// The amount in the asset's smallest unit.
     pub units: u128,
+    /// The memo on the chain. Unless it is empty, it has passed [`PaymentFormat::check_memo`].
+    pub memo: String,
 }
 
 /// The kinds of value that a policy tells apart.
@@ -105,6 +134,8 @@ pub struct Action {
     pub payee: Option<Address>,
     /// The amount. A larger one than this type holds becomes `u128::MAX`, which no limit allows.
     pub units: u128,
+    /// The memo on the chain.
+    pub memo: String,
     /// The call, on a chain that has contracts.
     pub call: Option<ContractCall>,
     /// The earlier transaction whose payment marker it uses instead of its own.
@@ -119,6 +150,7 @@ impl Action {
             asset: None,
             payee: None,
             units: 0,
+            memo: String::new(),
             call: None,
             again: None,
         }
@@ -130,10 +162,11 @@ impl Action {
             return None;
         };
         let (payee, token, units) = (self.payee.clone()?, token.clone(), self.units);
-        (token.is_none() || units < u128::MAX).then_some(Transfer {
+        (token.is_none() || units < u128::MAX).then(|| Transfer {
             payee,
             token,
             units,
+            memo: self.memo.clone(),
         })
     }
 }
@@ -144,6 +177,7 @@ impl From<Transfer> for Action {
             asset: Some(Asset::Money(transfer.token)),
             payee: Some(transfer.payee),
             units: transfer.units,
+            memo: transfer.memo,
             ..Self::plain(Kind::Payment)
         }
     }
@@ -159,6 +193,16 @@ pub trait PaymentFormat: fmt::Debug + Send + Sync {
 
     /// Reads an address in any spelling that the network accepts.
     fn address(&self, text: &str) -> Result<Address, String>;
+
+    /// Reads the name of a token, which on most chains is an address.
+    fn token(&self, text: &str) -> Result<Address, String> {
+        self.address(text)
+    }
+
+    /// Checks a memo that is to be written on the chain. The empty memo passes if the chain has any.
+    fn check_memo(&self, _memo: &str) -> Result<(), String> {
+        Err("payments have no memo on this chain, so do not pay a payee that needs one".into())
+    }
 
     /// The value that makes a payment, unless the payee or the asset cannot be paid.
     fn encode(&self, transfer: &Transfer) -> Result<Value, String>;

@@ -6,6 +6,7 @@
 pub mod attempt;
 mod change;
 mod file;
+pub mod multisig;
 mod read;
 mod settings;
 pub mod settlement;
@@ -15,8 +16,9 @@ use std::sync::Arc;
 
 use prost::Message;
 
+use self::attempt::Exclusion;
 use self::settlement::{Chains, Settlement};
-use crate::chain_key::ChainAddress;
+use crate::chain_key::{ChainAddress, ChainKey};
 use crate::choice::Value;
 use crate::ids::{ClusterId, Head, NodeId, PeerId, RulesDigest, TxId, check_cluster_name};
 use crate::payment::{Action, Asset, Kind};
@@ -53,6 +55,8 @@ pub struct Member {
     pub node_key: PublicKey,
     /// The key that approves payments, where trustees own the paying account.
     pub chain_address: Option<ChainAddress>,
+    /// The same key on either curve. `chain_address` is absent for an Ed25519 key.
+    pub chain_key: Option<ChainKey>,
 }
 
 /// Why a rules document or a member record was refused.
@@ -146,15 +150,28 @@ pub fn open_member(
     {
         return Err(RulesError::NoPossession(node_id));
     }
-    let chain_address = match &*record.chain_address {
-        [] => None,
-        bytes => {
-            Some(ChainAddress::try_from(bytes).or_else(|e| wrong("chain_address", e.to_string()))?)
+    let chain_key = match (&*record.chain_address, record.chain_address[..].try_into()) {
+        ([], _) => None,
+        (_, Ok(key)) => Some(ChainKey::Ed25519(key)),
+        (bytes, _) => {
+            let address = ChainAddress::try_from(bytes);
+            Some(
+                address
+                    .or_else(|e| wrong("chain_address", e.to_string()))?
+                    .into(),
+            )
         }
     };
     let message = [Domain::Member.tag(), &signed.record].concat();
-    let owned = match &chain_address {
-        Some(address) => verifier.approves(address, &message, &signed.chain_signature),
+    let owned = match chain_key {
+        Some(ChainKey::Secp256k1(it)) => verifier.approves(&it, &message, &signed.chain_signature),
+        Some(ChainKey::Ed25519(bytes)) => {
+            let key = PublicKey::ed25519(bytes);
+            if !verifier.is_sound_key(&key) {
+                return Err(RulesError::WeakKey(node_id));
+            }
+            possessed(&key, &signed.chain_signature)
+        }
         None => signed.chain_signature.is_empty(),
     };
     if !owned {
@@ -165,7 +182,8 @@ pub fn open_member(
         node_id,
         vote_key,
         node_key,
-        chain_address,
+        chain_address: chain_key.and_then(ChainKey::address),
+        chain_key,
     })
 }
 
@@ -223,6 +241,7 @@ impl Rules {
     ) -> Result<Self, RulesError> {
         let rules = Self::read(document, None, chains, verifier)?;
         within("epoch", rules.epoch, 1, 1)?;
+        rules.check_succession(&rules.chain)?;
         rules.check_account()?;
         Ok(rules)
     }
@@ -239,6 +258,28 @@ impl Rules {
             ),
             _ => Ok(()),
         }
+    }
+
+    /// Checks what follows from whether the account has changed since the previous epoch.
+    fn check_succession(&self, old: &wire::ChainTarget) -> Result<(), RulesError> {
+        let new = &self.chain;
+        if old.account == new.account && !new.handover_assets.is_empty() {
+            return wrong(
+                "chain.handover_assets",
+                "must be empty unless the account changes",
+            );
+        }
+        // An anchor moves with the money. A sequence or a salt belongs to one address.
+        let stays = self.exclusion().is_some_and(|it| it != Exclusion::Anchor);
+        if stays && old.account != new.account && old.start == new.start {
+            return wrong("chain.start", "must change with the account");
+        }
+        Ok(())
+    }
+
+    /// How the chain lets only one attempt of a nonce execute, if it has attempts.
+    pub fn exclusion(&self) -> Option<Exclusion> {
+        Some(self.settlement.attempts()?.exclusion())
     }
 
     /// Reads the document of a later epoch. Whether the epoch before decided it is
@@ -262,8 +303,10 @@ impl Rules {
         let follows_members = self.settlement.attempts().is_some();
         if follows_members {
             next.check_account()?;
+            next.check_succession(old)?;
         }
-        let moves = old.chain_id != new.chain_id || old.account != new.account && !follows_members;
+        let moves = (&old.chain_id, &old.cosmos) != (&new.chain_id, &new.cosmos)
+            || old.account != new.account && !follows_members;
         if old.kind != new.kind || moves && self.settlement.has_owners() {
             return wrong("chain", "the chain and the paying account must not change");
         }
@@ -355,7 +398,7 @@ impl Rules {
             return wrong("silence", "unknown or unspecified");
         }
         let digest = digest_of(document);
-        let (chain, settlement) = read_chain(wire.chain.as_ref(), &members, chains)?;
+        let (chain, settlement) = read_chain(wire.chain.as_ref(), &members, threshold, chains)?;
         let first_protocol = match wire.first_protocol {
             0 => settlement.implied_protocol(),
             named @ LEAST_NAMED_PROTOCOL.. => named,

@@ -10,7 +10,7 @@ use quorate_protocol::wire::{Payment, Warning};
 /// A warning, an anomaly signal or a ruling of the policy.
 #[derive(Clone, Debug)]
 pub struct Notice {
-    /// `warning`, `doubt`, `signal`, or words that begin with `policy`.
+    /// `warning`, `doubt`, `signal`, `cost`, or words that begin with `policy`.
     pub kind: &'static str,
     /// A stable reason.
     pub reason: String,
@@ -31,6 +31,22 @@ impl Notice {
             row: None,
             message: message.to_string(),
         }
+    }
+
+    /// What payments cost beside their amounts and fees, with one notice for each kind of cost.
+    pub(crate) fn of_costs<'a>(payments: impl Iterator<Item = &'a Payment>) -> Vec<Self> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for payment in payments.filter(|it| !it.cost.is_empty()) {
+            all.entry(&payment.cost).or_default().push(&payment.tx_id);
+        }
+        let notice = |(cost, ids): (_, Vec<_>)| {
+            let each = if ids.len() > 1 { "each of " } else { "" };
+            Self {
+                kind: "cost",
+                ..Self::new("COST", format!("for {each}{}, {cost}", listed(ids, 5)))
+            }
+        };
+        all.into_iter().map(notice).collect()
     }
 
     /// Everything that the node says against a payment.

@@ -145,6 +145,8 @@ impl Plan {
                 .retain(|it| sheet.is_none() || it.reason != "AMBIGUOUS_AMOUNT");
             self.notices.extend(Notice::about(payment, *row));
         }
+        self.notices
+            .extend(Notice::of_costs(self.entries.iter().map(|it| &it.payment)));
         let known = self
             .done
             .iter()

@@ -1,6 +1,7 @@
 //! Warns about a proposed change of the rules.
 
 use quorate_protocol::Rules;
+use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::state::WITH_HELD_CHANGES;
 use quorate_protocol::wire::SilencePolicy;
 use quorate_protocol::words::weak_threshold;
@@ -57,7 +58,7 @@ fn account_warnings(next: &Rules) -> Vec<String> {
             now.threshold()
         ));
     }
-    if next.starts_afresh() {
+    if next.starts_afresh() && next.handover().is_none() {
         all.push(match now.chain().start.is_empty() {
             true => "vote for a first starting point only if this account has never paid. If a \
                      lost part of the replicated log has named one, payments can be made twice",
@@ -69,8 +70,7 @@ fn account_warnings(next: &Rules) -> Vec<String> {
     all
 }
 
-/// Warns if a single liar could get two starting points named. Payment markers would make that
-/// harmless, but a chain with attempts has none.
+/// Warns if a single liar could get an invoice paid twice, on a chain without payment markers.
 pub fn start_warning(rules: &Rules) -> Option<String> {
     let (n, t, place) = (rules.total(), rules.threshold(), rules.settlement().place());
     let who = if 2 * t <= n {
@@ -78,11 +78,15 @@ pub fn start_warning(rules: &Rules) -> Option<String> {
     } else {
         "together with one dishonest trustee"
     };
-    (rules.settlement().attempts().is_some() && t < n && 2 * t <= n + 1).then(|| {
+    let what = match rules.exclusion()? {
+        Exclusion::Anchor => "two starting points named, and each can pay the same invoice",
+        Exclusion::Sequence => "the same invoice paid twice",
+        Exclusion::Marker => return None,
+    };
+    (t < n && 2 * t <= n + 1).then(|| {
         format!(
             "there are no payment markers {place}. With {t} of {n}, a store that forks the \
-             replicated log can {who} get two starting points named, and each can pay the same \
-             invoice. A threshold of {} or more tolerates one dishonest trustee",
+             replicated log can {who} get {what}. A threshold of {} or more tolerates one dishonest trustee",
             n.div_ceil(2) + 1
         )
     })

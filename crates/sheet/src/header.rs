@@ -9,7 +9,16 @@ use crate::grid::{Cell, HEADER_WITHIN, Line, Table};
 use crate::note::{Note, letter};
 
 /// The columns that are read.
-pub const COLUMNS: [&str; 7] = ["id", "invoice", "payee", "amount", "asset", "value", "memo"];
+pub const COLUMNS: [&str; 8] = [
+    "id",
+    "invoice",
+    "payee",
+    "amount",
+    "asset",
+    "value",
+    "memo",
+    "chain_memo",
+];
 
 /// The headings of Safe's CSV Airdrop, which has called the amount both `amount` and `value`.
 const AIRDROP: [(&str, &str); 6] = [
@@ -20,6 +29,9 @@ const AIRDROP: [(&str, &str); 6] = [
     ("token_type", "token_type"),
     ("id", "nft"),
 ];
+
+/// Other spellings of `chain_memo`. If it were not read, an exchange could not credit the payment.
+const CHAIN_MEMO: [&str; 3] = ["chain memo", "chain-memo", "chainmemo"];
 
 /// What the user says about a file.
 #[derive(Clone, Debug, Default)]
@@ -67,7 +79,11 @@ impl Options {
         } else {
             &[]
         };
-        let usual = airdrop.iter().copied().chain(COLUMNS.map(|it| (it, it)));
+        let usual = airdrop
+            .iter()
+            .copied()
+            .chain(COLUMNS.map(|it| (it, it)))
+            .chain(CHAIN_MEMO.map(|it| (it, "chain_memo")));
         let usual = usual.filter(|(_, name)| match *name {
             "id" | "invoice" => !self.maps("id") && !self.maps("invoice"),
             "value" => !self.maps("value") && !self.maps("amount"),
@@ -139,7 +155,7 @@ impl Columns {
             ));
         }
         let needed: &[&str] = match has("value") {
-            true if has("payee") || has("amount") || has("asset") => {
+            true if has("payee") || has("amount") || has("asset") || has("chain_memo") => {
                 return refuse(
                     "the header has a value column and also columns of a payment. Use either \
                      id, payee, amount and asset, or id and value",

@@ -159,7 +159,10 @@ impl Reader<'_> {
         let note = |message: &str| self.layout.columns.note(line.number, name, message);
         let cell = self.layout.columns.cell(line, name);
         if let Some(cell) = cell.filter(|it| matches!(it.kind, Kind::Number | Kind::Computed)) {
-            amounts::check_digits(&cell.text).map_err(|why| note(&why))?;
+            amounts::check_digits(&cell.text).map_err(|why| match name {
+                "chain_memo" => note("a spreadsheet cannot hold so many digits in a number. Format the column as text, and type the whole memo again"),
+                _ => note(&why),
+            })?;
         }
         match cell
             .map(shown)
@@ -170,7 +173,7 @@ impl Reader<'_> {
             text if text.len() > MAX_TEXT_LEN => Err(note(
                 "the text is too long. Shorten it, and look for a stray double quote",
             )),
-            text if text.is_empty() && name != "memo" => Err(note(&format!(
+            text if text.is_empty() && !name.ends_with("memo") => Err(note(&format!(
                 "the {name} is missing in {}. Fill it in, check the row's separators, or delete the row",
                 line.excerpt()
             ))),
@@ -238,17 +241,22 @@ impl Reader<'_> {
         })
     }
 
+    /// Refuses a number such as `1.23E+15`, whose digits are lost.
+    fn check_not_shortened(&self, line: &Line, name: &str, text: &str) -> Result<(), Note> {
+        let columns = self.layout.columns;
+        let is_number = text.contains('+') && text.replace(',', ".").parse::<f64>().is_ok();
+        if is_number && (name == "chain_memo" || columns.text(line, name) == text) {
+            return Err(columns.note(line.number, name, format!(
+                "{} is a number that a spreadsheet has shortened. Format the column as text, and \
+                 type the whole number again", quoted(text))));
+        }
+        Ok(())
+    }
+
     /// Looks for an id or an invoice number that identifies no invoice.
     fn check_key(&mut self, line: &Line, key: &str) -> Result<(), Note> {
         let columns = self.layout.columns;
-        if key.contains('+')
-            && key.replace(',', ".").parse::<f64>().is_ok()
-            && columns.text(line, columns.key()) == key
-        {
-            return Err(columns.note(line.number, columns.key(), format!(
-            "{} is a number that a spreadsheet has shortened. Format the column as text, and \
-                     type the whole number again", quoted(key))));
-        }
+        self.check_not_shortened(line, columns.key(), key)?;
         if totals::is_label(key) && columns.has("payee") {
             self.warn("DOUBTFUL_ID", line, "looks like a total, but would be paid because it has a payee. If it is a total, empty its payee");
         }
@@ -304,10 +312,21 @@ impl Reader<'_> {
         } else {
             check_unit(&unit, &asset).map_err(|why| columns.note(line.number, "amount", why))?;
         }
+        let chain_memo = self.text(line, "chain_memo")?;
+        self.check_not_shortened(line, "chain_memo", &chain_memo)?;
+        let is_formatted = chain_memo.contains(['.', ','])
+            && chain_memo
+                .chars()
+                .all(|it| it.is_ascii_digit() || ".,".contains(it));
+        let is_error = chain_memo.starts_with('#') && chain_memo.contains(['/', '!', '?']);
+        if is_formatted || is_error || chain_memo.starts_with('\'') || chain_memo == "-" {
+            self.warn("NUMBER_FORMAT", line, "has a chain memo that a spreadsheet may have changed. Compare it with the payee's own text, and format the column as text");
+        }
         Ok(PaymentOrder {
             payee,
             amount,
             asset,
+            chain_memo,
         })
     }
 

@@ -33,20 +33,18 @@ fn has_digit(text: &str) -> bool {
     text.bytes().any(|byte| byte.is_ascii_digit())
 }
 
-/// Whether a text looks like an address of Ethereum or Bitcoin. Only the node validates addresses.
+/// Whether a text looks like an address of any chain. Only the node validates addresses.
 fn is_address(text: &str) -> bool {
-    let begins = |it: &str| {
-        text.get(..it.len())
-            .is_some_and(|start| start.eq_ignore_ascii_case(it))
-    };
-    let is_base58 = (33..=35).contains(&text.len())
-        && text.starts_with(['1', '2', '3', 'm', 'n'])
+    let is_base58 = (33..=44).contains(&text.len())
         && text
             .chars()
             .all(|it| it.is_ascii_alphanumeric() && !"0OIl".contains(it));
-    is_base58
-        || text.len() >= 42
-            && (text.contains("0x") || ["bc1", "tb1", "bcrt1"].into_iter().any(begins))
+    let is_bech32 = text.rsplit_once('1').is_some_and(|(prefix, data)| {
+        data.len() >= 38
+            && prefix.chars().all(|it| it.is_ascii_alphabetic())
+            && data.chars().all(|it| it.is_ascii_alphanumeric())
+    });
+    is_base58 || is_bech32 || text.len() >= 42 && text.contains("0x")
 }
 
 fn is_number(text: &str) -> bool {
@@ -63,7 +61,7 @@ impl<'a> Unread<'a> {
             .iter()
             .flat_map(|line| ["payee", "asset"].map(|it| layout.columns.text(line, it)));
         let names = named
-            .chain(["eth", "usdc", "usdt", "dai", "btc", "sats"])
+            .chain(["eth", "usdc", "usdt", "dai", "btc", "sats", "atom", "sol"])
             .filter(|it| (1..100).contains(&it.len()));
         Self {
             layout,

@@ -10,19 +10,10 @@ use quorate_protocol::chain_key::ChainAddress;
 /// The [`Signer::place`] of a key that was read from a file.
 pub const KEY_FILE: &str = "a key file";
 
-/// The algorithm of a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Curve {
-    /// For vote keys and node keys.
-    Ed25519,
-    /// For chain keys and gas wallets.
-    Secp256k1,
-}
-
 /// The public half of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Identity {
-    /// The public key of a vote key or a node key.
+    /// The public key of a vote key, a node key, or a key for Solana.
     Key(PublicKey),
     /// The address of a chain key or a gas wallet.
     Address(ChainAddress),

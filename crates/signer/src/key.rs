@@ -4,8 +4,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use quorate_crypto::verify::verifies_strictly;
 use quorate_crypto::{Ed25519Verifier, EthereumKey, SigningKey};
-use quorate_protocol::chain_key::{ChainAddress, keccak};
+use quorate_protocol::chain_key::{ChainAddress, ChainKey, keccak};
 use quorate_protocol::{Domain, PublicKey, Verifier};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout};
@@ -271,7 +272,7 @@ impl StatementKey {
 #[derive(Clone)]
 pub struct AccountKey {
     key: Arc<Key>,
-    address: ChainAddress,
+    id: ChainKey,
 }
 
 impl From<EthereumKey> for AccountKey {
@@ -283,16 +284,42 @@ impl From<EthereumKey> for AccountKey {
 
 impl AccountKey {
     /// A key in a signer, which is not contacted yet.
-    pub fn new(signer: Arc<dyn Signer>, address: ChainAddress) -> Self {
+    pub fn new(signer: Arc<dyn Signer>, id: impl Into<ChainKey>) -> Self {
+        let id = id.into();
+        let identity = match id {
+            ChainKey::Secp256k1(address) => Identity::Address(address),
+            ChainKey::Ed25519(key) => Identity::Key(PublicKey::ed25519(key)),
+        };
         Self {
-            key: Key::new(signer, Identity::Address(address)),
-            address,
+            key: Key::new(signer, identity),
+            id,
         }
     }
 
-    /// The address.
+    /// The public name.
+    pub fn id(&self) -> ChainKey {
+        self.id
+    }
+
+    /// The address of a secp256k1 key. An Ed25519 key has the zero address, for which no signature
+    /// is valid.
     pub fn address(&self) -> ChainAddress {
-        self.address
+        self.id.address().unwrap_or(ChainAddress::ZERO)
+    }
+
+    /// Signs a message as it is with an Ed25519 key, and verifies the result.
+    ///
+    /// # Errors
+    /// [`SignError`]. A secp256k1 key always fails.
+    pub async fn sign_ed25519(&self, message: &[u8]) -> Result<Vec<u8>, SignError> {
+        let ChainKey::Ed25519(key) = self.id else {
+            return Err(
+                SignError::WrongKey("it is not an Ed25519 key".into()).of(&self.key.place())
+            );
+        };
+        let _turn = self.key.turn().await?;
+        let verify = |it: Vec<u8>| verifies_strictly(&key, message, &it).then_some(it);
+        self.key.sign_input(message, verify).await
     }
 
     /// The signer, for health checks.
@@ -309,7 +336,7 @@ impl AccountKey {
         let _turn = self.key.turn().await?;
         self.key
             .sign(message, |rs| {
-                ecdsa::complete(self.address, &keccak(&[message]), &rs)
+                ecdsa::complete(self.address(), &keccak(&[message]), &rs)
             })
             .await
     }
@@ -324,7 +351,7 @@ impl AccountKey {
         }
         let _turn = self.key.turn().await?;
         let verify = |rs: Vec<u8>| {
-            ecdsa::complete(self.address, digest, &rs)?
+            ecdsa::complete(self.address(), digest, &rs)?
                 .first_chunk()
                 .copied()
         };

@@ -18,10 +18,11 @@ mod settings;
 mod source;
 mod web3signer;
 
-pub use api::{Curve, Identity, KEY_FILE, SignError, Signer};
+pub use api::{Identity, KEY_FILE, SignError, Signer};
 pub use azure::{AzureLogin, KeyVault, VaultUri};
 pub use key::{AccountKey, Condition, Key, ONLY_KECCAK, StatementKey};
 pub use kms::{Kms, KmsUri};
 pub use pkcs11::{Token, TokenUri};
+pub use quorate_protocol::chain_key::Curve;
 pub use source::{KeySource, KeyUri, OpenError};
 pub use web3signer::Web3SignerAt;

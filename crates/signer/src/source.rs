@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_crypto::{EthereumKey, EthereumKeyError, KeyError, SigningKey};
 use quorate_protocol::PublicKey;
-use quorate_protocol::chain_key::ChainAddress;
+use quorate_protocol::chain_key::{ChainAddress, ChainKey};
 use reqsign_core::OsEnv;
 
 use crate::key::answer_of;
@@ -97,10 +97,22 @@ pub enum OpenError {
 
 fn wrong_curve() -> OpenError {
     OpenError::Settings(
-        "a vote key or a node key must be an Ed25519 key, which Azure Key Vault and Web3Signer do \
-         not offer, and a chain key or a gas wallet must be a secp256k1 key"
+        "a vote key, a node key or a key for Solana must be an Ed25519 key, which Azure Key Vault \
+         and Web3Signer do not offer. On other chains, a chain key or a gas wallet must be a \
+         secp256k1 key"
             .into(),
     )
+}
+
+fn no_password() -> OpenError {
+    let why = "the file of a key for Solana cannot have a password: remove the password, or keep \
+               the key in a PKCS#11 token or in AWS KMS";
+    OpenError::Settings(why.into())
+}
+
+fn ed25519_id(key: &PublicKey) -> Result<ChainKey, OpenError> {
+    let bytes = key.bytes[..].try_into().map_err(|_| wrong_curve())?;
+    Ok(ChainKey::Ed25519(bytes))
 }
 
 impl KeySource {
@@ -149,6 +161,12 @@ impl KeySource {
         state: Option<&Path>,
     ) -> Result<Arc<dyn Signer>, OpenError> {
         Ok(match (self, curve) {
+            (
+                Self::File {
+                    password: Some(_), ..
+                },
+                Curve::Ed25519,
+            ) => return Err(no_password()),
             (Self::File { path, .. }, Curve::Ed25519) => Arc::new(SigningKey::read(path)?),
             (Self::File { path, password }, _) => {
                 Arc::new(EthereumKey::read(path, password.as_deref())?)
@@ -195,18 +213,28 @@ impl KeySource {
     /// [`OpenError`], also if no address is expected of a signer.
     pub fn account_key(
         &self,
-        expected: Option<ChainAddress>,
+        curve: Curve,
+        expected: Option<ChainKey>,
         state: &Path,
     ) -> Result<AccountKey, OpenError> {
-        Ok(match (self, expected) {
-            (Self::File { path, password }, _) => {
+        Ok(match (self, curve, expected) {
+            (Self::File { path, password }, Curve::Secp256k1, _) => {
                 EthereumKey::read(path, password.as_deref())?.into()
             }
-            (_, Some(address)) => AccountKey::new(
-                self.signer(Curve::Secp256k1, expected, Some(state))?,
-                address,
-            ),
-            (_, None) => {
+            (
+                Self::File {
+                    password: Some(_), ..
+                },
+                ..,
+            ) => return Err(no_password()),
+            (Self::File { path, .. }, ..) => {
+                let key = SigningKey::read(path)?;
+                let id = ed25519_id(&key.public_key())?;
+                AccountKey::new(Arc::new(key), id)
+            }
+            (.., Some(id)) if id.curve() != curve => return Err(wrong_curve()),
+            (.., Some(id)) => AccountKey::new(self.signer(curve, id.address(), Some(state))?, id),
+            (.., None) => {
                 return Err(OpenError::Settings(
                     "the address of the signer's key is not known".into(),
                 ));
@@ -235,10 +263,47 @@ impl KeySource {
         &self,
         address: Option<ChainAddress>,
     ) -> Result<AccountKey, OpenError> {
-        let signer = self.signer(Curve::Secp256k1, address, None)?;
-        match answer_of(&*signer, signer.identity()).await? {
-            Identity::Address(address) => Ok(AccountKey::new(signer, address)),
-            Identity::Key(_) => Err(wrong_curve()),
+        self.find_chain_key(Curve::Secp256k1, address).await
+    }
+
+    /// Like [`Self::find_account_key`], on either curve.
+    ///
+    /// # Errors
+    /// [`OpenError`].
+    pub async fn find_chain_key(
+        &self,
+        curve: Curve,
+        address: Option<ChainAddress>,
+    ) -> Result<AccountKey, OpenError> {
+        let signer = self.signer(curve, address, None)?;
+        let id = match answer_of(&*signer, signer.identity()).await? {
+            Identity::Address(address) => address.into(),
+            Identity::Key(key) => ed25519_id(&key)?,
+        };
+        match id.curve() == curve {
+            true => Ok(AccountKey::new(signer, id)),
+            false => Err(wrong_curve()),
+        }
+    }
+
+    /// Like [`Self::generate_if_missing`], for a chain key or a gas wallet. The chain's own tools can
+    /// read its file.
+    ///
+    /// # Errors
+    /// [`OpenError`].
+    pub async fn generate_chain_key(&self, curve: Curve) -> Result<bool, OpenError> {
+        match (self, curve) {
+            (
+                Self::File {
+                    password: Some(_), ..
+                },
+                Curve::Ed25519,
+            ) => Err(no_password()),
+            (Self::File { path, .. }, Curve::Ed25519) if !path.exists() => {
+                SigningKey::generate()?.write_keypair(path)?;
+                Ok(true)
+            }
+            _ => self.generate_if_missing(curve).await,
         }
     }
 

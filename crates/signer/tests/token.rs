@@ -53,7 +53,11 @@ async fn a_token_passes_the_suite() {
     suite::payments(&chain).await;
     suite::impostor(
         &chain_source
-            .account_key(Some(suite::stranger().address()), &hsm.0)
+            .account_key(
+                Curve::Secp256k1,
+                Some(suite::stranger().address().into()),
+                &hsm.0,
+            )
             .unwrap(),
     )
     .await;
@@ -106,7 +110,11 @@ async fn many_keys_and_threads_try_a_wrong_pin_once() {
     hsm.write_pin("wrong-S3CRET");
     let open = || {
         source
-            .account_key(Some(suite::stranger().address()), &hsm.0.join("data"))
+            .account_key(
+                Curve::Secp256k1,
+                Some(suite::stranger().address().into()),
+                &hsm.0.join("data"),
+            )
             .unwrap()
     };
     let keys = [open(), open(), open()];

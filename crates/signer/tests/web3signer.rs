@@ -90,7 +90,11 @@ async fn web3signer_passes_the_suite_only_with_its_client_certificate() {
     let [ca, other] = ["ca", "other"].map(|name| Certificates::new(&dir.path().join(name)));
     let open = |at: Web3SignerAt, key: EthereumKey| {
         KeySource::Web3Signer(at.into())
-            .account_key(Some(key.address()), Path::new(""))
+            .account_key(
+                quorate_signer::Curve::Secp256k1,
+                Some(key.address().into()),
+                Path::new(""),
+            )
             .unwrap()
     };
     let at = serve(&ca, own).await;

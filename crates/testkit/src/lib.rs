@@ -10,6 +10,8 @@
 pub mod archive;
 mod cluster;
 #[cfg(feature = "regtest")]
+pub mod devnet;
+#[cfg(feature = "regtest")]
 mod http;
 mod log;
 mod multisig;

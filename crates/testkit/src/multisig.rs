@@ -52,7 +52,7 @@ impl Cluster {
     /// The next epoch's document, which changes only the starting point.
     pub fn restarted(&self, start: &str) -> Vec<u8> {
         let rules = self.rules();
-        rules.amended_from(rules.records(), self.t(), rules.settings(), start)
+        rules.amended_from(rules.records(), self.t(), rules.settings(), (start, &[]))
     }
 
     /// Member `i` proposes an attempt. Its numbers start at 1 in each epoch.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base32"
 	"math/big"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -16,7 +17,31 @@ const (
 	bech32Constant, bech32mConstant = 1, 0x2bc830a3
 )
 
-var bech32Data = base32.NewEncoding(bech32Digits).WithPadding(base32.NoPadding)
+var (
+	bech32Data = base32.NewEncoding(bech32Digits).WithPadding(base32.NoPadding)
+
+	base58KeyForm = regexp.MustCompile(`^[` + base58Digits + `]{32,44}$`)
+	// The last digit of 32 bytes has four bits of padding, which are zero only in q and s.
+	bech32AccountForm = regexp.MustCompile(`1([` + bech32Digits + `]{32}|[` + bech32Digits + `]{51}[qs]).{6}$`)
+)
+
+// isBase58Key reports whether the text is 32 bytes in Base58.
+func isBase58Key(text string) bool {
+	if !base58KeyForm.MatchString(text) {
+		return false
+	}
+	number := new(big.Int)
+	for _, digit := range text {
+		number.Mul(number, big.NewInt(58)).Add(number, big.NewInt(int64(strings.IndexRune(base58Digits, digit))))
+	}
+	return len(text)-len(strings.TrimLeft(text, "1"))+len(number.Bytes()) == 32
+}
+
+// isBech32Account reports whether the text is 20 or 32 bytes in Bech32, in lower case and with this prefix.
+func isBech32Account(prefix, text string) bool {
+	parts := bech32AccountForm.FindStringSubmatch(text)
+	return parts != nil && text == bech32(prefix, parts[1], bech32Constant)
+}
 
 func base58(data []byte) string {
 	var text []byte

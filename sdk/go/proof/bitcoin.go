@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 
 	pb "github.com/quorate/quorate/sdk/go/quoratev1"
 )
@@ -23,7 +22,7 @@ const (
 var (
 	segwitPrefixes = map[string]string{"bitcoin": "bc", "testnet4": "tb", "signet": "tb", "regtest": "bcrt"}
 
-	coinForm   = regexp.MustCompile(`^[0-9a-f]{64}:(0|[1-9][0-9]*)$`)
+	coinForm   = regexp.MustCompile(`^[0-9a-f]{64}:[0-9]+$`)
 	p2pkhForm  = regexp.MustCompile(`^76a914.{40}88ac$`)
 	p2shForm   = regexp.MustCompile(`^a914.{40}87$`)
 	segwitForm = regexp.MustCompile(`^(0014.{40}|0020.{64})$`)
@@ -49,63 +48,32 @@ func ReadBitcoinTransfer(value *pb.Choice) (BitcoinTransfer, error) {
 	return BitcoinTransfer{payment.Network, payee, payment.Satoshis}, nil
 }
 
-// bitcoin settles from a multisig account, which follows from the members of each epoch.
-type bitcoin struct {
-	rules      *rules
-	handedOver []byte
+var bitcoin = multisigChain{
+	encoding:    pb.PayloadEncoding_PAYLOAD_ENCODING_BITCOIN_PAYMENT,
+	mostMembers: 20,
+	derive: func(r *rules) (string, error) {
+		return bitcoinAddress(multisigOutput(int(r.Threshold), r.chainKeys), r.Chain.ChainId)
+	},
+	follow:       followRoot,
+	checkPayment: checkBitcoinPayment,
 }
 
-func readBitcoin(r, previous *rules) (settlement, error) {
-	chain, b := r.Chain, bitcoin{rules: r}
-	account, err := bitcoinAddress(multisigOutput(int(r.Threshold), r.chainKeys), chain.ChainId)
-	hasForeign := chain.FirstNonce != 0 || chain.CallGas != 0 || chain.Destination != "" || chain.Function != ""
-	if err := cmp.Or(
-		err,
-		within("the number of members", len(r.Members), 1, 20),
-		within("confirmations", chain.Confirmations, 1, 100),
-		check(chain.Encoding == pb.PayloadEncoding_PAYLOAD_ENCODING_BITCOIN_PAYMENT, "the encoding is not valid"),
-		check(!hasForeign, "the chain has settings that Bitcoin does not use"),
-		check(chain.Start == "" || isCoin(chain.Start), "the root is not a valid coin"),
-		check(chain.Account == account, "the account is not derived from the members"),
-		check(previous == nil || chain.ChainId == previous.Chain.ChainId, "the network has changed"),
-	); err != nil {
-		return nil, err
-	}
+func followRoot(chain, old *pb.ChainTarget) (bool, error) {
+	root := chain.Start
 	// Without a root there is nothing to hand over, and a new root replaces the handover.
-	if previous != nil && account != previous.Chain.Account && chain.Start != "" && chain.Start == previous.Chain.Start {
-		b.handedOver, err = r.encodePayload("", account, &pb.Choice{Kind: &pb.Choice_Data{Data: r.digest}})
-	}
-	return b, err
-}
-
-func (b bitcoin) checkValue(value *pb.Choice) error {
-	transfer, err := ReadBitcoinTransfer(value)
-	return cmp.Or(
-		err,
-		check(transfer.Network == b.rules.Chain.ChainId, "the payment is for another network"),
-		check(b.rules.Chain.Start != "", "the account has no root coin"),
+	return chain.Account != old.Account && root != "" && root == old.Start, cmp.Or(
+		within("confirmations", chain.Confirmations, 1, 100),
+		check(root == "" || (coinForm.MatchString(root) && isDecimal(root[65:], 32)), "the root is not a valid coin"),
 	)
 }
 
-func (b bitcoin) payload(txID string, value *pb.Choice) ([]byte, error) {
-	return b.rules.encodePayload(txID, "", value)
-}
-
-func (bitcoin) approval(*pb.Reservation) []byte { return nil }
-
-func (bitcoin) allowsChange(digest []byte, reservation *pb.Reservation) bool {
-	return reservation == nil || bytes.HasSuffix(reservation.Payload, digest)
-}
-
-func (b bitcoin) handover() []byte { return b.handedOver }
-
-func isCoin(text string) bool {
-	parts := coinForm.FindStringSubmatch(text)
-	if parts == nil {
-		return false
-	}
-	_, err := strconv.ParseUint(parts[1], 10, 32)
-	return err == nil
+func checkBitcoinPayment(chain *pb.ChainTarget, value *pb.Choice) error {
+	transfer, err := ReadBitcoinTransfer(value)
+	return cmp.Or(
+		err,
+		check(transfer.Network == chain.ChainId, "the payment is for another network"),
+		check(chain.Start != "", "the account has no root coin"),
+	)
 }
 
 // multisigOutput returns the output script of wsh(sortedmulti(t, keys)).

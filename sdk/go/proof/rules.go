@@ -25,7 +25,7 @@ type rules struct {
 	members           map[string]*pb.MemberRecord
 	settlement        settlement
 
-	// The addresses and the compressed forms of the chain keys, in the order of the members.
+	// The addresses and the chain keys, in the order of the members. Keys on secp256k1 are compressed.
 	chainAddresses, chainKeys [][]byte
 }
 
@@ -90,8 +90,8 @@ func (r *rules) readMembers(kind chainKind) error {
 		if err := cmp.Or(check(member.NodeId > last, "it is out of order"), r.readMember(member, signed, kind)); err != nil {
 			return fmt.Errorf("member %q: %w", member.NodeId, err)
 		}
-		for _, key := range [][]byte{member.VoteKey, member.NodeKey, member.ChainAddress} {
-			if len(key) > 0 && keys[string(key)] {
+		for _, key := range [][]byte{member.VoteKey, member.NodeKey} {
+			if keys[string(key)] {
 				return fmt.Errorf("a key of %s occurs twice", member.NodeId)
 			}
 			keys[string(key)] = true
@@ -112,8 +112,11 @@ func (r *rules) readMember(member *pb.MemberRecord, signed *pb.SignedMemberRecor
 		return errors.New("a key is weak or malformed")
 	case !verifies(member.VoteKey, message, signed.VoteSignature) || !verifies(member.NodeKey, message, signed.NodeSignature):
 		return errors.New("a key has not signed its record")
-	case kind.hasChainKeys:
-		key := approvingKey(member.ChainAddress, message, signed.ChainSignature)
+	case kind.chainKey != nil:
+		if contains(r.chainAddresses, member.ChainAddress) {
+			return errors.New("it has the chain key of another member")
+		}
+		key := kind.chainKey(member.ChainAddress, message, signed.ChainSignature)
 		r.chainAddresses, r.chainKeys = append(r.chainAddresses, member.ChainAddress), append(r.chainKeys, key)
 		return check(key != nil, "the chain key has not signed its record")
 	}

@@ -13,17 +13,20 @@ import (
 type chainKind struct {
 	// read validates the chain target of rules whose members are verified, and how it differs from
 	// the previous one. The previous rules are of the same kind, or nil for a genesis.
-	read         func(r, previous *rules) (settlement, error)
-	hasChainKeys bool
-	// Only a chain with attempts can have start and first_block.
-	hasAttempts bool
+	read func(r, previous *rules) (settlement, error)
+	// chainKey returns a member's chain key if it has signed. It is nil on a chain without such keys.
+	chainKey func(address, message, signature []byte) []byte
+	// These say which of the fields start, first_block, handover_assets and cosmos the chain can have.
+	hasStart, hasFirstBlock, hasHandoverAssets, hasCosmos bool
 }
 
 var chainKinds = map[pb.ChainKind]chainKind{
 	pb.ChainKind_CHAIN_KIND_NONE:     {read: readLedger},
 	pb.ChainKind_CHAIN_KIND_LEDGER:   {read: readLedger},
-	pb.ChainKind_CHAIN_KIND_ETHEREUM: {read: readSafe, hasChainKeys: true},
-	pb.ChainKind_CHAIN_KIND_BITCOIN:  {read: readBitcoin, hasChainKeys: true, hasAttempts: true},
+	pb.ChainKind_CHAIN_KIND_ETHEREUM: {read: readSafe, chainKey: approvingKey},
+	pb.ChainKind_CHAIN_KIND_BITCOIN:  {read: bitcoin.read, chainKey: approvingKey, hasStart: true, hasFirstBlock: true},
+	pb.ChainKind_CHAIN_KIND_COSMOS:   {read: cosmos.read, chainKey: approvingKey, hasStart: true, hasHandoverAssets: true, hasCosmos: true},
+	pb.ChainKind_CHAIN_KIND_SOLANA:   {read: solana.read, chainKey: ed25519Key, hasStart: true, hasHandoverAssets: true},
 }
 
 // A settlement says how the decided values of one epoch take effect.
@@ -48,7 +51,10 @@ func kindOf(chain *pb.ChainTarget) (chainKind, error) {
 	}
 	return kind, cmp.Or(
 		check(chain.Kind == pb.ChainKind_CHAIN_KIND_LEDGER || len(chain.LedgerAssets) == 0, "only the ledger has assets"),
-		check(kind.hasAttempts || (chain.Start == "" && chain.FirstBlock == 0), "this chain has no start or first_block"),
+		check(kind.hasStart || chain.Start == "", "this chain does not use start"),
+		check(kind.hasFirstBlock || chain.FirstBlock == 0, "this chain does not use first_block"),
+		check(kind.hasHandoverAssets || len(chain.HandoverAssets) == 0, "this chain does not use handover_assets"),
+		check(kind.hasCosmos || chain.Cosmos == nil, "this chain does not use cosmos"),
 	)
 }
 

@@ -49,6 +49,14 @@ func verifies(key, message, signature []byte) bool {
 		mldsa87.Verify(&second, message, nil, signature[64:])
 }
 
+// ed25519Key returns a plain Ed25519 key if it is sound and has signed, and otherwise nil.
+func ed25519Key(key, message, signature []byte) []byte {
+	if isSoundKey(pb.SignatureScheme_SIGNATURE_SCHEME_ED25519, key) && verifies(key, message, signature) {
+		return key
+	}
+	return nil
+}
+
 // approvingKey returns the compressed key of the address if it has signed, and otherwise nil.
 // It accepts only r || s || v with a low s, so that a signature has one form.
 func approvingKey(address, message, signature []byte) []byte {

@@ -1,6 +1,7 @@
 package proof_test
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -46,12 +47,26 @@ func TestVectors(t *testing.T) {
 }
 
 func TestBitcoinValues(t *testing.T) {
-	for _, v := range vectors.Read[struct{ Case, Expected, Value string }](t, "bitcoin_values.json") {
+	testValues(t, "bitcoin_values.json", func(value *pb.Choice) (string, error) {
+		it, err := proof.ReadBitcoinTransfer(value)
+		return fmt.Sprintf("%s %s %d", it.Network, it.Payee, it.Satoshis), err
+	})
+}
+
+func TestSolanaValues(t *testing.T) {
+	testValues(t, "solana_values.json", func(value *pb.Choice) (string, error) {
+		it, err := proof.ReadSolanaTransfer(value)
+		return fmt.Sprintf("%s %s %d %s", it.Network, it.Payee, it.Amount, cmp.Or(it.Mint, "SOL")), err
+	})
+}
+
+func testValues(t *testing.T, file string, describe func(*pb.Choice) (string, error)) {
+	for _, v := range vectors.Read[struct{ Case, Expected, Value string }](t, file) {
 		data, err := hex.DecodeString(v.Value)
 		require.NoError(t, err)
-		got := "REFUSED"
-		if it, err := proof.ReadBitcoinTransfer(&pb.Choice{Kind: &pb.Choice_Data{Data: data}}); err == nil {
-			got = fmt.Sprintf("%s %s %d", it.Network, it.Payee, it.Satoshis)
+		got, err := describe(&pb.Choice{Kind: &pb.Choice_Data{Data: data}})
+		if err != nil {
+			got = "REFUSED"
 		}
 		require.Equal(t, v.Expected, got, v.Case)
 	}

@@ -279,8 +279,12 @@ type PaymentOrder struct {
 	// amount such as "1,250" is refused, because it means different things in different
 	// countries. The point in "1.250" is a decimal point, and gets the warning AMBIGUOUS_AMOUNT.
 	Amount string `protobuf:"bytes,2,opt,name=amount,proto3" json:"amount,omitempty"`
-	// ETH, BTC or sat, or the symbol or address of a token in the address book.
-	Asset         string `protobuf:"bytes,3,opt,name=asset,proto3" json:"asset,omitempty"`
+	// The native asset, such as ETH, BTC, ATOM or SOL, or the symbol or address of a token in the
+	// address book.
+	Asset string `protobuf:"bytes,3,opt,name=asset,proto3" json:"asset,omitempty"`
+	// On Cosmos, the memo of the chain's transaction, by which an exchange finds its customer. It is
+	// public, and is part of what trustees approve. Other chains refuse it.
+	ChainMemo     string `protobuf:"bytes,4,opt,name=chain_memo,json=chainMemo,proto3" json:"chain_memo,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -336,6 +340,13 @@ func (x *PaymentOrder) GetAsset() string {
 	return ""
 }
 
+func (x *PaymentOrder) GetChainMemo() string {
+	if x != nil {
+		return x.ChainMemo
+	}
+	return ""
+}
+
 // A request or a ballot as this node's trustee sees it. The description, payee, asset and
 // amount are decoded from the value itself. Names come from the trustee's own address book.
 type Payment struct {
@@ -385,8 +396,8 @@ type Payment struct {
 	OpenedMs uint64 `protobuf:"varint,18,opt,name=opened_ms,json=openedMs,proto3" json:"opened_ms,omitempty"`
 	// When its ballot ended, in milliseconds since the Unix epoch. It is 0 until then.
 	EndedMs uint64 `protobuf:"varint,19,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
-	// The hash of the transaction on the chain, as block explorers write it: in hexadecimal digits,
-	// which follow 0x except on Bitcoin. It is set only with chain details.
+	// The hash of the transaction on the chain, as block explorers write it: in Base58 on Solana,
+	// and otherwise in hexadecimal digits, which follow 0x on Ethereum. It is set only with chain details.
 	TransactionHash string `protobuf:"bytes,20,opt,name=transaction_hash,json=transactionHash,proto3" json:"transaction_hash,omitempty"`
 	// The number of the block that contains the transaction. It is 0 until it is known.
 	BlockNumber uint64 `protobuf:"varint,21,opt,name=block_number,json=blockNumber,proto3" json:"block_number,omitempty"`
@@ -408,7 +419,12 @@ type Payment struct {
 	// milliseconds since the Unix epoch, or 0. The status says where it stands now.
 	UndoneMs uint64 `protobuf:"varint,27,opt,name=undone_ms,json=undoneMs,proto3" json:"undone_ms,omitempty"`
 	// The advice of its ballot.
-	Advice        string `protobuf:"bytes,28,opt,name=advice,proto3" json:"advice,omitempty"`
+	Advice string `protobuf:"bytes,28,opt,name=advice,proto3" json:"advice,omitempty"`
+	// The memo of the chain's transaction, as in PaymentOrder.
+	ChainMemo string `protobuf:"bytes,29,opt,name=chain_memo,json=chainMemo,proto3" json:"chain_memo,omitempty"`
+	// What the payment costs beside its amount and its fee, such as rent on Solana, as a
+	// human-readable sentence. Only a review has it.
+	Cost          string `protobuf:"bytes,30,opt,name=cost,proto3" json:"cost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -639,6 +655,20 @@ func (x *Payment) GetAdvice() string {
 	return ""
 }
 
+func (x *Payment) GetChainMemo() string {
+	if x != nil {
+		return x.ChainMemo
+	}
+	return ""
+}
+
+func (x *Payment) GetCost() string {
+	if x != nil {
+		return x.Cost
+	}
+	return ""
+}
+
 // What a trustee's policy does with a value.
 type PolicyRuling struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -825,7 +855,7 @@ func (x *Warning) GetMessage() string {
 // Why one item is refused.
 type ItemError struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The field at fault: tx_id, payee, amount, asset, value, memo or digest.
+	// The field at fault: tx_id, payee, amount, asset, chain_memo, value, memo or digest.
 	Field string `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
 	// A stable, upper-case reason.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -2300,11 +2330,13 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x05order\x18\x03 \x01(\v2\x18.quorate.v1.PaymentOrderH\x00R\x05order\x12\x1a\n" +
 	"\areplace\x18\x05 \x01(\tH\x00R\areplace\x12\x12\n" +
 	"\x04memo\x18\x04 \x01(\tR\x04memoB\x06\n" +
-	"\x04what\"R\n" +
+	"\x04what\"q\n" +
 	"\fPaymentOrder\x12\x14\n" +
 	"\x05payee\x18\x01 \x01(\tR\x05payee\x12\x16\n" +
 	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x14\n" +
-	"\x05asset\x18\x03 \x01(\tR\x05asset\"\xe8\a\n" +
+	"\x05asset\x18\x03 \x01(\tR\x05asset\x12\x1d\n" +
+	"\n" +
+	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\x9b\b\n" +
 	"\aPayment\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12(\n" +
@@ -2337,7 +2369,10 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\asignals\x18\x19 \x03(\v2\x13.quorate.v1.WarningR\asignals\x125\n" +
 	"\afailure\x18\x1a \x01(\x0e2\x1b.quorate.v1.FailureEvidenceR\afailure\x12\x1b\n" +
 	"\tundone_ms\x18\x1b \x01(\x04R\bundoneMs\x12\x16\n" +
-	"\x06advice\x18\x1c \x01(\tR\x06advice\"p\n" +
+	"\x06advice\x18\x1c \x01(\tR\x06advice\x12\x1d\n" +
+	"\n" +
+	"chain_memo\x18\x1d \x01(\tR\tchainMemo\x12\x12\n" +
+	"\x04cost\x18\x1e \x01(\tR\x04cost\"p\n" +
 	"\fPolicyRuling\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\tR\x06result\x12\x12\n" +
 	"\x04rule\x18\x02 \x01(\tR\x04rule\x12\x18\n" +

@@ -204,6 +204,13 @@ const (
 	// changes with the members and with t. Each public key is recovered from the chain_signature
 	// of a member record. The chain_id is "bitcoin", "testnet4", "signet" or "regtest".
 	ChainKind_CHAIN_KIND_BITCOIN ChainKind = 4
+	// A Cosmos SDK chain. The paying account is the LegacyAminoPubKey of t and of the chain keys in
+	// the order of the members. There are at most 7 members, and t is more than half of them. The
+	// keys are recovered as on Bitcoin.
+	ChainKind_CHAIN_KIND_COSMOS ChainKind = 5
+	// Solana. The paying account is an SPL Token multisig of at most 11 members, whose address
+	// proto/vectors/README.md derives. The chain_id is the network's genesis hash in Base58.
+	ChainKind_CHAIN_KIND_SOLANA ChainKind = 6
 )
 
 // Enum value maps for ChainKind.
@@ -214,6 +221,8 @@ var (
 		2: "CHAIN_KIND_ETHEREUM",
 		3: "CHAIN_KIND_NONE",
 		4: "CHAIN_KIND_BITCOIN",
+		5: "CHAIN_KIND_COSMOS",
+		6: "CHAIN_KIND_SOLANA",
 	}
 	ChainKind_value = map[string]int32{
 		"CHAIN_KIND_UNSPECIFIED": 0,
@@ -221,6 +230,8 @@ var (
 		"CHAIN_KIND_ETHEREUM":    2,
 		"CHAIN_KIND_NONE":        3,
 		"CHAIN_KIND_BITCOIN":     4,
+		"CHAIN_KIND_COSMOS":      5,
+		"CHAIN_KIND_SOLANA":      6,
 	}
 )
 
@@ -268,6 +279,11 @@ const (
 	// The Payload of a handover has no tx_id. It has the new account as its destination, and the
 	// digest of the new rules as its value.
 	PayloadEncoding_PAYLOAD_ENCODING_BITCOIN_PAYMENT PayloadEncoding = 4
+	// The value is the canonical bytes of a CosmosPayment. The payload is as on Bitcoin, except
+	// that the destination of a handover continues with each of its assets, after a space.
+	PayloadEncoding_PAYLOAD_ENCODING_COSMOS_PAYMENT PayloadEncoding = 5
+	// The value is the canonical bytes of a SolanaPayment. The payload is as on Cosmos.
+	PayloadEncoding_PAYLOAD_ENCODING_SOLANA_PAYMENT PayloadEncoding = 6
 )
 
 // Enum value maps for PayloadEncoding.
@@ -278,6 +294,8 @@ var (
 		2: "PAYLOAD_ENCODING_EVM_CALL",
 		3: "PAYLOAD_ENCODING_EVM_TEMPLATE",
 		4: "PAYLOAD_ENCODING_BITCOIN_PAYMENT",
+		5: "PAYLOAD_ENCODING_COSMOS_PAYMENT",
+		6: "PAYLOAD_ENCODING_SOLANA_PAYMENT",
 	}
 	PayloadEncoding_value = map[string]int32{
 		"PAYLOAD_ENCODING_UNSPECIFIED":     0,
@@ -285,6 +303,8 @@ var (
 		"PAYLOAD_ENCODING_EVM_CALL":        2,
 		"PAYLOAD_ENCODING_EVM_TEMPLATE":    3,
 		"PAYLOAD_ENCODING_BITCOIN_PAYMENT": 4,
+		"PAYLOAD_ENCODING_COSMOS_PAYMENT":  5,
+		"PAYLOAD_ENCODING_SOLANA_PAYMENT":  6,
 	}
 )
 
@@ -330,7 +350,7 @@ type MemberRecord struct {
 	// bytes.
 	NodeKey []byte `protobuf:"bytes,5,opt,name=node_key,json=nodeKey,proto3" json:"node_key,omitempty"`
 	// The address of the key that approves payments, in Ethereum's form (20 bytes). It is absent
-	// on the ledger.
+	// on the ledger. On Solana, it is the Ed25519 public key itself (32 bytes).
 	ChainAddress  []byte `protobuf:"bytes,6,opt,name=chain_address,json=chainAddress,proto3" json:"chain_address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -419,7 +439,8 @@ type SignedMemberRecord struct {
 	// The signature by the node key.
 	NodeSignature []byte `protobuf:"bytes,3,opt,name=node_signature,json=nodeSignature,proto3" json:"node_signature,omitempty"`
 	// The signature by the chain key, if the record has one. It has 65 bytes (r, s, v) and
-	// covers the Keccak-256 of the domain tag and the record.
+	// covers the Keccak-256 of the domain tag and the record. An Ed25519 chain key signs the
+	// domain tag and the record themselves, in 64 bytes.
 	ChainSignature []byte `protobuf:"bytes,4,opt,name=chain_signature,json=chainSignature,proto3" json:"chain_signature,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -696,6 +717,235 @@ func (x *BitcoinPayment) GetNetwork() string {
 	return ""
 }
 
+// A payment on a Cosmos SDK chain. Trustees vote for its canonical bytes.
+type CosmosPayment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The payee's Bech32 address of 20 or 32 bytes, in lower case.
+	Payee string `protobuf:"bytes,1,opt,name=payee,proto3" json:"payee,omitempty"`
+	// The bank denomination, such as "uatom" or "ibc/27394F…".
+	Denom string `protobuf:"bytes,2,opt,name=denom,proto3" json:"denom,omitempty"`
+	// The amount in that denomination, as 1 to 38 decimal digits without leading zeros.
+	Amount string `protobuf:"bytes,3,opt,name=amount,proto3" json:"amount,omitempty"`
+	// The transaction's memo, by which exchanges find their customer: at most 256 printable ASCII
+	// characters, without a space at either end.
+	Memo string `protobuf:"bytes,4,opt,name=memo,proto3" json:"memo,omitempty"`
+	// The chain_id of the rules.
+	ChainId       string `protobuf:"bytes,5,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CosmosPayment) Reset() {
+	*x = CosmosPayment{}
+	mi := &file_quorate_v1_rules_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CosmosPayment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CosmosPayment) ProtoMessage() {}
+
+func (x *CosmosPayment) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_rules_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CosmosPayment.ProtoReflect.Descriptor instead.
+func (*CosmosPayment) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *CosmosPayment) GetPayee() string {
+	if x != nil {
+		return x.Payee
+	}
+	return ""
+}
+
+func (x *CosmosPayment) GetDenom() string {
+	if x != nil {
+		return x.Denom
+	}
+	return ""
+}
+
+func (x *CosmosPayment) GetAmount() string {
+	if x != nil {
+		return x.Amount
+	}
+	return ""
+}
+
+func (x *CosmosPayment) GetMemo() string {
+	if x != nil {
+		return x.Memo
+	}
+	return ""
+}
+
+func (x *CosmosPayment) GetChainId() string {
+	if x != nil {
+		return x.ChainId
+	}
+	return ""
+}
+
+// How a Cosmos SDK chain writes addresses, and in which asset it takes fees.
+type CosmosNetwork struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The Bech32 prefix: 1 to 20 lower-case letters.
+	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// The denomination of the fees, such as "uatom". It is the account's native asset.
+	Denom string `protobuf:"bytes,2,opt,name=denom,proto3" json:"denom,omitempty"`
+	// Its symbol of 1 to 12 ASCII letters, such as "ATOM".
+	Symbol string `protobuf:"bytes,3,opt,name=symbol,proto3" json:"symbol,omitempty"`
+	// Its number of digits after the decimal point, from 0 to 18.
+	Decimals      uint32 `protobuf:"varint,4,opt,name=decimals,proto3" json:"decimals,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CosmosNetwork) Reset() {
+	*x = CosmosNetwork{}
+	mi := &file_quorate_v1_rules_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CosmosNetwork) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CosmosNetwork) ProtoMessage() {}
+
+func (x *CosmosNetwork) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_rules_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CosmosNetwork.ProtoReflect.Descriptor instead.
+func (*CosmosNetwork) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *CosmosNetwork) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *CosmosNetwork) GetDenom() string {
+	if x != nil {
+		return x.Denom
+	}
+	return ""
+}
+
+func (x *CosmosNetwork) GetSymbol() string {
+	if x != nil {
+		return x.Symbol
+	}
+	return ""
+}
+
+func (x *CosmosNetwork) GetDecimals() uint32 {
+	if x != nil {
+		return x.Decimals
+	}
+	return 0
+}
+
+// A payment on Solana. Trustees vote for its canonical bytes.
+type SolanaPayment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The payee's address (32 bytes). A token goes to its associated token account.
+	Payee []byte `protobuf:"bytes,1,opt,name=payee,proto3" json:"payee,omitempty"`
+	// The token's mint (32 bytes), which cannot be wrapped SOL. It is empty for SOL.
+	Mint []byte `protobuf:"bytes,2,opt,name=mint,proto3" json:"mint,omitempty"`
+	// The amount in lamports or in the token's smallest unit. It is at least 1.
+	Amount uint64 `protobuf:"varint,3,opt,name=amount,proto3" json:"amount,omitempty"`
+	// The chain_id of the rules.
+	ChainId       string `protobuf:"bytes,4,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SolanaPayment) Reset() {
+	*x = SolanaPayment{}
+	mi := &file_quorate_v1_rules_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SolanaPayment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SolanaPayment) ProtoMessage() {}
+
+func (x *SolanaPayment) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_rules_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SolanaPayment.ProtoReflect.Descriptor instead.
+func (*SolanaPayment) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SolanaPayment) GetPayee() []byte {
+	if x != nil {
+		return x.Payee
+	}
+	return nil
+}
+
+func (x *SolanaPayment) GetMint() []byte {
+	if x != nil {
+		return x.Mint
+	}
+	return nil
+}
+
+func (x *SolanaPayment) GetAmount() uint64 {
+	if x != nil {
+		return x.Amount
+	}
+	return 0
+}
+
+func (x *SolanaPayment) GetChainId() string {
+	if x != nil {
+		return x.ChainId
+	}
+	return ""
+}
+
 // The chain and account that decided values are submitted to.
 type ChainTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -725,18 +975,28 @@ type ChainTarget struct {
 	// asset. Without assets, the ledger records only plain numbers and bytes.
 	LedgerAssets []*LedgerAsset `protobuf:"bytes,10,rep,name=ledger_assets,json=ledgerAssets,proto3" json:"ledger_assets,omitempty"`
 	// On a chain with attempts, the starting point of the account's transactions. On Bitcoin
-	// this is the root coin as TXID:VOUT in lower case. Nothing is paid while it is empty. Rules
-	// that name a new starting point take effect without a handover.
+	// this is the root coin as TXID:VOUT in lower case. Nothing is paid while it is empty, and
+	// rules that name a new root take effect without a handover.
+	// On Cosmos and Solana it is EPOCH/NUMBER, two numbers of 64 bits without leading zeros, and it
+	// must change whenever the account does. NUMBER is the account's next sequence on Cosmos, and a
+	// salt of the account's address on Solana.
 	Start string `protobuf:"bytes,11,opt,name=start,proto3" json:"start,omitempty"`
-	// On a chain with attempts, the height from which nodes search blocks for deposits.
-	FirstBlock    uint64 `protobuf:"varint,12,opt,name=first_block,json=firstBlock,proto3" json:"first_block,omitempty"`
+	// On Bitcoin, the height from which nodes search blocks for deposits.
+	FirstBlock uint64 `protobuf:"varint,12,opt,name=first_block,json=firstBlock,proto3" json:"first_block,omitempty"`
+	// On Cosmos and Solana, what the handover to this epoch's account moves, in ascending order.
+	// There is no handover if it is empty, and it is empty unless the account has changed. On Cosmos
+	// it has up to 32 denominations, including the network's own. On Solana it has "SOL" and up to 12
+	// mints in Base58.
+	HandoverAssets []string `protobuf:"bytes,13,rep,name=handover_assets,json=handoverAssets,proto3" json:"handover_assets,omitempty"`
+	// The network, on Cosmos only. It never changes.
+	Cosmos        *CosmosNetwork `protobuf:"bytes,14,opt,name=cosmos,proto3" json:"cosmos,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChainTarget) Reset() {
 	*x = ChainTarget{}
-	mi := &file_quorate_v1_rules_proto_msgTypes[5]
+	mi := &file_quorate_v1_rules_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -748,7 +1008,7 @@ func (x *ChainTarget) String() string {
 func (*ChainTarget) ProtoMessage() {}
 
 func (x *ChainTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_rules_proto_msgTypes[5]
+	mi := &file_quorate_v1_rules_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -761,7 +1021,7 @@ func (x *ChainTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainTarget.ProtoReflect.Descriptor instead.
 func (*ChainTarget) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ChainTarget) GetKind() ChainKind {
@@ -848,6 +1108,20 @@ func (x *ChainTarget) GetFirstBlock() uint64 {
 	return 0
 }
 
+func (x *ChainTarget) GetHandoverAssets() []string {
+	if x != nil {
+		return x.HandoverAssets
+	}
+	return nil
+}
+
+func (x *ChainTarget) GetCosmos() *CosmosNetwork {
+	if x != nil {
+		return x.Cosmos
+	}
+	return nil
+}
+
 // An asset of the development ledger.
 type LedgerAsset struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -864,7 +1138,7 @@ type LedgerAsset struct {
 
 func (x *LedgerAsset) Reset() {
 	*x = LedgerAsset{}
-	mi := &file_quorate_v1_rules_proto_msgTypes[6]
+	mi := &file_quorate_v1_rules_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +1150,7 @@ func (x *LedgerAsset) String() string {
 func (*LedgerAsset) ProtoMessage() {}
 
 func (x *LedgerAsset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_rules_proto_msgTypes[6]
+	mi := &file_quorate_v1_rules_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +1163,7 @@ func (x *LedgerAsset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedgerAsset.ProtoReflect.Descriptor instead.
 func (*LedgerAsset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LedgerAsset) GetSymbol() string {
@@ -952,7 +1226,7 @@ type RulesDocument struct {
 
 func (x *RulesDocument) Reset() {
 	*x = RulesDocument{}
-	mi := &file_quorate_v1_rules_proto_msgTypes[7]
+	mi := &file_quorate_v1_rules_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -964,7 +1238,7 @@ func (x *RulesDocument) String() string {
 func (*RulesDocument) ProtoMessage() {}
 
 func (x *RulesDocument) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_rules_proto_msgTypes[7]
+	mi := &file_quorate_v1_rules_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -977,7 +1251,7 @@ func (x *RulesDocument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulesDocument.ProtoReflect.Descriptor instead.
 func (*RulesDocument) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_rules_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RulesDocument) GetClusterName() string {
@@ -1096,7 +1370,23 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	"\x0eBitcoinPayment\x12\x16\n" +
 	"\x06script\x18\x01 \x01(\fR\x06script\x12\x1a\n" +
 	"\bsatoshis\x18\x02 \x01(\x04R\bsatoshis\x12\x18\n" +
-	"\anetwork\x18\x03 \x01(\tR\anetwork\"\xbb\x03\n" +
+	"\anetwork\x18\x03 \x01(\tR\anetwork\"\x82\x01\n" +
+	"\rCosmosPayment\x12\x14\n" +
+	"\x05payee\x18\x01 \x01(\tR\x05payee\x12\x14\n" +
+	"\x05denom\x18\x02 \x01(\tR\x05denom\x12\x16\n" +
+	"\x06amount\x18\x03 \x01(\tR\x06amount\x12\x12\n" +
+	"\x04memo\x18\x04 \x01(\tR\x04memo\x12\x19\n" +
+	"\bchain_id\x18\x05 \x01(\tR\achainId\"q\n" +
+	"\rCosmosNetwork\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
+	"\x05denom\x18\x02 \x01(\tR\x05denom\x12\x16\n" +
+	"\x06symbol\x18\x03 \x01(\tR\x06symbol\x12\x1a\n" +
+	"\bdecimals\x18\x04 \x01(\rR\bdecimals\"l\n" +
+	"\rSolanaPayment\x12\x14\n" +
+	"\x05payee\x18\x01 \x01(\fR\x05payee\x12\x12\n" +
+	"\x04mint\x18\x02 \x01(\fR\x04mint\x12\x16\n" +
+	"\x06amount\x18\x03 \x01(\x04R\x06amount\x12\x19\n" +
+	"\bchain_id\x18\x04 \x01(\tR\achainId\"\x97\x04\n" +
 	"\vChainTarget\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.quorate.v1.ChainKindR\x04kind\x12\x19\n" +
 	"\bchain_id\x18\x02 \x01(\tR\achainId\x12\x18\n" +
@@ -1112,7 +1402,9 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	" \x03(\v2\x17.quorate.v1.LedgerAssetR\fledgerAssets\x12\x14\n" +
 	"\x05start\x18\v \x01(\tR\x05start\x12\x1f\n" +
 	"\vfirst_block\x18\f \x01(\x04R\n" +
-	"firstBlock\"[\n" +
+	"firstBlock\x12'\n" +
+	"\x0fhandover_assets\x18\r \x03(\tR\x0ehandoverAssets\x121\n" +
+	"\x06cosmos\x18\x0e \x01(\v2\x19.quorate.v1.CosmosNetworkR\x06cosmos\"[\n" +
 	"\vLedgerAsset\x12\x16\n" +
 	"\x06symbol\x18\x01 \x01(\tR\x06symbol\x12\x1a\n" +
 	"\bdecimals\x18\x02 \x01(\rR\bdecimals\x12\x18\n" +
@@ -1142,19 +1434,23 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	"\rSilencePolicy\x12\x1e\n" +
 	"\x1aSILENCE_POLICY_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13SILENCE_POLICY_MARK\x10\x01\x12\x16\n" +
-	"\x12SILENCE_POLICY_BAN\x10\x02*\x84\x01\n" +
+	"\x12SILENCE_POLICY_BAN\x10\x02*\xb2\x01\n" +
 	"\tChainKind\x12\x1a\n" +
 	"\x16CHAIN_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11CHAIN_KIND_LEDGER\x10\x01\x12\x17\n" +
 	"\x13CHAIN_KIND_ETHEREUM\x10\x02\x12\x13\n" +
 	"\x0fCHAIN_KIND_NONE\x10\x03\x12\x16\n" +
-	"\x12CHAIN_KIND_BITCOIN\x10\x04*\xbc\x01\n" +
+	"\x12CHAIN_KIND_BITCOIN\x10\x04\x12\x15\n" +
+	"\x11CHAIN_KIND_COSMOS\x10\x05\x12\x15\n" +
+	"\x11CHAIN_KIND_SOLANA\x10\x06*\x86\x02\n" +
 	"\x0fPayloadEncoding\x12 \n" +
 	"\x1cPAYLOAD_ENCODING_UNSPECIFIED\x10\x00\x12\x1f\n" +
 	"\x1bPAYLOAD_ENCODING_QUORATE_V1\x10\x01\x12\x1d\n" +
 	"\x19PAYLOAD_ENCODING_EVM_CALL\x10\x02\x12!\n" +
 	"\x1dPAYLOAD_ENCODING_EVM_TEMPLATE\x10\x03\x12$\n" +
-	" PAYLOAD_ENCODING_BITCOIN_PAYMENT\x10\x04B\x92\x01\n" +
+	" PAYLOAD_ENCODING_BITCOIN_PAYMENT\x10\x04\x12#\n" +
+	"\x1fPAYLOAD_ENCODING_COSMOS_PAYMENT\x10\x05\x12#\n" +
+	"\x1fPAYLOAD_ENCODING_SOLANA_PAYMENT\x10\x06B\x92\x01\n" +
 	"\x0ecom.quorate.v1B\n" +
 	"RulesProtoP\x01Z+github.com/quorate/quorate/sdk/go/quoratev1\xa2\x02\x03QXX\xaa\x02\n" +
 	"Quorate.V1\xca\x02\n" +
@@ -1173,7 +1469,7 @@ func file_quorate_v1_rules_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_rules_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_quorate_v1_rules_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_quorate_v1_rules_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_quorate_v1_rules_proto_goTypes = []any{
 	(SignatureScheme)(0),       // 0: quorate.v1.SignatureScheme
 	(DissentPolicy)(0),         // 1: quorate.v1.DissentPolicy
@@ -1185,26 +1481,30 @@ var file_quorate_v1_rules_proto_goTypes = []any{
 	(*Payload)(nil),            // 7: quorate.v1.Payload
 	(*EvmCall)(nil),            // 8: quorate.v1.EvmCall
 	(*BitcoinPayment)(nil),     // 9: quorate.v1.BitcoinPayment
-	(*ChainTarget)(nil),        // 10: quorate.v1.ChainTarget
-	(*LedgerAsset)(nil),        // 11: quorate.v1.LedgerAsset
-	(*RulesDocument)(nil),      // 12: quorate.v1.RulesDocument
-	(*Choice)(nil),             // 13: quorate.v1.Choice
+	(*CosmosPayment)(nil),      // 10: quorate.v1.CosmosPayment
+	(*CosmosNetwork)(nil),      // 11: quorate.v1.CosmosNetwork
+	(*SolanaPayment)(nil),      // 12: quorate.v1.SolanaPayment
+	(*ChainTarget)(nil),        // 13: quorate.v1.ChainTarget
+	(*LedgerAsset)(nil),        // 14: quorate.v1.LedgerAsset
+	(*RulesDocument)(nil),      // 15: quorate.v1.RulesDocument
+	(*Choice)(nil),             // 16: quorate.v1.Choice
 }
 var file_quorate_v1_rules_proto_depIdxs = []int32{
 	0,  // 0: quorate.v1.MemberRecord.scheme:type_name -> quorate.v1.SignatureScheme
-	13, // 1: quorate.v1.Payload.value:type_name -> quorate.v1.Choice
+	16, // 1: quorate.v1.Payload.value:type_name -> quorate.v1.Choice
 	3,  // 2: quorate.v1.ChainTarget.kind:type_name -> quorate.v1.ChainKind
 	4,  // 3: quorate.v1.ChainTarget.encoding:type_name -> quorate.v1.PayloadEncoding
-	11, // 4: quorate.v1.ChainTarget.ledger_assets:type_name -> quorate.v1.LedgerAsset
-	6,  // 5: quorate.v1.RulesDocument.members:type_name -> quorate.v1.SignedMemberRecord
-	1,  // 6: quorate.v1.RulesDocument.dissent:type_name -> quorate.v1.DissentPolicy
-	2,  // 7: quorate.v1.RulesDocument.silence:type_name -> quorate.v1.SilencePolicy
-	10, // 8: quorate.v1.RulesDocument.chain:type_name -> quorate.v1.ChainTarget
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	14, // 4: quorate.v1.ChainTarget.ledger_assets:type_name -> quorate.v1.LedgerAsset
+	11, // 5: quorate.v1.ChainTarget.cosmos:type_name -> quorate.v1.CosmosNetwork
+	6,  // 6: quorate.v1.RulesDocument.members:type_name -> quorate.v1.SignedMemberRecord
+	1,  // 7: quorate.v1.RulesDocument.dissent:type_name -> quorate.v1.DissentPolicy
+	2,  // 8: quorate.v1.RulesDocument.silence:type_name -> quorate.v1.SilencePolicy
+	13, // 9: quorate.v1.RulesDocument.chain:type_name -> quorate.v1.ChainTarget
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_rules_proto_init() }
@@ -1219,7 +1519,7 @@ func file_quorate_v1_rules_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_rules_proto_rawDesc), len(file_quorate_v1_rules_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   8,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

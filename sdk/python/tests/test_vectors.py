@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -44,6 +45,16 @@ def built(case: dict[str, Any]) -> str:
         return "REFUSED"
 
 
+def on_bitcoin(value: bytes) -> str:
+    it = quorate.read_bitcoin_transfer(value)
+    return f"{it.network} {it.payee} {it.satoshis}"
+
+
+def on_solana(value: bytes) -> str:
+    it = quorate.read_solana_transfer(value)
+    return f"{it.network} {it.payee} {it.amount} {it.mint or 'SOL'}"
+
+
 def untag(value: dict[str, str]) -> object:
     if "int" in value:
         return int(value["int"])
@@ -69,11 +80,11 @@ def test_calls(directory: str) -> None:
 
 
 @pytest.mark.parametrize("directory", DIRECTORIES)
-def test_bitcoin_values(directory: str) -> None:
-    for case in read(directory, "bitcoin_values.json"):
+@pytest.mark.parametrize(("chain", "describe"), [("bitcoin", on_bitcoin), ("solana", on_solana)])
+def test_values(directory: str, chain: str, describe: Callable[[bytes], str]) -> None:
+    for case in read(directory, f"{chain}_values.json"):
         try:
-            it = quorate.read_bitcoin_transfer(bytes.fromhex(case["value"]))
-            found = f"{it.network} {it.payee} {it.satoshis}"
+            found = describe(bytes.fromhex(case["value"]))
         except quorate.InputError:
             found = "REFUSED"
         assert found == case["expected"], case["case"]

@@ -11,4 +11,5 @@ export type { Choice, Replacement, RequestItem, Value, Vote, Wait } from "./mess
 export type { Signer } from "./signer.js";
 export { type BitcoinTransfer, readBitcoinTransfer } from "./verify/bitcoin.js";
 export type * from "./verify/facts.js";
+export { readSolanaTransfer, type SolanaTransfer } from "./verify/solana.js";
 export { Verifier } from "./verify/verifier.js";

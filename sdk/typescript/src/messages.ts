@@ -20,9 +20,12 @@ export type Vote = Choice | wire.SignedStatement;
 /** The point at which `vote` returns. A ballot that aborts or fails ends the wait too. */
 export type Wait = "recorded" | "decided" | "confirmed";
 
-/** An exact value, or a payment that the node encodes with its trustee's address book. */
+/**
+ * An exact value, or a payment that the node encodes with its trustee's address book.
+ * `chainMemo` is the public memo of the transaction on Cosmos. Other chains refuse it.
+ */
 export type RequestItem = { txId: string; memo?: string } & (
-  { value: Value } | { order: { payee: string; amount: string; asset: string } }
+  { value: Value } | { order: { payee: string; amount: string; asset: string; chainMemo?: string } }
 );
 
 /**

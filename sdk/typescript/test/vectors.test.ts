@@ -5,7 +5,14 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { bytesToHex, hexToBytes } from "@noble/hashes/utils.js";
 import * as evm from "../src/evm.js";
-import { type Fact, InputError, ProofError, readBitcoinTransfer, Verifier } from "../src/index.js";
+import {
+  type Fact,
+  InputError,
+  ProofError,
+  readBitcoinTransfer,
+  readSolanaTransfer,
+  Verifier,
+} from "../src/index.js";
 
 type ProofCase = { cluster_id: string; min_epoch: number; proof: string };
 type CallCase = Record<"to" | "amount" | "again" | "function", string> & { args: evm.Argument[] };
@@ -82,6 +89,16 @@ test("Bitcoin values", () => {
     const got = verdict(() => {
       const { network, payee, satoshis } = readBitcoinTransfer(hexToBytes(it.value));
       return `${network} ${payee} ${satoshis}`;
+    });
+    assert.equal(got, it.expected, `${it.case}: ${got}`);
+  }
+});
+
+test("Solana values", () => {
+  for (const it of read<{ value: string }>("solana_values.json")) {
+    const got = verdict(() => {
+      const { network, payee, amount, mint } = readSolanaTransfer(hexToBytes(it.value));
+      return `${network} ${payee} ${amount} ${mint || "SOL"}`;
     });
     assert.equal(got, it.expected, `${it.case}: ${got}`);
   }

@@ -28,7 +28,7 @@ async fn transactions_are_recorded_once(place: &dyn AuditFixture) {
     let store = place.open(rules.clone()).await.unwrap();
     let found = |block_number| ChainTransaction {
         tx_hash: [1; 32],
-        chain_tx_hash: [2; 32],
+        chain_tx_hash: vec![2; 64],
         block_number,
     };
     store

@@ -13,11 +13,13 @@ use std::sync::Arc;
 use quorate_bitcoin_rules::BitcoinRules;
 #[cfg(feature = "clients")]
 pub use quorate_chain_ledger::ChainKey as LedgerKey;
+use quorate_cosmos_rules::CosmosRules;
 use quorate_ethereum_rules::{EthereumRules, EvmPayments};
 use quorate_ledger_rules::LedgerRules;
 use quorate_protocol::payment::PaymentFormat;
 use quorate_protocol::wire::PayloadEncoding;
 use quorate_protocol::{Chains, Rules, Value};
+use quorate_solana_rules::SolanaRules;
 #[cfg(feature = "clients")]
 use {
     quorate_chain::ChainClient, quorate_chain::contracts::Contracts,
@@ -43,6 +45,8 @@ register! {
     LedgerRules::Ledger => Some(&quorate_chain_ledger::CLIENT),
     EthereumRules => Some(&quorate_chain_ethereum::CLIENT),
     BitcoinRules => Some(&quorate_chain_bitcoin::CLIENT),
+    CosmosRules => Some(&quorate_chain_cosmos::CLIENT),
+    SolanaRules => Some(&quorate_chain_solana::CLIENT),
 }
 
 /// The notation in which a policy names functions and events.

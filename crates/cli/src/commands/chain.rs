@@ -13,7 +13,9 @@ use quorate_chain::Finding;
 use quorate_node::run::rules::configured_rules;
 use quorate_node::{Config, with_wallet};
 use quorate_protocol::Rules;
+use quorate_protocol::attempt::Exclusion;
 
+use crate::chains::{creation_step, failure};
 use crate::doctor::Findings;
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
@@ -30,9 +32,10 @@ The command tests everything that a payment needs. On Ethereum, that is:
   - a simulated first payment to a new address, and whether the signed gas is enough for it
   - the fee, this node's gas wallet, and whether the endpoint accepts such a transaction
 On Bitcoin, it tests each endpoint, its network and its blocks, the root and the fee.
+On Cosmos and Solana, it tests each endpoint, the account, a simulated payment and the fee.
 It costs nothing and needs no running node. The exit code is 1 if a payment would not go through.";
 
-/// Check the chain that a cluster pays on, or repair or empty the paying account
+/// Check the chain that a cluster pays on, or create, repair or empty the paying account
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ChainArgs {
@@ -49,6 +52,17 @@ enum ChainCommand {
         #[arg(short, long, value_name = "FILE")]
         config: PathBuf,
     },
+    /// On Solana, create the account and its token accounts. It is safe to repeat
+    #[command(after_help = "Example:\n  quorate chain create --config alice.toml --token MINT")]
+    Create {
+        /// The node's configuration file, whose gas wallet pays the rent
+        #[arg(short, long, value_name = "FILE")]
+        config: PathBuf,
+
+        /// The mint of a token for which the account should take deposits. May be repeated
+        #[arg(long, value_name = "MINT", value_delimiter = ',')]
+        token: Vec<String>,
+    },
     /// Let payments go on after the chain has undone final blocks
     Repair(repair::RepairArgs),
     /// Move the account's assets to one address, with t chain keys and no running node
@@ -58,11 +72,51 @@ enum ChainCommand {
 pub(crate) async fn run(args: ChainArgs, out: Out) -> Outcome {
     let config = match args.command {
         ChainCommand::Check { config } => config,
+        ChainCommand::Create { config, token } => return create(&config, &token, out).await,
         ChainCommand::Repair(args) => return repair::run(args, out).await,
         ChainCommand::Recover(args) => return Box::pin(recover::run(*args, out)).await,
     };
     let (config, rules) = configured(&config)?;
     let found = check(&config, &rules).await?;
+    findings(found).report(out, true)
+}
+
+async fn create(path: &Path, tokens: &[String], out: Out) -> Outcome {
+    let (config, rules) = configured(path)?;
+    if rules.exclusion() != Some(Exclusion::Marker) {
+        let message = format!(
+            "this command creates no account {}",
+            rules.settlement().place()
+        );
+        let hint = creation_step(&rules, &path.display())
+            .map_or("the account needs no creation".into(), |it| {
+                format!("run `{it}`")
+            });
+        return Err(Failure::usage(message).hint(hint));
+    }
+    let format = quorate_chains::payment_format(Some(&rules));
+    let token = |it: &String| {
+        format
+            .token(it)
+            .map_err(|why| Failure::usage(format!("--token {it:?}: {why}")))
+    };
+    let tokens = tokens.iter().map(token).collect::<Outcome<Vec<_>>>()?;
+    let setup = with_wallet(&config, &rules).await.map_err(Failure::usage)?;
+    out.note("Creating what is missing, and waiting until it is final.");
+    let created = config
+        .chain
+        .provider(&rules)
+        .create(setup, &tokens)
+        .await
+        .map_err(failure)?;
+    let mut found = check(&config, &rules).await?;
+    // No address for deposits is shown unless the account is verified.
+    if found
+        .iter()
+        .any(|it| it.what == "account" && (it.is.is_ok() || it.is_warning))
+    {
+        found.extend(created);
+    }
     findings(found).report(out, true)
 }
 

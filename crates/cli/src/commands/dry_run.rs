@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
 use super::chain::{check, configured, findings};
+use crate::chains::Chain;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files::absolute;
 use crate::output::{Out, clock_ms};
@@ -28,6 +29,8 @@ Examples:
   quorate dry-run https://sepolia.example.org/v3/KEY wallet.json --password-file wallet.pass
   quorate dry-run http://127.0.0.1:8545 wallet.key --chain-id 1337
   quorate dry-run https://signet.example.org/KEY --network signet --pay tb1q…
+  quorate dry-run https://noble.example.org --chain cosmos --network noble --pay noble1…
+  quorate dry-run https://devnet.example.org wallet.json --chain solana --network devnet --pay 9xQe…
 
 Three trustees on this machine create an account on the network, send a test payment of zero ether
 to one of their own addresses, and wait until it is final. On Ethereum that takes about 35 minutes.
@@ -37,14 +40,15 @@ tests. `quorate keygen --kind ethereum -o wallet.key` makes one. The trustees' f
 and the next run continues with the same account. The exit code is 0 if the payment is CONFIRMED.
 
 On Bitcoin the command needs no wallet. It shows an address, waits for your deposit, and pays 1,000
-satoshis to --pay. It also shows how to get the rest back.";
+satoshis to --pay. It also shows how to get the rest back. On Cosmos it pays the smallest unit of the
+fee asset in that way, and on Solana 0.001 SOL, with fees and rent from the wallet.";
 
 const TRUSTEES: [&str; 3] = ["alice", "bob", "carol"];
 
 /// The interval at which the local nodes are polled.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Make one test payment on a real Ethereum or Bitcoin network
+/// Make one test payment on a real network
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct DryRunArgs {
@@ -52,17 +56,25 @@ pub(crate) struct DryRunArgs {
     #[arg(value_name = "URL")]
     url: String,
 
-    /// The key of the wallet that pays for gas: a keystore, or 64 hexadecimal digits
+    /// The key of the wallet that pays for gas: a keystore, 64 hexadecimal digits, or a Solana keypair
     #[arg(value_name = "WALLET", required_unless_present = "network")]
     wallet: Option<PathBuf>,
 
-    /// Pay on this Bitcoin network instead: bitcoin, testnet4, signet or regtest
-    #[arg(long, value_name = "NAME", requires = "pay")]
-    #[arg(conflicts_with_all = ["wallet", "password_file", "chain_id"])]
-    network: Option<Network>,
+    /// The chain [default: bitcoin with --network, otherwise ethereum]
+    #[arg(long, value_enum)]
+    chain: Option<Chain>,
 
-    /// On Bitcoin, your own address, which gets the test payment
-    #[arg(long, value_name = "ADDRESS", conflicts_with = "wallet")]
+    /// The network of Bitcoin, Cosmos or Solana, as for `quorate rules init`
+    #[arg(long, value_name = "NAME", requires = "pay")]
+    #[arg(conflicts_with_all = ["password_file", "chain_id"])]
+    network: Option<String>,
+
+    /// On Cosmos, the asset in which fees are paid, if --network is a chain id
+    #[arg(long, value_name = "SYMBOL:DECIMALS:DENOM", requires = "network")]
+    fee_asset: Option<String>,
+
+    /// With --network, your own address, which gets the test payment
+    #[arg(long, value_name = "ADDRESS")]
     pay: Option<String>,
 
     /// Bitcoin Core's cookie file, instead of a password in the URL
@@ -93,8 +105,24 @@ pub(crate) struct DryRunArgs {
 pub(crate) async fn run(args: DryRunArgs, out: Out) -> Outcome {
     let endpoint = args.url.parse::<Endpoint>();
     endpoint.map_err(|error| Failure::named("BAD_ENDPOINT", error))?;
+    let chain = args.chain.unwrap_or(if args.network.is_some() {
+        Chain::Bitcoin
+    } else {
+        Chain::Ethereum
+    });
+    if chain.curve().is_none()
+        || chain.has_wallets() != args.wallet.is_some()
+        || chain.signs_digests() != args.network.is_some()
+    {
+        return Err(Failure::usage(
+            "a dry run needs a wallet on Ethereum and Solana, and --network on Bitcoin, Cosmos and Solana",
+        ));
+    }
     let name = match (&args.network, &args.pay) {
-        (Some(network), Some(payee)) => network.check_payee(payee).map(|()| network.to_string())?,
+        (Some(network), Some(payee)) if chain == Chain::Bitcoin => Network::named(network)?
+            .check_payee(payee)
+            .map(|()| network.clone())?,
+        (Some(network), _) => format!("{}-{}", chain.flag(), network.replace(['/', ' '], "-")),
         (None, None) => args.chain_id.to_string(),
         _ => return Err(Failure::usage("--pay needs --network")),
     };
@@ -102,6 +130,7 @@ pub(crate) async fn run(args: DryRunArgs, out: Out) -> Outcome {
     file::create_private_dir(&dir).map_err(Failure::usage)?;
     let run = Run {
         args,
+        chain,
         dir,
         out,
         began: Instant::now(),
@@ -116,6 +145,7 @@ pub(crate) async fn run(args: DryRunArgs, out: Out) -> Outcome {
 
 struct Run {
     args: DryRunArgs,
+    chain: Chain,
     dir: PathBuf,
     out: Out,
     began: Instant,
@@ -130,7 +160,7 @@ impl Run {
         let ports = self.configure(text(&rules["cluster_id"]))?;
         let account = text(&rules["account"]);
         let payment = match &self.args.pay {
-            Some(payee) => self.prepare_bitcoin(payee.trim()).await?,
+            Some(payee) => self.prepare_multisig(payee.trim()).await?,
             None => {
                 let made = self.quorate("safe create --config alice.toml", &[]).await?;
                 self.say(match made["made"] == true {
@@ -181,13 +211,9 @@ impl Run {
         let block = block
             .as_str()
             .map_or_else(|| block.to_string(), str::to_owned);
-        let prefix = if self.args.network.is_some() {
-            ""
-        } else {
-            "0x"
-        };
+        let hash = text(&submission["transaction_hash"]);
         self.say(format!(
-            "{tx_id} is CONFIRMED: transaction {prefix}{hash} in block {block}"
+            "{tx_id} is CONFIRMED: transaction {hash} in block {block}"
         ));
         Ok(())
     }
@@ -200,7 +226,7 @@ impl Run {
             self.quorate("certs init --cluster dry-run --dir .", &[])
                 .await?;
         }
-        let chain = self.args.network.as_ref().map_or("ethereum", |_| "bitcoin");
+        let chain = self.chain.flag();
         for name in TRUSTEES {
             let steps = [
                 (
@@ -219,7 +245,22 @@ impl Run {
             }
         }
         match &self.args.network {
-            Some(network) => self.found_on_bitcoin(network).await,
+            Some(network) if self.chain == Chain::Bitcoin => {
+                self.found_on_bitcoin(&Network::named(network)?).await
+            }
+            Some(network) => {
+                let more = self
+                    .args
+                    .fee_asset
+                    .iter()
+                    .map(|it| format!("--fee-asset={it}"));
+                // One process holds all keys, so the threshold protects nothing here.
+                self.init(
+                    &format!("-o genesis.rules --chain {chain} --yes"),
+                    more.chain([format!("--network={network}")]).collect(),
+                )
+                .await
+            }
             None => {
                 self.init(
                     &format!("-o genesis.rules --chain-id {}", self.args.chain_id),
@@ -285,7 +326,7 @@ impl Run {
             let chain = chain
                 .iter()
                 .filter_map(|(key, path)| Some(format!("{key} = {}\n", quoted((*path)?))))
-                .chain(self.args.network.iter().map(|_| bitcoin::SETTINGS.into()));
+                .chain((self.chain == Chain::Bitcoin).then(|| bitcoin::SETTINGS.into()));
             let config = format!(
                 "[node]\nnode_id = \"{name}\"\nlisten_addr = \"127.0.0.1:{port}\"\n\
                  health_addr = \"127.0.0.1:0\"\ndata_dir = {}\n\
@@ -311,6 +352,38 @@ impl Run {
             write(&format!("{name}.toml"), config)?;
         }
         Ok(ports)
+    }
+
+    /// Checks the chain, says which deposit is needed, and returns the flags of the vote.
+    async fn prepare_multisig(&self, payee: &str) -> Outcome<String> {
+        let (config, rules) = configured(&self.dir.join("alice.toml"))?;
+        let read = quorate_chains::payment_format(Some(&rules)).address(payee);
+        read.map_err(|why| Failure::named("BAD_ADDRESS", format!("--pay {payee:?}: {why}")))?;
+        let (amount, signers) = match &rules.chain().cosmos {
+            Some(network) => (format!("1{}", network.denom), ""),
+            None if self.chain == Chain::Solana => {
+                self.quorate("chain create --config alice.toml", &[])
+                    .await?;
+                ("0.001SOL".into(), " --signers alice,bob")
+            }
+            None => ("1000sat".into(), ""),
+        };
+        findings(check(&config, &rules).await?).print(self.out, true);
+        if self.chain.has_networks() {
+            self.out.note(format!(
+                "The payment waits until the account has money. Send a small deposit to {}",
+                rules.chain().account
+            ));
+        }
+        self.out.line(format!(
+            "To get the rest of your deposit back after this run, run these commands in {}:\n  \
+             quorate chain recover plan --config alice.toml --to {payee}{signers}\n  \
+             quorate chain recover sign recovery.plan --config alice.toml\n  \
+             quorate chain recover sign recovery.plan --config bob.toml\n  \
+             quorate chain recover send recovery.plan --config alice.toml",
+            self.dir.display()
+        ));
+        Ok(format!("--pay {payee} --amount {amount}"))
     }
 
     /// Repeats `chain check` until it finds the account, and shows what it found.

@@ -139,7 +139,10 @@ fn chain_rows(chain: &ChainStatus) -> Vec<(&'static str, Tone, String)> {
             .map(|(name, it)| plain(name, it.clone())),
     );
     if let Some(wallet) = &chain.wallet {
-        let has = ether(u128::from(wallet.balance_gwei) * 1_000_000_000);
+        let has = match &*wallet.balance {
+            "" => ether(u128::from(wallet.balance_gwei) * 1_000_000_000),
+            balance => balance.into(),
+        };
         let text = format!(
             "{}, {has}: enough gas for {} payments",
             wallet.address, wallet.payments

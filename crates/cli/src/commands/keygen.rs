@@ -1,11 +1,11 @@
 //! `quorate keygen` creates a single key: a signing key, a key for the embedded ledger, or a
-//! key for Ethereum or Bitcoin.
+//! key for a public chain.
 
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use quorate_chains::LedgerKey;
-use quorate_crypto::{EthereumKey, key};
+use quorate_crypto::{EthereumKey, SigningKey, key};
 use quorate_signer::{Curve, KeySource};
 use serde_json::json;
 
@@ -43,8 +43,8 @@ pub(crate) struct KeygenArgs {
     #[arg(long, visible_alias = "chain", value_enum, default_value_t = Kind::Signing)]
     kind: Kind,
 
-    /// A file whose first line is a password. An Ethereum or Bitcoin key is then written as an
-    /// encrypted keystore
+    /// A file whose first line is a password. An Ethereum, Bitcoin or Cosmos key is then written
+    /// as an encrypted keystore
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 }
@@ -59,14 +59,18 @@ enum Kind {
     Ethereum,
     /// A trustee's chain key for Bitcoin. Its file has the same form as an Ethereum key's
     Bitcoin,
+    /// A trustee's chain key for Cosmos, in that form too
+    Cosmos,
+    /// A Solana keypair, for a node's gas wallet or as a trustee's chain key
+    Solana,
 }
 
 const ONLY_A_NAME: &str = "This address only names the key in the rules. Send no money to it.";
 
 async fn in_hardware(source: &KeySource, kind: Kind, out: Out) -> Outcome {
     let curve = match kind {
-        Kind::Signing => Curve::Ed25519,
-        Kind::Ethereum | Kind::Bitcoin => Curve::Secp256k1,
+        Kind::Signing | Kind::Solana => Curve::Ed25519,
+        Kind::Ethereum | Kind::Bitcoin | Kind::Cosmos => Curve::Secp256k1,
         Kind::Chain => {
             return Err(
                 Failure::usage("the key of the embedded ledger must be in a file")
@@ -75,14 +79,14 @@ async fn in_hardware(source: &KeySource, kind: Kind, out: Out) -> Outcome {
         }
     };
     let is_new = source.generate_if_missing(curve).await?;
-    let (field, public) = match curve {
-        Curve::Ed25519 => (
+    let (field, public) = match kind {
+        Kind::Signing => (
             "public_key",
             hex::encode(&source.find_statement_key().await?.public_key().bytes),
         ),
-        Curve::Secp256k1 => (
+        _ => (
             "address",
-            source.find_account_key(None).await?.address().to_string(),
+            source.find_chain_key(curve, None).await?.id().to_string(),
         ),
     };
     out.json_pretty(&json!({ "uri": source.to_string(), "generated": is_new, field: public }));
@@ -91,7 +95,7 @@ async fn in_hardware(source: &KeySource, kind: Kind, out: Out) -> Outcome {
         if is_new { "new" } else { "existed already" }
     ));
     out.line(format!("{:<12} {public}", field.replace('_', " ")));
-    if kind == Kind::Bitcoin {
+    if matches!(kind, Kind::Bitcoin | Kind::Cosmos) {
         out.line(ONLY_A_NAME);
     }
     Ok(())
@@ -105,12 +109,12 @@ pub(crate) async fn run(args: KeygenArgs, out: Out) -> Outcome {
     if quorate_signer::KeyUri::is_meant(&output.to_string_lossy()) {
         return Err(Failure::usage("--output must name a file").hint("use --uri"));
     }
-    let is_account_key = matches!(args.kind, Kind::Ethereum | Kind::Bitcoin);
+    let is_account_key = matches!(args.kind, Kind::Ethereum | Kind::Bitcoin | Kind::Cosmos);
     if args.password_file.is_some() && !is_account_key {
-        return Err(
-            Failure::usage("only an Ethereum key or a Bitcoin key can have a password")
-                .hint("add --kind ethereum, or remove --password-file"),
-        );
+        return Err(Failure::usage(
+            "only an Ethereum key, a Bitcoin key or a Cosmos key can have a password",
+        )
+        .hint("add --kind ethereum, or remove --password-file"));
     }
     let kept = format!(
         "private key  {} (mode 0600; keep it secret, because anyone who has the file can use the \
@@ -125,20 +129,27 @@ pub(crate) async fn run(args: KeygenArgs, out: Out) -> Outcome {
         out.line(kept);
         return Ok(());
     }
-    if is_account_key {
-        let kind = if args.kind == Kind::Bitcoin {
-            "bitcoin"
+    if args.kind != Kind::Signing {
+        let kind = format!("{:?}", args.kind).to_lowercase();
+        let address = if is_account_key {
+            let key = EthereumKey::generate().map_err(Failure::failed)?;
+            key.write_new(&output, args.password_file.as_deref())
+                .map_err(Failure::failed)?;
+            key.address().to_string()
         } else {
-            "ethereum"
+            SigningKey::generate()
+                .and_then(|it| it.write_keypair(&output))
+                .map_err(Failure::failed)?;
+            KeySource::file(output.clone())
+                .find_chain_key(Curve::Ed25519, None)
+                .await?
+                .id()
+                .to_string()
         };
-        let key = EthereumKey::generate().map_err(Failure::failed)?;
-        key.write_new(&output, args.password_file.as_deref())
-            .map_err(Failure::failed)?;
-        let address = key.address().to_string();
         out.json_pretty(&json!({ "file": output, "kind": kind, "address": address }));
         out.line(kept);
         out.line(format!("address      {address}"));
-        if args.kind == Kind::Bitcoin {
+        if matches!(args.kind, Kind::Bitcoin | Kind::Cosmos) {
             out.line(ONLY_A_NAME);
         }
         return Ok(());

@@ -5,6 +5,7 @@ mod change;
 mod history;
 pub(super) mod init;
 mod review;
+mod start;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use quorate_protocol::{ClusterId, Rules};
 use quorate_wire::v1::GetRulesResponse;
 use serde_json::{Value, json};
 
+use crate::chains::{creation_step, deposit_address};
 use crate::client::{Client, current};
 use crate::config_file;
 use crate::failure::{Failure, Outcome};
@@ -168,19 +170,22 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
     config_file::set(config, &settings)?;
     let config = config.display();
     out.line(
-        match rules.settlement().account().filter(|_| rules.epoch() == 1) {
-            None => format!("pinned in {config}. Next: quorate run --config {config}"),
-            Some(account) if rules.settlement().attempts().is_some() => format!(
+        match (
+            deposit_address(&rules).filter(|_| rules.epoch() == 1),
+            creation_step(&rules, &config),
+        ) {
+            (None, _) => format!("pinned in {config}. Next: quorate run --config {config}"),
+            (Some(account), None) => format!(
                 "pinned in {config}. Next, each trustee starts its node, and checks the chain:\n  \
                  quorate run --config {config}\n  \
                  quorate chain check --config {config}\n\
                  {}Only when the check passes for every trustee, send money to {account}",
                 String::from_iter(root_steps(&rules, &config).into_iter().map(|it| it + "\n"))
             ),
-            Some(account) => format!(
+            (Some(account), Some(create)) => format!(
                 "pinned in {config}. Next, one trustee creates the account (it is safe to repeat \
              this):\n  \
-             quorate safe create --config {config}\n\
+             {create}\n\
              Then each trustee starts its node, and checks the account and the chain:\n  \
              quorate run --config {config}\n  \
              quorate chain check --config {config}\n\
@@ -265,7 +270,7 @@ pub(super) fn print_text(out: Out, rules: &Rules) {
             out.cell(Tone::Faint, short_hex(&member.node_key.bytes)),
         ];
         // The address is not shortened, because users compare it with what their wallets show.
-        row.extend(member.chain_address.map(|own| out.cell(Tone::Plain, own)));
+        row.extend(member.chain_key.map(|own| out.cell(Tone::Plain, own)));
         table.add_row(row);
     }
     out.line(table);
@@ -280,7 +285,7 @@ fn rules_json(rules: &Rules) -> Value {
                 "peer_id": member.peer_id.to_string(),
                 "vote_key": hex::encode(&member.vote_key.bytes),
                 "node_key": hex::encode(&member.node_key.bytes),
-                "chain_address": member.chain_address.map(|own| own.to_string()),
+                "chain_address": member.chain_key.map(|own| own.to_string()),
             })
         })
         .collect();

@@ -66,6 +66,11 @@ pub(crate) struct VoteArgs {
     #[arg(conflicts_with_all = ["value", "data", "abstain", "call", "again", "function", "call_data"])]
     pay: Option<String>,
 
+    /// On Cosmos, the memo of that payment on the chain
+    #[arg(long, value_name = "TEXT", requires = "pay")]
+    #[arg(conflicts_with_all = ["value", "data", "abstain", "call", "again", "function", "call_data"])]
+    chain_memo: Option<String>,
+
     /// The stage to wait for before the command returns
     #[arg(long, value_enum, default_value_t = Wait::Recorded)]
     wait: Wait,
@@ -172,11 +177,12 @@ async fn wanted(args: &VoteArgs, out: Out) -> Outcome<(Option<TxId>, Vote, Vec<T
     if let (Some(tx_id), Some(payee), Some(amount)) = (&tx_id, &args.pay, &call.amount) {
         let targets = args.remote.targets()?;
         let (client, rules) = first_rules(&targets).await?;
-        if rules.chain().kind() != v1::ChainKind::Ethereum {
+        if rules.chain().kind() != v1::ChainKind::Ethereum || args.chain_memo.is_some() {
             let typed = pay::Typed {
                 tx_id,
                 payee,
                 amount,
+                memo: args.chain_memo.as_deref().map(str::trim),
                 yes: call.yes,
             };
             let value = typed.checked(&client, &rules, out).await?;

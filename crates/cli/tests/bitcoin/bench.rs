@@ -12,7 +12,7 @@ use quorate_testkit::servers::Bitcoin;
 use super::Club;
 use super::network::Net;
 use crate::common::invoices::{NAMES, Network as _, approve, confirm};
-use crate::common::{Running, until};
+use crate::common::{peak_mb, until};
 
 const PAYMENTS: u32 = 500;
 
@@ -39,26 +39,6 @@ fn mine_full_block(chain: &Bitcoin, script: &Script, account: &str) {
         "mined a block of {} transactions and {bytes} bytes",
         all.len()
     );
-}
-
-/// The highest resident memory that any node has had, in MB.
-fn peak_mb(club: &Club) -> u64 {
-    let of = |node: &Running| {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", node.0.id())).ok()?;
-        status
-            .split_once("VmHWM:")?
-            .1
-            .split_whitespace()
-            .next()?
-            .parse::<u64>()
-            .ok()
-    };
-    let all = club
-        .nodes
-        .iter()
-        .flatten()
-        .map(|it| of(it).expect("a running node"));
-    all.max().expect("a node") * 1024 / 1_000_000
 }
 
 #[test]
@@ -97,7 +77,7 @@ fn batches_are_small_and_full_blocks_fit_in_memory() {
     assert!(club.proxies[4].calls("getblockheader") < PAYMENTS as usize / 2);
 
     // One node finds all full blocks at once, as it does after an outage.
-    let (before, account, height) = (peak_mb(&club), club.account(), chain.height());
+    let (before, account, height) = (peak_mb(&club.nodes), club.account(), chain.height());
     club.proxies.iter().for_each(|it| it.set_down(true));
     let padding = PushBytesBuf::try_from(vec![7; 520]).expect("a push");
     for pushes in [0, 19].repeat(6) {
@@ -123,7 +103,7 @@ fn batches_are_small_and_full_blocks_fit_in_memory() {
             .ok()?;
         (btc > 20.0).then_some(())
     });
-    let after = peak_mb(&club);
+    let after = peak_mb(&club.nodes);
     println!(
         "the highest peak RSS of a node: {before} MB before the full blocks, {after} MB after"
     );

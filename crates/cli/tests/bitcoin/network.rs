@@ -18,7 +18,9 @@ pub(super) fn satoshis(invoice: u32) -> u64 {
 }
 
 impl Network for Net<'_> {
-    const CEILINGS: [&'static str; 2] = ["0.0002 BTC", "0.01 BTC"];
+    fn ceilings(&self) -> (&str, [&str; 2]) {
+        ("chain.max_fee", ["0.0002 BTC", "0.01 BTC"])
+    }
 
     fn row(&self, invoice: u32) -> String {
         format!("{},0.{:08},BTC", Bitcoin::payee(invoice), satoshis(invoice))
@@ -41,6 +43,12 @@ impl Network for Net<'_> {
             proxy.set_estimate(Some(if is_on { 400 } else { 2 }));
         }
         self.0.mine_empty(1);
+    }
+
+    fn outbid(&self, cheap: &str, raise: impl FnOnce()) {
+        assert_eq!(until("a transaction", || self.pending()), cheap);
+        raise();
+        until("a replacement", || self.pending().filter(|it| it != cheap));
     }
 
     /// The branch that loses has a replacement, and the branch that wins has the original.

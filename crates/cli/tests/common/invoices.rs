@@ -1,10 +1,13 @@
-//! The end-to-end test of a chain with attempts. Five trustees with separate files, of whom four
+//! The end-to-end test of every chain. Five trustees with separate files, of whom four
 //! decide, pay invoices through every kind of fault.
 
 use std::ops::Range;
 use std::time::Instant;
 
-use super::trustee::{Trustee, change_rules};
+use quorate_testkit::servers::Relay;
+use serde_json::Value;
+
+use super::trustee::{CONFIG, Trustee, change_rules};
 use super::{Running, until};
 
 pub(crate) const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
@@ -12,16 +15,22 @@ pub(crate) const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 /// Flags for `setup invite`. They shorten the quarantine after a lost disk to 100 s.
 pub(crate) const RULES: &str = "--threshold 4 --vote-timeout-ms 60000 --clock-skew-ms 10000";
 
-/// A chain that executes transactions only when it is told to.
+/// A chain that can keep transactions waiting.
 pub(crate) trait Network {
-    /// Two values of `chain.max_fee`. Only the second is enough during a fee spike.
-    const CEILINGS: [&str; 2];
+    /// The key of the ceiling on fees, and two values. Only the second is enough during a fee spike.
+    fn ceilings(&self) -> (&str, [&str; 2]);
 
     /// The payee, the amount and the asset of an invoice, separated by commas.
     fn row(&self, invoice: u32) -> String;
 
     /// The flags with which a newcomer runs `setup join`.
     fn join_flags(&self) -> String;
+
+    /// Funds the gas wallet that `setup accept` has named, if there is one.
+    fn welcome(&self, _accepted: &Value) {}
+
+    /// Keeps transactions out of blocks until [`Self::advance`].
+    fn hold(&self) {}
 
     /// The id of the account's transaction that waits for a block.
     fn pending(&self) -> Option<String>;
@@ -32,8 +41,21 @@ pub(crate) trait Network {
     /// Begins or ends a fee spike.
     fn set_spike(&self, is_on: bool);
 
+    /// Waits until this command says that a payment waits for the ceiling.
+    fn see_ceiling(&self, all: &[Trustee], status: &str) {
+        all.iter()
+            .for_each(|it| it.until(status, self.ceilings().0));
+    }
+
+    /// Waits until a transaction has been replaced, if blocks would still take it during a spike.
+    /// Nodes get the higher ceiling in `raise`.
+    fn outbid(&self, _cheap: &str, raise: impl FnOnce()) {
+        raise();
+    }
+
     /// Executes the pending transaction, lets this trustee see that, and undoes it before it is final.
-    fn reorganise(&self, witness: &Trustee);
+    /// Nothing happens on a chain whose blocks are final at once.
+    fn reorganise(&self, _witness: &Trustee) {}
 
     /// Reads the blocks, and checks that they pay each of these invoices once, and nobody else.
     fn assert_paid_once(&self, invoices: Range<u32>);
@@ -47,6 +69,7 @@ pub(crate) fn approve(network: &impl Network, trustees: &[Trustee], invoices: Ra
     for it in trustees {
         it.write("invoices.csv", &format!("id,payee,amount,asset\n{rows}"));
     }
+    network.hold();
     trustees[0].run("request --file invoices.csv --yes");
     for it in trustees {
         // The command fails until all requests have reached this node.
@@ -66,18 +89,18 @@ pub(crate) fn confirm(network: &impl Network, trustee: &Trustee, count: u32) {
 }
 
 /// Kills all nodes, and starts them with this ceiling.
-fn restart(all: &mut [Trustee], nodes: &mut [Option<Running>], max_fee: &str) {
+fn restart(all: &mut [Trustee], nodes: &mut [Option<Running>], key: &str, max_fee: &str) {
     nodes.fill_with(|| None);
     for (trustee, node) in all.iter_mut().zip(nodes) {
-        trustee.set("chain.max_fee", max_fee);
+        trustee.set(key, max_fee);
         *node = Some(trustee.start());
     }
 }
 
 /// Pays a fifth of the invoices through each fault. The trustee that loses its disk is replaced,
 /// unless the test `awaits_quarantine`. In that case it stays, and must sign again.
-pub(crate) fn pay_through_faults<N: Network>(
-    network: &N,
+pub(crate) fn pay_through_faults(
+    network: &impl Network,
     all: &mut [Trustee],
     nodes: &mut [Option<Running>],
     invoices: u32,
@@ -97,31 +120,31 @@ pub(crate) fn pay_through_faults<N: Network>(
         );
     };
 
+    let (key, [low, high]) = network.ceilings();
+    let relay = put_relay_before(&all[2]);
+
     approve(network, &all[..4], part(1));
     nodes[1] = None;
     nodes[1] = Some(all[1].start());
     sent();
-    restart(all, nodes, N::CEILINGS[0]);
+    restart(all, nodes, key, low);
     check(&all[0], 1, "kill -9");
 
     approve(network, &all[1..], part(2));
     let cheap = sent();
     network.set_spike(true);
-    for it in &*all {
-        it.until(&format!("status inv-{}", part(2).start), "chain.max_fee");
-    }
-    assert_eq!(sent(), cheap);
-    restart(all, nodes, N::CEILINGS[1]);
-    until("a replacement", || {
-        network.pending().filter(|it| *it != cheap)
-    });
-    network.set_spike(false);
+    network.see_ceiling(all, &format!("status inv-{}", part(2).start));
+    network.outbid(&cheap, || restart(all, nodes, key, high));
     check(&all[1], 2, "a fee spike");
+    network.set_spike(false);
 
     approve(network, &all[..4], part(3));
     sent();
     network.reorganise(&all[2]);
-    check(&all[2], 3, "a reorganisation");
+    relay.set_lagging(true);
+    confirm(network, &all[0], part(3).end);
+    relay.set_lagging(false);
+    check(&all[2], 3, "a reorganisation and a lagging endpoint");
 
     approve(network, &all[1..], part(4));
     for it in part(4) {
@@ -149,17 +172,29 @@ pub(crate) fn pay_through_faults<N: Network>(
     check(&all[4], 5, "a change of members");
 }
 
+/// Puts a proxy before a trustee's endpoint, from its next start on.
+fn put_relay_before(trustee: &Trustee) -> Relay {
+    let url = trustee.read("own/rpc.urls");
+    let (host, port) = url.trim().rsplit_once(':').expect("a URL");
+    let relay = Relay::before(port.parse().expect("a port"));
+    trustee.write("own/rpc.urls", &format!("{host}:{}", relay.port));
+    relay
+}
+
 /// Replaces the last trustee with a newcomer, as docs/deploy.md describes.
 fn replace_the_last(network: &impl Network, all: &[Trustee]) -> Trustee {
     let (alice, frank) = (&all[0], Trustee::new("frank"));
     alice.run("setup invite --trustees frank");
     frank.join(alice, &network.join_flags());
-    let flags = format!("--add frank.enrolment --remove {}", all[4].name);
+    let flags = format!(
+        "--add frank.enrolment --remove {} --config {CONFIG}",
+        all[4].name
+    );
     change_rules(&all[..4], &flags, || network.advance());
     alice.run("rules export -o cluster.rules");
     let finished = alice.run("setup finish frank.enrolment --rules cluster.rules");
     alice.send("club.cluster", &frank);
     let id = finished["cluster_id"].as_str().expect("an id");
-    frank.run(&format!("setup accept club.cluster --cluster-id {id}"));
+    network.welcome(&frank.run(&format!("setup accept club.cluster --cluster-id {id}")));
     frank
 }

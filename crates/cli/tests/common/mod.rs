@@ -417,3 +417,22 @@ pub(crate) fn paid_once(ledger: &Path) -> BTreeSet<String> {
     }
     paid
 }
+
+/// The highest resident memory that any node has had, in MB.
+pub(crate) fn peak_mb(nodes: &[Option<Running>]) -> u64 {
+    let of = |node: &Running| {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", node.0.id())).ok()?;
+        status
+            .split_once("VmHWM:")?
+            .1
+            .split_whitespace()
+            .next()?
+            .parse::<u64>()
+            .ok()
+    };
+    let all = nodes
+        .iter()
+        .flatten()
+        .map(|it| of(it).expect("a running node"));
+    all.max().expect("a node") * 1024 / 1_000_000
+}

@@ -103,6 +103,13 @@ impl Trustee {
         Running(command.spawn().expect("the binary runs"))
     }
 
+    /// The value of a metric, which is named with its labels.
+    pub(crate) fn metric(&self, name: &str) -> Option<f64> {
+        let all = get(&self.health, "/metrics")?;
+        all.lines()
+            .find_map(|it| it.strip_prefix(name)?.trim().parse().ok())
+    }
+
     /// Waits until `/ready` contains `wanted`, and returns the whole answer.
     #[track_caller]
     pub(crate) fn until_ready_says(&self, wanted: &str) -> String {
@@ -128,13 +135,15 @@ impl Drop for Trustee {
 #[track_caller]
 pub(crate) fn until_ready_says(address: &str, wanted: &str) -> String {
     until(wanted, || {
-        let (mut stream, mut answer) = (TcpStream::connect(address).ok()?, String::new());
-        stream
-            .write_all(b"GET /ready HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n")
-            .ok()?;
-        stream.read_to_string(&mut answer).ok()?;
-        Some(answer).filter(|it| it.contains(wanted))
+        get(address, "/ready").filter(|it| it.contains(wanted))
     })
+}
+
+fn get(address: &str, path: &str) -> Option<String> {
+    let (mut stream, mut answer) = (TcpStream::connect(address).ok()?, String::new());
+    write!(stream, "GET {path} HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n").ok()?;
+    stream.read_to_string(&mut answer).ok()?;
+    Some(answer)
 }
 
 /// The first trustee proposes other rules, and the first t vote for them. Calls `meanwhile` until
@@ -146,7 +155,7 @@ pub(crate) fn change_rules(all: &[Trustee], flags: &str, meanwhile: impl Fn()) {
     let tx_id = proposed["tx_id"].as_str().expect("a ballot");
     all.iter().for_each(|it| it.until("rules diff", tx_id));
     for it in &all[..threshold as usize] {
-        it.run(&format!("rules vote {tx_id}"));
+        it.run(&format!("rules vote {tx_id} --yes --config {CONFIG}"));
     }
     until("the next epoch", || {
         meanwhile();

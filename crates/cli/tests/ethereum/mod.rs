@@ -9,6 +9,7 @@ mod funds;
 mod geth;
 mod hosts;
 mod independent;
+mod invoices;
 mod keystores;
 mod no_chain;
 mod owners;

@@ -13,6 +13,8 @@ use quorate_protocol::wire::{
 };
 use quorate_protocol::{Choice, Domain, Rules, TxId, Value, proof};
 
+use crate::{cosmos, solana};
+
 /// Fills in the fields that every statement has, and encodes the statement.
 macro_rules! statement {
     ($cluster:expr, $name:expr, $kind:ident { $($fields:tt)* }) => {
@@ -35,7 +37,7 @@ pub(crate) struct Cluster {
     /// The members that sign the next proof.
     signers: &'static [&'static str],
     /// The last rules, if they are valid. Only certificates need them.
-    rules: Option<Rules>,
+    pub(crate) rules: Option<Rules>,
     lie: Lie,
 }
 
@@ -84,7 +86,35 @@ pub(crate) fn member(
     }
 }
 
-pub(crate) fn has_owners(kind: ChainKind) -> bool {
+/// A member record with the chain key that this kind of chain needs.
+pub(crate) fn member_on(
+    kind: ChainKind,
+    name: &str,
+    change: impl FnOnce(&mut Vec<u8>),
+) -> wire::SignedMemberRecord {
+    match kind {
+        ChainKind::Solana => member_with(name, &key(name, "chain"), change),
+        _ => member(name, has_owners(kind), change),
+    }
+}
+
+/// A member record with an Ed25519 chain key.
+pub(crate) fn member_with(
+    name: &str,
+    owner: &SigningKey,
+    change: impl FnOnce(&mut Vec<u8>),
+) -> wire::SignedMemberRecord {
+    let mut signed = member(name, false, |bytes| {
+        edit(bytes, |it: &mut wire::MemberRecord| {
+            it.chain_address = owner.public_key().bytes.into()
+        });
+        change(bytes);
+    });
+    signed.chain_signature = owner.sign(Domain::Member, &signed.record);
+    signed
+}
+
+fn has_owners(kind: ChainKind) -> bool {
     !matches!(kind, ChainKind::Ledger | ChainKind::None)
 }
 
@@ -111,13 +141,12 @@ pub(crate) fn payment(to: ChainAddress, again: Option<&str>) -> Value {
 impl Cluster {
     /// Alice, Bob and Carol with t = 2, unless `change` says otherwise.
     pub(crate) fn new(kind: ChainKind, change: impl FnOnce(&mut RulesDocument)) -> Self {
-        let owns = has_owners(kind);
         let mut document = RulesDocument {
             first_protocol: 0,
             cluster_name: "vectors".into(),
             epoch: 1,
             members: ["alice", "bob", "carol"]
-                .map(|name| member(name, owns, |_| {}))
+                .map(|name| member_on(kind, name, |_| {}))
                 .into(),
             threshold: 2,
             dissent: wire::DissentPolicy::Abort.into(),
@@ -133,7 +162,15 @@ impl Cluster {
             chain.set_encoding(PayloadEncoding::BitcoinPayment);
             (chain.chain_id, chain.start) = ("regtest".into(), coin("0"));
             (chain.confirmations, chain.first_block) = (6, 100);
-        } else if owns {
+        } else if kind == ChainKind::Cosmos {
+            chain.set_encoding(PayloadEncoding::CosmosPayment);
+            (chain.chain_id, chain.start) = (cosmos::CHAIN_ID.into(), "1/0".into());
+            (chain.confirmations, chain.cosmos) = (1, Some(cosmos::network()));
+        } else if kind == ChainKind::Solana {
+            chain.set_encoding(PayloadEncoding::SolanaPayment);
+            (chain.chain_id, chain.start) = (solana::DEVNET.into(), "1/0".into());
+            chain.confirmations = 1;
+        } else if has_owners(kind) {
             chain.set_encoding(PayloadEncoding::EvmCall);
             chain.call_gas = 100_000;
         } else {
@@ -198,14 +235,15 @@ impl Cluster {
 
     /// Decides the next epoch's document, whether or not that document is valid.
     pub(crate) fn amended(&self, change: impl FnOnce(&mut RulesDocument)) -> Self {
-        self.amended_with(change, Rules::handover)
+        self.amended_with(change, |_, rules| rules?.handover())
     }
 
-    /// Like [`Self::amended`], with any payload as the handover to a valid document.
+    /// Like [`Self::amended`], with any payload as the handover. The payload is made from the
+    /// document's bytes, and from its rules if they are valid.
     pub(crate) fn amended_with(
         &self,
         change: impl FnOnce(&mut RulesDocument),
-        handover: impl FnOnce(&Rules) -> Option<Vec<u8>>,
+        handover: impl FnOnce(&[u8], Option<&Rules>) -> Option<Vec<u8>>,
     ) -> Self {
         let (mut document, epoch) = (self.document().to_vec(), self.rules().epoch() + 1);
         edit(&mut document, |next: &mut RulesDocument| {
@@ -213,7 +251,7 @@ impl Cluster {
             change(next);
         });
         let rules = self.rules().successor(&document, &Ed25519Verifier).ok();
-        let (tx_id, handover) = (TxId::rules(epoch, 1), rules.as_ref().and_then(handover));
+        let (tx_id, handover) = (TxId::rules(epoch, 1), handover(&document, rules.as_ref()));
         let observations = handover
             .iter()
             .flat_map(|_| self.observations(&tx_id))

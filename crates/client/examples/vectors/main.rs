@@ -1,17 +1,20 @@
 //! Writes the conformance vectors that `proto/vectors/README.md` describes.
 //!
 //! `vectors DIR` writes the fixed cases, and fails if Rust's verdict on one is not the intended one.
-//! `vectors DIR SEED` writes 10,000 mutated proofs, 1,000 random calls and 1,000 mutated Bitcoin
-//! values, with Rust's verdicts.
+//! `vectors DIR SEED` writes 10,000 mutated proofs, 1,000 random calls and 1,000 mutated values
+//! each of Bitcoin and Solana, with Rust's verdicts.
 
+mod attempts;
 mod bitcoin;
 mod calls;
 mod case;
 mod cluster;
+mod cosmos;
 mod mutations;
 mod proofs;
 mod rules;
 mod signatures;
+mod solana;
 
 use std::path::Path;
 
@@ -29,10 +32,18 @@ fn main() -> Result<()> {
         rules::protocols(),
         rules::foreign(),
         bitcoin::cases(),
+        cosmos::cases(),
+        solana::cases(),
     ]
     .concat();
-    let (dir, proofs, calls, values) = match args.as_slice() {
-        [dir] => (dir, fixed, calls::fixed(), bitcoin::fixed_values()),
+    let (dir, proofs, calls, bitcoin, solana) = match args.as_slice() {
+        [dir] => (
+            dir,
+            fixed,
+            calls::fixed(),
+            bitcoin::fixed_values(),
+            solana::fixed_values(),
+        ),
         [dir, seed] => {
             let mut rng = Rng::with_seed(seed.parse()?);
             (
@@ -40,6 +51,7 @@ fn main() -> Result<()> {
                 mutations::cases(&fixed, &mut rng, 10_000),
                 calls::random(&mut rng, 1_000),
                 mutations::bitcoin_values(&mut rng, 1_000),
+                mutations::solana_values(&mut rng, 1_000),
             )
         }
         _ => bail!("usage: vectors DIR [SEED]"),
@@ -49,7 +61,11 @@ fn main() -> Result<()> {
     write(&Path::new(dir).join("proofs.json"), &proofs)?;
     write(
         &Path::new(dir).join("bitcoin_values.json"),
-        &bitcoin::readings(&values),
+        &bitcoin::readings(&bitcoin),
+    )?;
+    write(
+        &Path::new(dir).join("solana_values.json"),
+        &solana::readings(&solana),
     )?;
     write(&Path::new(dir).join("calls.json"), &calls)
 }

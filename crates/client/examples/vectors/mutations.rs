@@ -9,9 +9,20 @@ use quorate_ethereum_rules::ChainAddress;
 use quorate_protocol::wire::{BitcoinPayment, ChainKind, PbftPhase, Proof, RulesDocument};
 use quorate_protocol::{Domain, Value};
 
-use crate::bitcoin;
+use crate::attempts::{self, destination, handing_over, replace_carol, replace_carol_and};
 use crate::case::Case;
-use crate::cluster::{Cluster, has_owners, member, payment, target};
+use crate::cluster::{Cluster, member_on, payment, target};
+use crate::{bitcoin, cosmos, solana};
+
+/// The chains with attempts come last.
+const KINDS: [ChainKind; 6] = [
+    ChainKind::None,
+    ChainKind::Ledger,
+    ChainKind::Ethereum,
+    ChainKind::Bitcoin,
+    ChainKind::Cosmos,
+    ChainKind::Solana,
+];
 
 pub(crate) fn cases(fixed: &[Case], rng: &mut Rng, count: usize) -> Vec<Case> {
     let valid: Vec<_> = fixed.iter().filter(|it| it.is_valid()).collect();
@@ -19,8 +30,7 @@ pub(crate) fn cases(fixed: &[Case], rng: &mut Rng, count: usize) -> Vec<Case> {
         .iter()
         .filter(|it| it.name.contains("recorded"))
         .collect();
-    let clusters = [ChainKind::Ledger, ChainKind::Ethereum, ChainKind::Bitcoin]
-        .map(|kind| Cluster::new(kind, |_| {}));
+    let clusters = KINDS.map(|kind| Cluster::new(kind, |_| {}));
     let one = |i| {
         let mut case = match i % 20 {
             0 => Case::new("a genesis", &genesis(rng).abort()),
@@ -59,18 +69,31 @@ fn bitcoin_value(network: &str, rng: &mut Rng) -> Value {
     Value::Data(bytes.into())
 }
 
+pub(crate) fn solana_values(rng: &mut Rng, count: usize) -> Vec<(String, Value)> {
+    let one = |i| (format!("mutation {i}"), value(ChainKind::Solana, rng));
+    (0..count).map(one).collect()
+}
+
+/// Mutates a value that a new cluster on a chain with attempts can pay.
+fn value(kind: ChainKind, rng: &mut Rng) -> Value {
+    let mut all = match kind {
+        ChainKind::Cosmos => cosmos::edge_values(),
+        ChainKind::Solana => solana::edge_values(),
+        _ => return bitcoin_value("regtest", rng),
+    };
+    all.retain(|(_, is_payable, _)| *is_payable);
+    let mut bytes = attempts::bytes_of(&all[rng.usize(..all.len())].2).to_vec();
+    mutate(&mut bytes, rng);
+    Value::Data(bytes.into())
+}
+
 fn genesis(rng: &mut Rng) -> Cluster {
-    let kind = [
-        ChainKind::Ledger,
-        ChainKind::Ethereum,
-        ChainKind::None,
-        ChainKind::Bitcoin,
-    ][rng.usize(..4)];
+    let kind = KINDS[rng.usize(..KINDS.len())];
     let cluster = Cluster::new(kind, |it| {
         it.members.truncate(1);
         it.threshold = 1;
         match rng.u8(..3) {
-            0 => it.members[0] = member("alice", has_owners(kind), |it| mutate(it, rng)),
+            0 => it.members[0] = member_on(kind, "alice", |it| mutate(it, rng)),
             1 => mutate_message(target(it), rng),
             _ => mutate_message::<RulesDocument>(it, rng),
         }
@@ -78,7 +101,9 @@ fn genesis(rng: &mut Rng) -> Cluster {
     cluster.by(&["alice"])
 }
 
-fn signed_lie([ledger, safe, multisig]: &[Cluster; 3], rng: &mut Rng) -> Proof {
+fn signed_lie([_, ledger, safe, multisigs @ ..]: &[Cluster; 6], rng: &mut Rng) -> Proof {
+    let multisig = &multisigs[rng.usize(..multisigs.len())];
+    let kind = attempts::kind_of(multisig);
     let (seed, everybody) = (rng.u64(..), rng.bool());
     let lying = |cluster: &Cluster, kind| {
         cluster.lying(move |domain, name, bytes| {
@@ -96,7 +121,7 @@ fn signed_lie([ledger, safe, multisig]: &[Cluster; 3], rng: &mut Rng) -> Proof {
         Value::Number(43),
         payment(ChainAddress([0xab; 20]), Some("inv-0")),
     );
-    match rng.u8(..40) {
+    match rng.u8(..56) {
         0 => lying(safe, Domain::Observation).amended(|_| {}).abort(),
         1 => lying(safe, either).amended(|_| {}).abort(),
         2 => lying(ledger, either).amended(|_| {}).abort(),
@@ -107,16 +132,18 @@ fn signed_lie([ledger, safe, multisig]: &[Cluster; 3], rng: &mut Rng) -> Proof {
         22..26 => lying(ledger, Domain::Pbft).equivocation(PbftPhase::Prepare, [1, 2]),
         26..29 => lying(ledger, Domain::Vote).dissent("carol", &number.into()),
         29 => lying(multisig, Domain::Observation)
-            .amended(bitcoin::replace_carol)
+            .amended(replace_carol)
             .abort(),
-        30 => lying(multisig, either)
-            .amended(bitcoin::replace_carol)
-            .abort(),
-        31 => multisig
+        30 => lying(multisig, either).amended(replace_carol).abort(),
+        31..34 => multisig
             .amended(|it| mutate_message(target(it), rng))
             .abort(),
-        32..34 => lying(multisig, either).certificate(&bitcoin::payment(|_| {})),
-        34..37 => multisig.certificate(&bitcoin_value("regtest", rng)),
+        34..39 => {
+            let change = replace_carol_and(|it| mutate_message(it, rng));
+            handing_over(multisig, change, destination).abort()
+        }
+        39..43 => lying(multisig, either).certificate(&attempts::payment(kind)),
+        43..53 => multisig.certificate(&value(kind, rng)),
         _ => lying(ledger, Domain::Vote).double_vote("carol", &number.into(), 1_200),
     }
 }

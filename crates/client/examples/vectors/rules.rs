@@ -10,7 +10,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Domain, TxId, Value, proof};
 
 use crate::case::{Case, case};
-use crate::cluster::{Cluster, coin, edit, member, payment, target};
+use crate::cluster::{Cluster, coin, edit, member, member_on, payment, target};
 
 pub(crate) fn cases() -> Vec<Case> {
     [ledger(), ethereum(), settings(), ballots(), successors()].concat()
@@ -364,6 +364,15 @@ pub(crate) fn foreign() -> Vec<Case> {
         [
             with("a starting point", |it| target(it).start = coin("0")),
             with("a first block", |it| target(it).first_block = 1),
+            with("the assets of a handover", |it| {
+                target(it).handover_assets = vec!["SOL".into()]
+            }),
+            with("an empty Cosmos network", |it| {
+                target(it).cosmos = Some(Default::default())
+            }),
+            with("an Ed25519 chain key", |it| {
+                it.members[2] = member_on(ChainKind::Solana, "carol", |_| {})
+            }),
             with("Bitcoin's encoding", |it| {
                 target(it).set_encoding(PayloadEncoding::BitcoinPayment)
             }),
@@ -388,6 +397,7 @@ pub(crate) fn foreign() -> Vec<Case> {
         (ChainKind::None, 0),
         (ChainKind::Ledger, -1),
         (ChainKind::Bitcoin, 99),
+        (ChainKind::Solana, 7),
     ];
     chains
         .into_iter()

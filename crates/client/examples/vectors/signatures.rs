@@ -7,15 +7,22 @@ use ml_dsa::MlDsa87;
 use quorate_ethereum_rules::ChainAddress;
 use quorate_protocol::Domain;
 use quorate_protocol::wire::{
-    ChainKind, MemberRecord, Proof, SignatureScheme, SignedStatement, proof::Kind,
+    ChainKind, MemberRecord, Proof, SignatureScheme, SignedMemberRecord, SignedStatement,
+    proof::Kind,
 };
 use sha2::{Digest as _, Sha512};
 
 use crate::case::{Case, case};
-use crate::cluster::{Cluster, edit, key, member, payment, seed};
+use crate::cluster::{Cluster, edit, key, member, member_on, payment, seed};
 
 pub(crate) fn cases() -> Vec<Case> {
-    [zip215(), weak_keys(), approvals(), hybrid()].concat()
+    [
+        zip215(),
+        weak_keys(ChainKind::Ledger),
+        approvals(),
+        hybrid(),
+    ]
+    .concat()
 }
 
 /// Changes the first abort statement or decision of a proof.
@@ -37,10 +44,15 @@ fn craft(r: [u8; 32], nonce: Scalar, key: EdwardsPoint, secret: Scalar, message:
     [r, (nonce + Scalar::from_hash(hash) * secret).to_bytes()].concat()
 }
 
+/// The secret scalar of one of Alice's keys.
+fn secret(role: &str) -> Scalar {
+    let expanded = Sha512::digest(seed("alice", role));
+    Scalar::from_bytes_mod_order(clamp_integer(std::array::from_fn(|i| expanded[i])))
+}
+
 fn zip215() -> Vec<Case> {
     let abort = Cluster::new(ChainKind::Ledger, |_| {}).abort();
-    let expanded = Sha512::digest(seed("alice", "node"));
-    let secret = Scalar::from_bytes_mod_order(clamp_integer(std::array::from_fn(|i| expanded[i])));
+    let secret = secret("node");
     let signed = |r, nonce| {
         with_first(abort.clone(), |it| {
             let message = [Domain::Abort.tag(), &it.statement].concat();
@@ -103,27 +115,34 @@ fn zip215() -> Vec<Case> {
     all
 }
 
-/// ZIP-215 accepts the signatures of these keys, so the rules must refuse the keys themselves.
-fn weak_keys() -> Vec<Case> {
+/// ZIP-215 accepts the signatures of these keys, so the rules must refuse the keys themselves. The
+/// weak key is the chain key on Solana, and otherwise the vote key.
+fn weak_keys(kind: ChainKind) -> Vec<Case> {
+    let on_solana = kind == ChainKind::Solana;
     let weak = |name, secret, torsion: usize| {
         let point = EdwardsPoint::mul_base(&secret) + EIGHT_TORSION[torsion];
         let mut carol = member("carol", false, |bytes| {
-            edit(bytes, |it: &mut MemberRecord| {
-                it.vote_key = point.compress().0.into()
+            edit(bytes, |it: &mut MemberRecord| match on_solana {
+                true => it.chain_address = point.compress().0.into(),
+                false => it.vote_key = point.compress().0.into(),
             })
         });
         let message = [Domain::Member.tag(), &carol.record].concat();
-        carol.vote_signature = craft(
+        let signature = craft(
             EIGHT_TORSION[0].compress().0,
             Scalar::ZERO,
             point,
             secret,
             &message,
         );
+        match on_solana {
+            true => carol.chain_signature = signature,
+            false => carol.vote_signature = signature,
+        }
         case(
             name,
             "BAD_RULES",
-            Cluster::new(ChainKind::Ledger, |it| it.members[2] = carol).abort(),
+            Cluster::new(kind, |it| it.members[2] = carol).abort(),
         )
     };
     vec![
@@ -132,6 +151,27 @@ fn weak_keys() -> Vec<Case> {
         weak("ZIP-215: a key with a component of order 8", Scalar::ONE, 1),
         weak("ZIP-215: a key with a component of order 2", Scalar::ONE, 4),
     ]
+}
+
+/// Solana's chain keys sign their records with plain Ed25519 by ZIP-215, whatever the scheme is.
+pub(crate) fn chain_keys() -> Vec<Case> {
+    let kind = ChainKind::Solana;
+    let good = |name, alice| {
+        let cluster = Cluster::new(kind, |it| it.members[0] = alice);
+        case(name, "aborted 1", cluster.by(&["bob", "carol"]).abort())
+    };
+    let (mut alice, secret) = (member_on(kind, "alice", |_| {}), secret("chain"));
+    let (r, point) = (
+        EIGHT_TORSION[1].compress().0,
+        EdwardsPoint::mul_base(&secret),
+    );
+    let message = [Domain::Member.tag(), &alice.record].concat();
+    alice.chain_signature = craft(r, Scalar::ZERO, point, secret, &message);
+    let valid = vec![
+        good("ZIP-215: a chain signature with R of small order", alice),
+        good("a hybrid member", hybrid_alice(kind)),
+    ];
+    [weak_keys(kind), valid].concat()
 }
 
 fn approvals() -> Vec<Case> {
@@ -161,18 +201,19 @@ fn approvals() -> Vec<Case> {
     ]
 }
 
-fn hybrid() -> Vec<Case> {
+/// The node's own ML-DSA signatures are randomised, but vectors must be reproducible.
+fn second_half(role: &str, domain: Domain, statement: &[u8]) -> Vec<u8> {
+    let key = ml_dsa::ExpandedSigningKey::<MlDsa87>::from_seed(&seed("alice", role).into());
+    let signature = key.sign_deterministic(&[domain.tag(), statement].concat(), &[]);
+    signature.expect("an empty context").encode().to_vec()
+}
+
+fn hybrid_alice(kind: ChainKind) -> SignedMemberRecord {
     let public = |role| {
         let key = key("alice", role).hybrid_from_seed(&seed("alice", role));
         key.expect("a valid seed").public_key().bytes.into()
     };
-    // The node's own ML-DSA signatures are randomised, but vectors must be reproducible.
-    let second_half = |role, domain: Domain, statement: &[u8]| {
-        let key = ml_dsa::ExpandedSigningKey::<MlDsa87>::from_seed(&seed("alice", role).into());
-        let signature = key.sign_deterministic(&[domain.tag(), statement].concat(), &[]);
-        signature.expect("an empty context").encode().to_vec()
-    };
-    let mut alice = member("alice", false, |bytes| {
+    let mut alice = member_on(kind, "alice", |bytes| {
         edit(bytes, |it: &mut MemberRecord| {
             it.set_scheme(SignatureScheme::Ed25519MlDsa87);
             (it.vote_key, it.node_key) = (public("vote"), public("node"));
@@ -184,6 +225,11 @@ fn hybrid() -> Vec<Case> {
     alice
         .node_signature
         .extend(second_half("node", Domain::Member, &alice.record));
+    alice
+}
+
+fn hybrid() -> Vec<Case> {
+    let alice = hybrid_alice(ChainKind::Ledger);
     let stripped = Cluster::new(ChainKind::Ledger, |it| it.members[0] = alice).abort();
     let signed = |change: fn(&mut [u8])| {
         with_first(stripped.clone(), |it| {

@@ -7,7 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Draft, Plan, Waiting};
+use quorate_protocol::attempt::{
+    Attempt, AttemptId, Cause, Ceilings, Draft, Exclusion, Plan, Waiting,
+};
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::{AttemptBody, AttemptSignatureBody};
 use quorate_protocol::wire::SignedStatement;
@@ -22,6 +24,10 @@ const PLAN_MS: (u64, u64) = (500, 5_000);
 
 /// How long each member in turn gets to propose.
 const TURN_MS: u64 = 2_000;
+
+/// A turn is this much longer for each further attempt that waits. Otherwise a busy cluster would
+/// make N rivals for each payment, and would have to sign them all.
+const BUSY_MS: u64 = 80;
 
 /// How long another member's acceptable attempt gets to be completed. After that this node makes
 /// its own, because a liar can make attempts that only some members accept.
@@ -123,6 +129,10 @@ impl Engine {
             item.waited_ms = now.mono_ms - *ready.entry(*nonce).or_insert(now.mono_ms);
         }
         if self.is_in_service() && self.attempts.begin(now, Step::Plan) {
+            let members = self.state.rules().members().map(|it| &it.node_id);
+            work.absent = self.absent(now);
+            work.absent
+                .extend(members.filter(|it| self.state.is_banned(it)).cloned());
             self.ask_chain(now, Step::Plan, ChainAsk::Plan(Arc::new(work)));
         }
     }
@@ -187,7 +197,9 @@ impl Engine {
         own.taken.retain(|step, _| is_planned(step));
         own.failure.take_if(|(step, _)| !is_planned(step));
         own.wanted.retain(|nonce, _| is_wanted(nonce));
-        own.signed.retain(|_, at| now.mono_ms < *at + DAY_MS);
+        let open = BTreeSet::from_iter(self.state.attempts().iter().map(|it| &it.built.id));
+        own.signed
+            .retain(|id, at| now.mono_ms < *at + DAY_MS && open.contains(id));
         (own.ceilings, own.waits) = (plan.ceilings, plan.waits);
         if plan.start.is_some() && plan.start != own.start {
             own.start = plan.start;
@@ -202,8 +214,9 @@ impl Engine {
                 self.ask_chain(now, Step::Sign(*id), ChainAsk::Sign(attempt));
             }
         }
+        let turn_ms = TURN_MS + BUSY_MS * plan.propose.len().saturating_sub(1) as u64;
         for draft in plan.propose {
-            self.propose_attempt(now, draft, &plan.sign);
+            self.propose_attempt(now, draft, &plan.sign, turn_ms);
         }
         for id in plan.send {
             self.send_attempt(now, id, plan.height);
@@ -222,30 +235,31 @@ impl Engine {
 
     /// Why this trustee would not sign an attempt whose parameters are right.
     fn objection(&self, now: Now, attempt: &Attempt) -> Option<(Cause, String)> {
+        if self.paused().is_some() && !attempt.only_cancels() {
+            let detail = "this trustee has paused, so its node signs only cancellations";
+            return Some((Cause::Pause, detail.into()));
+        }
+        Some((Cause::Fee, self.too_dear(now, attempt)?.into()))
+    }
+
+    /// Which of this trustee's ceilings an attempt would exceed.
+    fn too_dear(&self, now: Now, attempt: &Attempt) -> Option<&'static str> {
         let Ceilings {
             max_fee,
             max_daily_fees,
         } = self.attempts.ceilings;
         let is_exempt = attempt.only_cancels() || attempt.is_handover;
-        let (cause, detail) = if self.paused().is_some() && !attempt.only_cancels() {
-            (
-                Cause::Pause,
-                "this trustee has paused, so its node signs only cancellations",
-            )
+        if !attempt.concerns(&self.config.node_id) {
+            None
         } else if attempt.built.fee > max_fee {
-            (
-                Cause::Fee,
-                "the fee would exceed chain.max_fee: wait until fees fall, or raise that setting",
-            )
+            Some("the fee would exceed chain.max_fee: wait until fees fall, or raise that setting")
         } else if !is_exempt && self.daily_fees(now, attempt) > max_daily_fees {
-            (
-                Cause::Fee,
+            Some(
                 "the fees of the last 24 h would exceed chain.max_daily_fees: wait, or raise that setting",
             )
         } else {
-            return None;
-        };
-        Some((cause, detail.into()))
+            None
+        }
     }
 
     /// The fees of the last day together with a further attempt. They follow from the log, so a
@@ -255,7 +269,14 @@ impl Engine {
         let from_ms = now.wall_ms.saturating_sub(DAY_MS + skew_ms);
         let mut dearest = BTreeMap::from([(next.slot(), next.built.fee)]);
         let mut parents = BTreeSet::from_iter(next.built.parent);
-        for it in self.state.attempts().iter().rev() {
+        let own = &self.config.node_id;
+        for it in self
+            .state
+            .attempts()
+            .iter()
+            .rev()
+            .filter(|it| it.concerns(own))
+        {
             let may_execute = it.is_complete()
                 || it.signatures.contains_key(&self.config.node_id)
                 || parents.contains(&it.built.id);
@@ -269,15 +290,23 @@ impl Engine {
                 }
             }
         }
-        dearest.into_values().fold(0, u64::saturating_add)
+        let spent = self.state.spent_since(own, from_ms);
+        dearest.into_values().fold(spent, u64::saturating_add)
     }
 
-    fn propose_attempt(&mut self, now: Now, draft: Draft, acceptable: &[AttemptId]) -> Option<()> {
+    fn propose_attempt(
+        &mut self,
+        now: Now,
+        draft: Draft,
+        acceptable: &[AttemptId],
+        turn_ms: u64,
+    ) -> Option<()> {
         let (own, first) = (&self.config.node_id, draft.nonces.start);
         // The log may have moved on since the plan was asked for.
         let attempt = self.state.build_attempt(own, draft).ok()?;
         if let Some((cause, detail)) = self.objection(now, &attempt) {
-            let nonces = first..u64::MAX;
+            let is_alone = self.state.rules().exclusion() == Some(Exclusion::Marker);
+            let nonces = first..if is_alone { first + 1 } else { u64::MAX };
             self.attempts.waits.insert(
                 0,
                 Waiting {
@@ -288,14 +317,26 @@ impl Engine {
             );
             return None;
         }
-        let rivals = acceptable.iter().filter_map(|id| self.state.attempt(id));
-        let rivals: Vec<_> = rivals.filter(|it| it.slot() == attempt.slot()).collect();
-        let patience = self.turn() * TURN_MS + if rivals.is_empty() { 0 } else { RIVAL_MS };
+        let rivals = self
+            .state
+            .attempts()
+            .iter()
+            .filter(|it| it.slot() == attempt.slot());
+        let rivals: Vec<_> = rivals
+            .filter(|it| acceptable.contains(&it.built.id))
+            .collect();
+        let patience = self.turn() * turn_ms
+            + if rivals.is_empty() {
+                0
+            } else {
+                RIVAL_MS + turn_ms - TURN_MS
+            };
         let since = *self.attempts.wanted.entry(first).or_insert(now.mono_ms);
         let least = self.state.next_attempt(own, now.wall_ms)?;
         let is_due = now.mono_ms >= since + patience
             && self.signing_stopped(now).is_none()
             && self.state.attempt(&attempt.built.id).is_none()
+            && self.state.has_room_for(&attempt, now.wall_ms)
             && rivals.iter().all(|it| it.by != *own || now.wall_ms >= it.time_ms + OWN_RIVAL_MS)
             // Proposals must not pile up while the store is unavailable.
             && self.unwritten_ms(now) < TURN_MS;
@@ -318,7 +359,9 @@ impl Engine {
     fn send_attempt(&mut self, now: Now, id: AttemptId, height: u64) -> Option<()> {
         let (attempt, step) = (self.state.attempt(&id)?, Step::Send(id, height));
         let may_send = self.config.submits && !self.is_stopped() && self.state.still_wants(attempt);
-        (may_send && self.attempts.begin(now, step)).then_some(())?;
+        // The wallet signs when the attempt is sent, so its ceilings are checked then too.
+        let is_too_dear = || attempt.is_paid_by_proposer() && self.too_dear(now, attempt).is_some();
+        (may_send && !is_too_dear() && self.attempts.begin(now, step)).then_some(())?;
         let nonces = attempt.draft.nonces.clone();
         let delivery = Delivery {
             // The audit trail has the rows of all earlier nonces once it has that of the last.

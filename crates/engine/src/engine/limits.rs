@@ -118,12 +118,19 @@ impl Engine {
             new: BTreeSet::new(),
         };
         let from_ms = self.past_ms(now).saturating_sub(self.longest_window_ms());
+        let skew_ms = self.state.rules().clock_skew_ms();
+        let lowest = self
+            .state
+            .lowest_paid_since(from_ms.saturating_sub(skew_ms));
         for nonce in self.nonces() {
             let Some(paid) = self.paid_at(nonce) else {
                 continue;
             };
             let at_ms = self.paid_by(nonce, paid.time_ms);
-            // A chain pays in the order of the nonces, so all further payments are older still.
+            if at_ms < from_ms && lowest.is_some_and(|it| it < nonce) {
+                continue;
+            }
+            // No lower nonce was paid out of order, so all further payments are older still.
             if at_ms < from_ms && self.gate.kept.learned.range(..nonce).next().is_none() {
                 break;
             }

@@ -11,17 +11,14 @@ use quorate_protocol::{Rules, TxId, Value};
 use super::Engine;
 use crate::api::Reject;
 
-/// It must never change, because a second id for one replacement would pay twice.
-const PREFIX: &str = "replace:";
-
 /// The one id under which a payment can be replaced.
 pub fn successor(failed: &TxId) -> String {
-    format!("{PREFIX}{}", failed.user_id())
+    format!("{}{}", TxId::REPLACES, failed.user_id())
 }
 
 /// The payments that an id replaces, latest first. There are several if a replacement has failed too.
 pub fn predecessors(rules: &Rules, tx_id: &TxId) -> impl Iterator<Item = TxId> + use<> {
-    let before = |it: &TxId| TxId::new(it.as_str().strip_prefix(PREFIX)?).ok();
+    let before = |it: &TxId| TxId::new(it.as_str().strip_prefix(TxId::REPLACES)?).ok();
     let latest = rules
         .settlement()
         .attempts()

@@ -65,6 +65,8 @@ pub struct Rule {
     pub kind: Option<Kind>,
     /// What is paid to whom.
     pub scope: Scope,
+    /// The payees whose chain memo a person must check. The rule does not match them.
+    pub except: BTreeSet<Address>,
     /// One of the clients that ask must have one of these names.
     pub clients: Option<BTreeSet<String>>,
     /// The contract that is called.
@@ -231,6 +233,12 @@ impl Rule {
             Some("it is for other arguments")
         } else if !self.clients.as_ref().is_none_or(is_asking) {
             Some("it is for other clients")
+        } else if action
+            .payee
+            .as_ref()
+            .is_some_and(|it| self.except.contains(it))
+        {
+            Some("a person must check the chain memo for this payee")
         } else {
             self.scope.mismatch(action).or_else(|| {
                 let is_shown = self.signals.as_ref().is_none_or(is_shown);

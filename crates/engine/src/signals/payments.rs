@@ -163,6 +163,7 @@ mod tests {
                 payee: Address::canonical("acme"),
                 token: None,
                 units,
+                memo: String::new(),
             })
         };
         let mut habits = Habits::default();

@@ -119,6 +119,9 @@ fn account(chain: &ChainStatus) -> Markup {
         dt { "Blocks" }
         dd { (chain.latest_block) " is the latest, " (chain.final_block) " is final; finality takes " (span(chain.finality_ms)) }
         @if !chain.fee.is_empty() { dt { "Fee" } dd { "about " (chain.fee) " for a single payment, paid by the account" } }
+        @if let Some(wallet) = chain.wallet.as_ref().filter(|it| !it.balance.is_empty()) {
+            dt { "Gas wallet" } dd { code { (wallet.address) } " has " (wallet.balance) ", enough for " (wallet.payments) " payments" }
+        }
     }
 }
 

@@ -202,6 +202,13 @@ impl View {
         self.payments.is_some()
     }
 
+    /// Whether a payment can have a memo on the chain.
+    fn has_chain_memos(&self) -> bool {
+        self.payments
+            .as_ref()
+            .is_some_and(|it| it.check_memo("").is_ok())
+    }
+
     /// Whether the cluster decides plain numbers or bytes. It may make payments too.
     fn takes_plain_values(&self) -> bool {
         !self.pays() || self.summary().encoding() == PayloadEncoding::QuorateV1

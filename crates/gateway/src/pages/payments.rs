@@ -302,7 +302,7 @@ fn row(view: &View, payment: &Payment, scope: PaymentScope) -> Markup {
                     (copy(&payment.payee, "address"))
                 }
             }
-            td .note { @if let Some(request) = request { (memo(&request.memo)) } }
+            td .note { (super::words::chain_memo(payment)) @if let Some(request) = request { (memo(&request.memo)) } }
             td .by title=(names) {
                 @if let Some(request) = request { (payment.approved_by.len()) "/" (request.threshold) " " }
                 span .names[request.is_some()] { (names) }

@@ -24,6 +24,7 @@ pub(super) struct Typed {
     payee: String,
     amount: String,
     asset: String,
+    chain_memo: String,
     kind: Option<Kind>,
     value: String,
     memo: String,
@@ -52,6 +53,9 @@ async fn show(mut view: View, typed: &Typed, error: Option<String>) -> Page {
                 label {
                     "Asset"
                     select name="asset" { @for asset in &book.assets { option selected[asset.symbol == typed.asset] { (asset.symbol) } } }
+                }
+                @if view.has_chain_memos() {
+                    label { "Chain memo, which is public (optional)" input name="chain_memo" value=(typed.chain_memo) maxlength="256" autocapitalize="off" autocomplete="off"; }
                 }
             } @else {
                 label {
@@ -84,6 +88,7 @@ pub(super) async fn submit(view: View, Form(typed): Form<Typed>) -> Page {
             payee: typed.payee.trim().to_owned(),
             amount: typed.amount.trim().to_owned(),
             asset: typed.asset.clone(),
+            chain_memo: typed.chain_memo.clone(),
         }),
     };
     let items = [RequestItem {

@@ -204,8 +204,12 @@ fn notices(plan: &Plan) -> Markup {
     html! {
         div #notices {
             @for group in groups.iter().filter(|it| it.is_decisive || is_general(it)) {
-                div .notice.(if group.is_decisive { "bad" } else { "warn" }) data-reason=(group.reason) {
-                    @for notice in &group.shown { p { "Warning: " (notice) } }
+                @let (tone, label) = match group.reason {
+                    "COST" => ("", "Cost: "),
+                    _ => (if group.is_decisive { "bad" } else { "warn" }, "Warning: "),
+                };
+                div .notice.(tone) data-reason=(group.reason) {
+                    @for notice in &group.shown { p { (label) (notice) } }
                     @if !group.more.is_empty() {
                         details { summary { (group.more.len()) " more like this" } @for notice in &group.more { p { (notice) } } }
                     }

@@ -48,7 +48,7 @@ fn describe(view: &View, next: &Rules) -> Markup {
                 dt { "New keys of " (member.node_id) }
                 dd {
                     "peer id " (copyable(&member.peer_id.to_string(), "peer id"))
-                    @if let Some(address) = member.chain_address { br; "chain key " (copyable(&address.to_string(), "address")) }
+                    @if let Some(address) = member.chain_key { br; "chain key " (copyable(&address.to_string(), "address")) }
                 }
             }
             dt { "Digest" } dd { (copyable(&next.digest().to_string(), "digest")) }

@@ -26,7 +26,7 @@ pub(super) fn form(view: &View, typed: Typed<'_>) -> Markup {
         p {
             "Upload a CSV or xlsx file with the columns " code { "id" } ", "
             @if view.pays() { code { "payee" } ", " code { "amount" } ", " code { "asset" } } @else { code { "value" } }
-            " and optionally " code { "memo" } ". You can request all of its rows, or approve only the open requests that match your own copy."
+            " and optionally " code { "memo" } @if view.has_chain_memos() { " and " code { "chain_memo" } } ". You can request all of its rows, or approve only the open requests that match your own copy."
         }
         form #upload .fields method="post" action="./upload" enctype="multipart/form-data" {
             label { "Spreadsheet" input type="file" name="file" required; }
@@ -46,7 +46,7 @@ pub(super) fn form(view: &View, typed: Typed<'_>) -> Markup {
                             }
                         }
                     }
-                    @for name in COLUMNS.into_iter().filter(|it| ["id", "memo"].contains(it) || view.pays() != (*it == "value")) {
+                    @for name in COLUMNS.into_iter().filter(|it| ["id", "memo"].contains(it) || view.pays() != (*it == "value") && (*it != "chain_memo" || view.has_chain_memos())) {
                         label { "Your heading for " (name) " (--column)" input name={ "column_" (name) } value=(typed(&format!("column_{name}"))) placeholder=(name); }
                     }
                 }

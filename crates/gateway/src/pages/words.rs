@@ -145,7 +145,13 @@ pub(super) fn payee(payment: &wire::Payment) -> Markup {
     html! {
         @if !payment.payee_name.is_empty() { strong { (payment.payee_name) } " " }
         (copyable(&payment.payee, "address"))
+        (chain_memo(payment))
     }
+}
+
+/// The memo on the chain, which decides whom an exchange credits.
+pub(super) fn chain_memo(payment: &wire::Payment) -> Markup {
+    html! { @if !payment.chain_memo.is_empty() { " chain memo " code { (payment.chain_memo) } " " } }
 }
 
 /// Text that another trustee wrote. `bdi` keeps it from reordering the text around it.

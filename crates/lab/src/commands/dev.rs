@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use quorate_bitcoin_rules::MAX_KEYS;
+use quorate_chains::CHAINS;
 use quorate_telemetry::LogSettings;
 use serde_json::json;
 
@@ -34,6 +34,7 @@ Examples:
   quorate dev --chain anvil                           pay on a local Ethereum chain
   quorate dev --chain geth --fork osaka               the same with geth
   quorate dev --chain bitcoin                         pay on a local Bitcoin chain
+  quorate dev --chain cosmos                          the same on Cosmos, or on solana
   quorate dev status                                  in another terminal, while the cluster runs
   quorate dev lie node5 double-vote
 
@@ -97,7 +98,7 @@ struct StartArgs {
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', num_args = 0..)]
     etcd: Option<Vec<String>>,
 
-    /// Pay on a local Ethereum or Bitcoin chain instead of the embedded ledger. The chain is
+    /// Pay on a local chain instead of the embedded ledger. The chain is
     /// started and stopped with the cluster
     #[arg(long, value_enum, value_name = "CHAIN")]
     chain: Option<Software>,
@@ -218,8 +219,12 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
     if args.fork.is_some() && args.chain != Some(Software::Geth) {
         return Err(Failure::usage("--fork applies only to --chain geth"));
     }
-    if args.chain == Some(Software::Bitcoin) && plan.nodes > Some(MAX_KEYS) {
-        let message = format!("a Bitcoin account can have at most {MAX_KEYS} trustees");
+    if let Some(software) = args.chain
+        && let Some(chain) = CHAINS.iter().find(|it| it.kind() == software.kind())
+        && plan.nodes > Some(chain.most_members())
+    {
+        let (name, most) = (software.chain().0, chain.most_members());
+        let message = format!("a {name} account can have at most {most} trustees");
         return Err(Failure::usage(message).hint("choose a lower --nodes"));
     }
     if args.clean {
@@ -414,12 +419,7 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
         ));
     }
     let software = Software::of(rules);
-    if let Some(chain) = &ready.chain {
-        let name = if software == Some(Software::Bitcoin) {
-            "Bitcoin"
-        } else {
-            "Ethereum"
-        };
+    if let Some((chain, (name, _))) = ready.chain.as_ref().zip(software.map(Software::chain)) {
         out.line(format!(
             "chain       {name} node at {}, paying account {}",
             chain.rpc_url, chain.account
@@ -467,9 +467,10 @@ fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
     };
     let tx_id = match software.map(|it| (it, it.payees())) {
         None => vote("tx_001", "--value 42"),
-        Some((Software::Bitcoin, [acme, ..])) => {
+        Some((software, [acme, ..])) if rules.exclusion().is_some() => {
+            let symbol = software.chain().1;
             out.line(format!(
-                "  quorate request inv-17 --pay {acme} --amount \"0.05 BTC\""
+                "  quorate request inv-17 --pay {acme} --amount \"0.05 {symbol}\""
             ));
             for node in &voters {
                 out.line(format!("  quorate approve inv-17 --node {node}"));

@@ -7,9 +7,11 @@ use std::path::{Path, PathBuf};
 
 use quorate_chain_ledger::ChainKey;
 use quorate_chains::genesis::{GenesisParams, init_rules, read_genesis};
+use quorate_crypto::member::make_ed25519_record;
 use quorate_crypto::{EthereumKey, SigningKey, file, make_member_record};
 use quorate_protocol::{NodeId, Rules};
 use quorate_telemetry::LogHandle;
+use quorate_testkit::devnet::Devnet;
 use quorate_tls::identity::PersonRole;
 use quorate_tls::pki::{self, InitCa, Issue, Request, SignRequest, Validity};
 
@@ -246,7 +248,7 @@ fn seeded(seed: &str, purpose: &str) -> [u8; 32] {
     blake3::derive_key("quorate dev --seed, 2026: keys worth nothing", &material)
 }
 
-/// A key for Ethereum or Bitcoin.
+/// A key on the curve secp256k1.
 fn ethereum_key(plan: &Plan, role: &str, node_id: &NodeId) -> Outcome<EthereumKey> {
     let Some(seed) = &plan.seed else {
         return EthereumKey::generate().map_err(Failure::failed);
@@ -368,14 +370,23 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
             key.write_new(&path, None).map_err(|e| cannot(&e))?;
             Ok(key)
         };
-        let approver = plan
-            .software
-            .map(|_| write_key("chain", node.chain_key()))
-            .transpose()?;
-        if matches!(plan.software, Some(Software::Anvil | Software::Geth)) {
-            write_key("wallet", node.wallet_key())?;
-        }
-        let member = make_member_record(&name, &node_id, &vote, &own, approver.as_ref());
+        let member = if plan.software == Some(Software::Solana) {
+            let (chain, wallet) = (key("chain")?, key("wallet")?);
+            let written = chain.write_keypair(&node.chain_key());
+            written
+                .and_then(|()| wallet.write_keypair(&node.wallet_key()))
+                .map_err(|e| cannot(&e))?;
+            make_ed25519_record(&name, &node_id, [&vote, &own, &chain])
+        } else {
+            let approver = plan
+                .software
+                .map(|_| write_key("chain", node.chain_key()))
+                .transpose()?;
+            if matches!(plan.software, Some(Software::Anvil | Software::Geth)) {
+                write_key("wallet", node.wallet_key())?;
+            }
+            make_member_record(&name, &node_id, &vote, &own, approver.as_ref())
+        };
         let member = member.map_err(|e| cannot(&e))?;
         let requested = pki::request_with(&request, &vote, &own, &member);
         requested.map_err(|e| cannot(&e))?;
@@ -404,7 +415,14 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
     params.settle_window_ms = plan.settle_window_ms.unwrap_or(params.settle_window_ms);
     match plan.software.zip(plan.rpc_url.as_ref()) {
         Some((Software::Bitcoin, url)) => btcd::make_root(url, &mut params, &members)?,
-        Some((software, _)) => params.chain = ethereum::target(software),
+        Some((software, url)) => {
+            let target = software
+                .devnet(url)
+                .map(Devnet::target)
+                .transpose()
+                .map_err(|e| cannot(&e))?;
+            params.chain = target.unwrap_or_else(|| ethereum::target(software));
+        }
         None => {}
     }
     if plan.payments {
@@ -539,6 +557,7 @@ fn config(
                 Some(Software::Bitcoin) => {
                     format!("endpoints = [{url:?}]\npoll_ms = 500\ngather_ms = 1000")
                 }
+                Some(Software::Cosmos) => format!("endpoints = [{url:?}]"),
                 _ => format!(
                     "endpoints = [{url:?}]\nwallet_key_path = {}",
                     path(node.wallet_key())

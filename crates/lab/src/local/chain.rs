@@ -1,4 +1,4 @@
-//! Runs anvil, geth or btcd for a local cluster. The chain is private and produces blocks by itself.
+//! Runs the chain of a local cluster. The chain is private and produces blocks by itself.
 //! On Ethereum, it has the contracts that the paying account needs.
 
 use std::collections::BTreeMap;
@@ -11,6 +11,7 @@ use quorate_chain_ethereum::encoding::{Quantity, quantity};
 use quorate_chain_ethereum::{Endpoints, RpcError};
 use quorate_ethereum_rules::{Amount, ChainAddress, SafeRules as _};
 use quorate_protocol::Rules;
+use quorate_testkit::devnet::Devnet;
 use quorate_testkit::regtest::{self, BTCD_FLAGS, Regtest};
 use quorate_wire::v1::ChainKind;
 use serde::Deserialize;
@@ -19,6 +20,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::btcd::{self, Miner};
+use super::devnet::{COSMOS_PAYEES, SOLANA_PAYEES};
 use super::tool::{Running, Tool, claim_port, find};
 use crate::failure::{Failure, Outcome};
 
@@ -34,6 +36,10 @@ pub(crate) enum Software {
     Geth,
     /// btcd on the regtest network. A payment is final after three blocks, which take a second each
     Bitcoin,
+    /// A node made of the Cosmos SDK's modules, with a block each second
+    Cosmos,
+    /// Solana's runtime and token programs in LiteSVM. A slot is final after a second
+    Solana,
 }
 
 /// The hard fork of a new geth chain.
@@ -52,15 +58,46 @@ impl Software {
             Self::Anvil => "anvil",
             Self::Geth => "geth",
             Self::Bitcoin => "btcd",
+            Self::Cosmos => "cosmos-node",
+            Self::Solana => "solana-node",
         }
     }
 
     /// The value of `--chain`.
     pub(crate) fn flag(self) -> &'static str {
-        if self == Self::Bitcoin {
-            "bitcoin"
-        } else {
-            self.name()
+        match self {
+            Self::Bitcoin => "bitcoin",
+            _ => self.name().trim_end_matches("-node"),
+        }
+    }
+
+    /// The chain's name, and the symbol of its native asset.
+    pub(crate) fn chain(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Anvil | Self::Geth => ("Ethereum", "ETH"),
+            Self::Bitcoin => ("Bitcoin", "BTC"),
+            Self::Cosmos => ("Cosmos", "ATOM"),
+            Self::Solana => ("Solana", "SOL"),
+        }
+    }
+
+    /// The kind of chain.
+    pub(crate) fn kind(self) -> ChainKind {
+        match self {
+            Self::Anvil | Self::Geth => ChainKind::Ethereum,
+            Self::Bitcoin => ChainKind::Bitcoin,
+            Self::Cosmos => ChainKind::Cosmos,
+            Self::Solana => ChainKind::Solana,
+        }
+    }
+
+    /// The faucet of a Cosmos or Solana node at this URL.
+    pub(super) fn devnet(self, url: &str) -> Option<Devnet> {
+        let port = url.rsplit(':').next()?.parse().ok()?;
+        match self {
+            Self::Cosmos => Some(Devnet::Cosmos(port)),
+            Self::Solana => Some(Devnet::Solana(port)),
+            _ => None,
         }
     }
 
@@ -74,7 +111,10 @@ impl Software {
         match rules.safe() {
             Some(safe) if safe.chain_id == Self::Geth.chain_id() => Some(Self::Geth),
             Some(_) => Some(Self::Anvil),
-            None => (rules.chain().kind() == ChainKind::Bitcoin).then_some(Self::Bitcoin),
+            None => Self::value_variants()
+                .iter()
+                .copied()
+                .find(|it| it.kind() == rules.chain().kind()),
         }
     }
 
@@ -82,6 +122,8 @@ impl Software {
     pub(crate) fn payees(self) -> [&'static str; 3] {
         match self {
             Self::Bitcoin => btcd::PAYEES,
+            Self::Cosmos => COSMOS_PAYEES,
+            Self::Solana => SOLANA_PAYEES,
             // These are among anvil's default accounts.
             Self::Anvil | Self::Geth => [
                 "0x70997970C51812dc3A010C7d01b50e0d17dc79C8",
@@ -119,7 +161,7 @@ struct Contract {
     code: String,
 }
 
-/// A running Ethereum or Bitcoin node.
+/// A running node of a chain.
 pub(crate) struct LocalChain {
     url: String,
     running: Running,
@@ -170,6 +212,16 @@ impl LocalChain {
                     "{BTCD_FLAGS} --rpclisten=127.0.0.1:{port} --miningaddr={} --datadir",
                     regtest::faucet()
                 ),
+                dir.to_owned(),
+                BTreeMap::new(),
+            ),
+            Software::Cosmos => (
+                Devnet::Cosmos(port).flags(1_000),
+                dir.to_owned(),
+                BTreeMap::new(),
+            ),
+            Software::Solana => (
+                Devnet::Solana(port).flags(400),
                 dir.to_owned(),
                 BTreeMap::new(),
             ),

@@ -9,13 +9,15 @@ use super::layout::Layout;
 use crate::failure::{Failure, Outcome};
 
 /// What `quorate dev` makes in a cluster's directory beside the directories of nodes.
-const OWN: [&str; 12] = [
+const OWN: [&str; 14] = [
     "ca",
     "shared",
     "etcd",
     "anvil",
     "geth",
     "btcd",
+    "cosmos-node",
+    "solana-node",
     "chain.key",
     "genesis.rules",
     "seed",

@@ -90,7 +90,10 @@ impl Cluster {
         let rules = Arc::new(built.rules.clone());
         match plan.software.zip(built.rpc_url.as_ref()) {
             Some((Software::Bitcoin, url)) => check_root(url, &rules)?,
-            Some((software, url)) => open_account(software, url, &rules, &built.layout).await?,
+            Some((software, url)) => match software.devnet(url) {
+                Some(chain) => super::devnet::open_account(chain, &rules, &built.layout).await?,
+                None => open_account(software, url, &rules, &built.layout).await?,
+            },
             None => {}
         }
         let mut cluster = Self {
@@ -398,7 +401,7 @@ impl Cluster {
 
     fn chain(&self) -> Option<ReadyChain> {
         let rpc_url = self.built.rpc_url.clone()?;
-        // On Bitcoin, the account changes with the members.
+        // Except on Ethereum, the account changes with the members.
         let saved =
             |id: NodeId| read_rules(&self.layout().node(&id).data().join("latest.rules")).ok();
         let latest = self

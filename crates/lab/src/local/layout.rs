@@ -121,12 +121,12 @@ impl NodeLayout {
         self.dir.join("data")
     }
 
-    /// On Ethereum and Bitcoin: the key that approves payments.
+    /// The key that approves payments.
     pub(crate) fn chain_key(&self) -> PathBuf {
         self.dir.join("chain.key")
     }
 
-    /// On Ethereum: the key of the wallet that pays for gas.
+    /// On Ethereum and Solana: the key of the wallet that pays for gas.
     pub(crate) fn wallet_key(&self) -> PathBuf {
         self.dir.join("wallet.key")
     }

@@ -7,6 +7,7 @@ mod build;
 mod chain;
 mod clean;
 mod cluster;
+mod devnet;
 mod etcd;
 mod ethereum;
 mod layout;

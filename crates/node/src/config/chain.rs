@@ -83,8 +83,12 @@ impl ChainSection {
 
     /// The settings of the chain that the rules name.
     pub fn provider(&self, rules: &Rules) -> &dyn ChainProvider {
-        let found = self.providers.get(&rules.chain().kind());
-        found.map_or(&NoChain, |it| &**it)
+        self.provider_of(rules.chain().kind())
+    }
+
+    /// The settings of a chain for which there are no rules yet.
+    pub fn provider_of(&self, kind: ChainKind) -> &dyn ChainProvider {
+        self.providers.get(&kind).map_or(&NoChain, |it| &**it)
     }
 
     /// Whether this node submits decided values. By default it does if it can pay the fees.
@@ -120,7 +124,7 @@ impl ChainSection {
         {
             return Err(ConfigError::missing(key));
         }
-        self.provider(rules).check_complete()
+        self.provider(rules).check_complete(rules)
     }
 }
 

@@ -497,7 +497,7 @@ fn endpoints_are_read_as_editors_leave_them_and_shown_by_their_hosts() {
         path: format!("{name}.json").into(),
         password: Some(format!("{name}.pass").into()),
     };
-    assert_eq!(chain.wallet, Some(keystore("gas")));
+    assert_eq!(chain.wallet.source, Some(keystore("gas")));
     assert_eq!(chain.remote.chain_key, Some(keystore("chain")));
     assert!(!format!("{config:?}").contains("S3CRET"));
 
@@ -540,7 +540,8 @@ fn two_ways_to_say_the_same_are_one_too_many() {
     );
     let wallet = EthereumSettings::read(&signers.chain.settings)
         .unwrap()
-        .wallet_address
+        .wallet
+        .address
         .unwrap();
     assert_eq!(wallet.to_string(), address);
     for (pairs, why) in [

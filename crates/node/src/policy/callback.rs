@@ -187,6 +187,7 @@ impl Callback {
                 "asset": payment.asset,
                 "token": payment.token,
                 "amount": payment.amount,
+                "chain_memo": payment.chain_memo,
                 "unverified_memo": request.memo,
                 "requested_by": request.by.as_str(),
                 "warnings": payment.warnings.iter().map(|it| &it.reason).collect::<Vec<_>>(),

@@ -1,6 +1,6 @@
 //! Opens the keys that a configuration names, and compares them with the rules.
 
-use quorate_chain::check_keys;
+use quorate_chain::{check_keys, curve_of};
 use quorate_protocol::{NodeId, Rules};
 use quorate_signer::{AccountKey, KeySource, SignError};
 
@@ -18,7 +18,7 @@ pub fn open_keys(config: &Config, rules: &Rules) -> Result<Keys, StartError> {
         .member(own)
         .ok_or_else(|| StartError::NotAMember(own.clone()))?;
     let vote = |source: &KeySource| source.statement_key(&member.vote_key, state);
-    let chain = |source: &KeySource| source.account_key(member.chain_address, state);
+    let chain = |source: &KeySource| source.account_key(curve_of(rules), member.chain_key, state);
     let approver = config.chain.provider(rules).keys().approver;
     let keys = Keys {
         vote: sources.vote.as_ref().map(vote).transpose()?,
@@ -39,7 +39,9 @@ pub(crate) fn open_wallet(
     rules: &Rules,
 ) -> Result<Option<AccountKey>, StartError> {
     let keys = config.chain.provider(rules).keys();
-    let open = |source: &KeySource| source.account_key(keys.wallet_address, &config.node.data_dir);
+    let open = |source: &KeySource| {
+        source.account_key(curve_of(rules), keys.wallet_address, &config.node.data_dir)
+    };
     Ok(keys.wallet.map(open).transpose()?)
 }
 

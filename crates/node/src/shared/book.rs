@@ -25,6 +25,8 @@ pub(crate) struct Book {
     payees: BTreeMap<String, Address>,
     names: BTreeMap<Address, String>,
     assets: Vec<Denomination>,
+    /// The payees that share their address with others, and can tell payments apart only by a memo.
+    pub(crate) needs_memo: BTreeSet<Address>,
     /// The addresses that a name in lower case had earlier, and the same the other way round.
     former: BTreeMap<String, BTreeSet<Address>>,
     former_names: BTreeMap<Address, String>,
@@ -39,9 +41,18 @@ pub(crate) type Seen = BTreeSet<(String, Address)>;
 #[serde(deny_unknown_fields)]
 struct File {
     #[serde(default)]
-    payees: BTreeMap<String, String>,
+    payees: BTreeMap<String, toml::Value>,
     #[serde(default)]
     tokens: BTreeMap<String, Token>,
+}
+
+/// The long form of a payee's entry.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Payee {
+    address: String,
+    #[serde(default)]
+    requires_chain_memo: bool,
 }
 
 #[derive(Deserialize)]
@@ -68,6 +79,7 @@ impl Book {
             payees: BTreeMap::new(),
             names: BTreeMap::new(),
             assets: format.assets(),
+            needs_memo: BTreeSet::new(),
             former: BTreeMap::new(),
             former_names: BTreeMap::new(),
             format,
@@ -83,7 +95,10 @@ impl Book {
              begin like an address"
             ));
         }
-        let address = self.format.address(address);
+        let address = match section {
+            "tokens" => self.format.token(address),
+            _ => self.format.address(address),
+        };
         address.map_err(|error| format!("{section}.{name}: {error}"))
     }
 
@@ -95,8 +110,26 @@ impl Book {
             format!("line {line}: {}", error.message())
         })?;
         let (mut book, mut listed) = (Self::empty(format), Vec::new());
-        for (name, address) in file.payees {
-            let address = book.entry("payees", &name, &address)?;
+        for (name, entry) in file.payees {
+            let entry = match entry {
+                toml::Value::String(address) => Payee {
+                    address,
+                    requires_chain_memo: false,
+                },
+                table => table.try_into().map_err(|error: toml::de::Error| {
+                    format!(
+                        "payees.{name}: the entry must be an address in quotes, or a table with one: {}",
+                        error.message()
+                    )
+                })?,
+            };
+            let address = book.entry("payees", &name, &entry.address)?;
+            if entry.requires_chain_memo {
+                book.format
+                    .check_memo("")
+                    .map_err(|why| format!("payees.{name}: {why}"))?;
+                book.needs_memo.insert(address.clone());
+            }
             if book
                 .payees
                 .insert(name.to_lowercase(), address.clone())
@@ -191,7 +224,7 @@ impl Book {
 
     /// The asset with this symbol or address.
     pub(crate) fn asset(&self, text: &str) -> Option<Denomination> {
-        let address = self.format.address(text).ok();
+        let address = self.format.token(text).ok();
         let is_named = |name: &str| name.eq_ignore_ascii_case(text);
         self.assets().find(|it| {
             is_named(&it.symbol)

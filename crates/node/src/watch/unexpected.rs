@@ -13,6 +13,7 @@ use quorate_chain::{Block, BlockTransaction, Chain, ChainError};
 use quorate_engine::Engine;
 use quorate_log::LogStore;
 use quorate_protocol::Rules;
+use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::state::LogState;
 use tokio::sync::watch;
 
@@ -57,10 +58,15 @@ impl Watch {
         }
         loop {
             // The health monitor reports an unavailable chain.
-            if self.rules.settlement().attempts().is_some() {
-                if self.look_at_spends(&mut told).await.is_err() {
-                    return;
-                }
+            if self.rules.exclusion().is_some() && self.look_at_spends(&mut told).await.is_err() {
+                return;
+            }
+            if self
+                .rules
+                .exclusion()
+                .is_some_and(|it| it != Exclusion::Sequence)
+            {
+                // Such an account has no counter that an unknown transaction would raise.
             } else if let Some(report) = self.chain.report() {
                 match self.look_at_nonce(report.next_nonce, told_nonce).await {
                     Ok(told) => told_nonce = told,

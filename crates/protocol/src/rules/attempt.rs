@@ -15,8 +15,28 @@ use crate::ids::NodeId;
 /// Identifies a transaction without its signatures.
 pub type AttemptId = [u8; 32];
 
+/// How a chain lets only one attempt of a nonce execute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exclusion {
+    /// Each transaction spends a coin that the one before it has created. Observers recognise a
+    /// result by its attempt, so attempts outlive their ballots.
+    Anchor,
+    /// Each nonce has a sequence number of the account. An attempt covers one nonce, and is dropped
+    /// when its ballot ends.
+    Sequence,
+    /// Each id has a payment marker. Attempts are kept as with a sequence, but execute in any order.
+    Marker,
+}
+
 /// The pure part of a chain that pays through attempts.
 pub trait AttemptRules {
+    /// How rivals exclude each other.
+    fn exclusion(&self) -> Exclusion;
+
+    /// Whether an attempt's fee is paid by its proposer's wallet, and not by the account. Only the
+    /// proposer can then send it, and only the proposer's ceilings apply.
+    fn proposer_pays(&self) -> bool;
+
     /// The most nonces that one attempt can cover.
     fn most_nonces(&self) -> u64;
 
@@ -94,6 +114,17 @@ impl Attempt {
         !self.cancelled.is_empty() && !self.draft.nonces.clone().any(|it| self.pays(it))
     }
 
+    /// Whether its fee counts towards a member's ceilings, once that member has signed or sent it.
+    pub fn concerns(&self, member: &NodeId) -> bool {
+        self.by == *member || !self.is_paid_by_proposer()
+    }
+
+    /// See [`AttemptRules::proposer_pays`].
+    pub fn is_paid_by_proposer(&self) -> bool {
+        let chain = self.rules.settlement().attempts();
+        chain.is_some_and(AttemptRules::proposer_pays)
+    }
+
     /// Attempts with the same slot are rivals.
     pub fn slot(&self) -> (u64, Option<AttemptId>) {
         (self.draft.nonces.start, self.built.parent)
@@ -133,10 +164,44 @@ pub struct Work {
     pub rules: Arc<Rules>,
     /// The nonce for which the starting point of those rules stands.
     pub start_nonce: u64,
+    /// The nonce that the next ballot gets. It is `u64::MAX` if the log has not been read.
+    pub next_nonce: u64,
+    /// A nonce since the starting point whose ballot has ended as NONCE_TAKEN.
+    pub lost_nonce: Option<u64>,
     /// The waiting nonces.
     pub items: BTreeMap<u64, Item>,
-    /// The accepted attempts, oldest first. They stay for at least a day after their ballots end.
+    /// The accepted attempts, oldest first. [`Exclusion`] says for how long they stay.
     pub attempts: Vec<Arc<Attempt>>,
+    /// The members that are banned, or that this node does not hear from. The engine sets this.
+    pub absent: Vec<NodeId>,
+}
+
+impl Work {
+    /// The work of a node that knows only the rules.
+    pub fn unknown(rules: Arc<Rules>) -> Self {
+        Self {
+            rules,
+            start_nonce: 0,
+            next_nonce: u64::MAX,
+            lost_nonce: None,
+            items: BTreeMap::new(),
+            attempts: Vec::new(),
+            absent: Vec::new(),
+        }
+    }
+
+    /// The attempts by their first nonce, without those that pay what has since been given up.
+    pub fn rivals(&self) -> BTreeMap<u64, Vec<&Attempt>> {
+        let mut all = BTreeMap::<_, Vec<&Attempt>>::new();
+        for attempt in &self.attempts {
+            let nonce = attempt.draft.nonces.start;
+            let cancels = self.items.get(&nonce).map(|it| it.task == Task::Cancel);
+            if cancels == Some(attempt.only_cancels()) {
+                all.entry(nonce).or_default().push(attempt);
+            }
+        }
+        all
+    }
 }
 
 /// A trustee's limits on fees, in the smallest unit. They are not in the rules, because a change of
@@ -161,12 +226,23 @@ pub struct Plan {
     pub send: Vec<AttemptId>,
     /// The starting point of the rules, if the endpoint has shown that it exists.
     pub start: Option<String>,
-    /// The latest block. An attempt is sent again whenever this changes.
+    /// The latest block, or another count that grows. An attempt is sent again whenever this changes.
     pub height: u64,
     /// This trustee's limits.
     pub ceilings: Ceilings,
     /// What the nonces wait for. The first entry that covers a nonce applies.
     pub waits: Vec<Waiting>,
+}
+
+impl Plan {
+    /// Says what these nonces wait for, unless an earlier entry covers them.
+    pub fn wait(&mut self, nonces: Range<u64>, cause: Cause, detail: String) {
+        self.waits.push(Waiting {
+            nonces,
+            cause,
+            detail,
+        });
+    }
 }
 
 /// What a range of nonces waits for.
@@ -195,6 +271,8 @@ pub enum Cause {
     Fee,
     /// The account has too little money.
     Funds,
+    /// The transaction would fail for another reason.
+    Failure,
     /// The starting point is missing, or an unknown transaction has taken the next nonce.
     Account,
     /// This trustee has paused.

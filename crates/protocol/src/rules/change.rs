@@ -28,6 +28,8 @@ pub enum Change {
     Rekeyed(NodeId),
     /// t: before, and after.
     Threshold(usize, usize),
+    /// The assets that move to the new account.
+    Handover(Vec<String>),
     /// One of the [`Settings`], or the starting point.
     Setting {
         /// Which one.
@@ -46,6 +48,7 @@ impl fmt::Display for Change {
             Self::Removed(node_id) => write!(f, "{node_id} leaves"),
             Self::Rekeyed(node_id) => write!(f, "{node_id} gets new keys"),
             Self::Threshold(from, to) => write!(f, "t goes from {from} to {to}"),
+            Self::Handover(assets) => write!(f, "the handover moves {}", assets.join(" and ")),
             Self::Setting { name, from, to } => write!(f, "{name} goes from {from} to {to}"),
         }
     }
@@ -56,7 +59,7 @@ impl Member {
         let keys = [&other.vote_key, &other.node_key];
         keys.contains(&&self.vote_key)
             || keys.contains(&&self.node_key)
-            || self.chain_address.is_some() && self.chain_address == other.chain_address
+            || self.chain_key.is_some() && self.chain_key == other.chain_key
     }
 }
 
@@ -82,16 +85,17 @@ impl Rules {
         threshold: usize,
         settings: Settings,
     ) -> Vec<u8> {
-        self.amended_from(records, threshold, settings, &self.chain.start)
+        self.amended_from(records, threshold, settings, (&self.chain.start, &[]))
     }
 
-    /// Like [`Self::amended`], with a starting point for the account's attempts.
+    /// Like [`Self::amended`], with a starting point for the account's attempts, and the assets of
+    /// its handover.
     pub fn amended_from(
         &self,
         records: BTreeMap<NodeId, SignedMemberRecord>,
         threshold: usize,
         settings: Settings,
-        start: &str,
+        (start, handover_assets): (&str, &[String]),
     ) -> Vec<u8> {
         let mut document = RulesDocument {
             epoch: self.epoch + 1,
@@ -101,7 +105,8 @@ impl Rules {
             ..self.decoded()
         };
         settings.write_to(&mut document);
-        document.chain.get_or_insert_default().start = start.into();
+        let chain = document.chain.get_or_insert_default();
+        (chain.start, chain.handover_assets) = (start.into(), handover_assets.into());
         if self.settlement.attempts().is_some() {
             name_account(&mut document, self.chains);
         }
@@ -129,7 +134,8 @@ impl Rules {
             );
         }
         // This guarantees that `rules diff` shows every change.
-        if self.amended_from(next.records(), next.threshold, next.settings(), start) != document {
+        let account = (&**start, &*next.chain.handover_assets);
+        if self.amended_from(next.records(), next.threshold, next.settings(), account) != document {
             return wrong(
                 "document",
                 "the first protocol, the clock skew, the chain and the paying account cannot change",
@@ -194,9 +200,12 @@ impl Rules {
             from: named(before),
             to: named(self),
         });
+        let assets = &self.chain.handover_assets;
+        let handover = (!assets.is_empty()).then(|| Change::Handover(assets.clone()));
         came.chain(went.cloned().map(Change::Removed))
             .chain(threshold)
             .chain(start)
+            .chain(handover)
             .chain(before.settings().changes_to(self.settings()))
             .collect()
     }

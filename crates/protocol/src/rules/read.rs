@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{MAX_MEMBERS, Member, RulesError, open_member, within, wrong};
+use crate::chain_key::Curve;
 use crate::ids::NodeId;
 use crate::rules::settlement::{ChainRules, Chains, Settlement};
 use crate::verifier::Verifier;
@@ -39,16 +40,21 @@ pub(super) fn read_members(
 
 /// Checks that every member has a distinct chain key if the trustees own the paying account, and
 /// that no member has one otherwise.
-fn read_owners(members: &BTreeMap<NodeId, Member>, own: bool) -> Result<(), RulesError> {
+fn read_owners(members: &BTreeMap<NodeId, Member>, curve: Option<Curve>) -> Result<(), RulesError> {
     let mut owners = BTreeSet::new();
     for (node_id, member) in members {
-        let why = match member.chain_address {
-            Some(_) if !own => {
+        let why = match member.chain_key {
+            Some(_) if curve.is_none() => {
                 "has a chain key, but this chain does not use one: create its record without a \
                  chain key"
             }
-            None if own => {
-                "has no chain key: create its record with `--chain ethereum` or `--chain bitcoin`"
+            None if curve.is_some() => {
+                "has no chain key: create its record with `--chain ethereum`, or with the name of \
+                 the cluster's chain"
+            }
+            Some(owner) if Some(owner.curve()) != curve => {
+                "has a chain key for another kind of chain: create its record again, and name the \
+                 cluster's chain with --chain"
             }
             Some(owner) if !owners.insert(owner) => "has the chain key of another member",
             _ => continue,
@@ -70,6 +76,7 @@ pub(super) fn derived_account(genesis: &RulesDocument, chains: Chains) -> Option
 pub(super) fn read_chain(
     target: Option<&wire::ChainTarget>,
     members: &BTreeMap<NodeId, Member>,
+    threshold: usize,
     chains: Chains,
 ) -> Result<(wire::ChainTarget, Arc<dyn Settlement>), RulesError> {
     let Some(target) = target else {
@@ -79,7 +86,7 @@ pub(super) fn read_chain(
         return wrong("chain.kind", "unknown or unspecified");
     };
     // The owners come first, because the account may be derived from them.
-    read_owners(members, chain.needs_chain_keys())?;
+    read_owners(members, chain.chain_keys())?;
     let (count, most) = (members.len(), chain.most_members());
     if count > most {
         return wrong(
@@ -87,10 +94,25 @@ pub(super) fn read_chain(
             format!("an account on this chain can have at most {most} members, not {count}"),
         );
     }
+    if chain.needs_majority() && 2 * threshold <= count {
+        return wrong(
+            "threshold",
+            format!(
+                "must be more than half of the {count} members on this chain, not {threshold}. It \
+                 has no payment markers, so two halves could each pay the same invoice"
+            ),
+        );
+    }
     let settlement = chain.read(target)?;
-    if settlement.attempts().is_none() {
-        within("chain.start", target.start.len() as u64, 0, 0)?;
-        within("chain.first_block", target.first_block, 0, 0)?;
+    for (field, is_set) in [
+        ("chain.start", !target.start.is_empty()),
+        ("chain.first_block", target.first_block > 0),
+        ("chain.handover_assets", !target.handover_assets.is_empty()),
+        ("chain.cosmos", target.cosmos.is_some()),
+    ] {
+        if is_set && !chain.own_fields().contains(&field) {
+            return wrong(field, "is not used on this chain");
+        }
     }
     Ok((target.clone(), settlement))
 }

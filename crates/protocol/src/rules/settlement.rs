@@ -9,6 +9,7 @@ use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
+use crate::chain_key::Curve;
 use crate::choice::Value;
 use crate::ids::{RulesDigest, TxId};
 use crate::payment::PaymentFormat;
@@ -26,8 +27,16 @@ pub trait ChainRules: fmt::Debug + Sync {
     /// How a rules document names it.
     fn kind(&self) -> ChainKind;
 
-    /// Whether every member must have a chain key. Otherwise no member may have one.
-    fn needs_chain_keys(&self) -> bool;
+    /// The curve of the chain key that every member must have. Without one, no member may have such
+    /// a key.
+    fn chain_keys(&self) -> Option<Curve>;
+
+    /// Whether only the members' sign guards keep an id from being paid twice, so that any two
+    /// groups of t members must overlap.
+    fn needs_majority(&self) -> bool;
+
+    /// Which of `chain.start` and the later fields of a [`ChainTarget`] may be set.
+    fn own_fields(&self) -> &'static [&'static str];
 
     /// The most members that the paying account can have.
     fn most_members(&self) -> usize;
@@ -183,12 +192,24 @@ pub struct Delivery {
 
 /// The chain's transaction that carried one of the account's own transactions. Nobody signs
 /// this: each node reads it from its endpoints.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChainTransaction {
     /// The account's own hash, which observations have as `tx_hash`.
     pub tx_hash: [u8; 32],
     /// The hash that block explorers know.
-    pub chain_tx_hash: [u8; 32],
+    pub chain_tx_hash: Vec<u8>,
     /// The height of its block.
     pub block_number: u64,
+}
+
+impl ChainTransaction {
+    /// A transaction whose observed hash is the chain's own.
+    pub fn direct(tx_hash: [u8; 32], block_number: u64) -> Self {
+        let chain_tx_hash = tx_hash.into();
+        Self {
+            tx_hash,
+            chain_tx_hash,
+            block_number,
+        }
+    }
 }

@@ -6,15 +6,19 @@ use std::sync::Arc;
 
 use super::LogState;
 use crate::ids::NodeId;
-use crate::rules::attempt::{Attempt, AttemptId, Draft, Item, Task, Work};
+use crate::rules::attempt::{Attempt, AttemptId, Draft, Exclusion, Item, Task, Work};
 use crate::statement::{AttemptBody, AttemptSignatureBody, Signed};
-use crate::wire::BallotState;
+use crate::wire::{BallotState, ChainOutcome};
 
-/// How many attempts a member can propose until any attempt is completed or a ballot is given up.
+/// How many attempts a member can propose for one nonce. With an anchor, the count is for all nonces,
+/// and starts again when any attempt is completed or a ballot is given up.
 pub const FREE_ATTEMPTS: u64 = 16;
 
 /// After those, a member can propose one attempt in this many milliseconds.
 pub const SLOW_ATTEMPT_MS: u64 = 60 * 60 * 1_000;
+
+const HOUR_MS: u64 = 60 * 60 * 1_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// The attempts of the replicated state.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -24,6 +28,12 @@ pub(super) struct Attempts {
     pub(super) proposers: BTreeMap<NodeId, Proposer>,
     /// The nonce for which the current starting point stands.
     pub(super) start_nonce: u64,
+    /// A nonce since then whose ballot has ended as NONCE_TAKEN.
+    pub(super) lost_nonce: Option<u64>,
+    /// The fees of dropped attempts, by the hour of the last two days and by the member they concern.
+    pub(super) spent: BTreeMap<(u64, NodeId), u64>,
+    /// The lowest nonce that was confirmed on each day, on a chain that pays in any order.
+    pub(super) lowest_paid: BTreeMap<u64, u64>,
 }
 
 /// What one member has proposed in this epoch.
@@ -63,6 +73,34 @@ impl LogState {
             .filter(|_| has_quota && !self.is_banned(by))
     }
 
+    /// Whether the proposer's quota for the attempt's nonce has room.
+    pub fn has_room_for(&self, attempt: &Attempt, now_ms: u64) -> bool {
+        let is_alike = |it: &&Arc<Attempt>| {
+            (it.slot(), &it.by, &it.cancelled) == (attempt.slot(), &attempt.by, &attempt.cancelled)
+        };
+        let earlier = || self.attempts.all.iter().filter(is_alike);
+        self.keeps_attempts()
+            || (earlier().count() as u64) < FREE_ATTEMPTS
+            || earlier().all(|it| now_ms.abs_diff(it.time_ms) >= SLOW_ATTEMPT_MS)
+    }
+
+    fn keeps_attempts(&self) -> bool {
+        self.rules.exclusion() == Some(Exclusion::Anchor)
+    }
+
+    /// The fees that count towards a member's ceiling, of the attempts that were dropped since a time.
+    pub fn spent_since(&self, member: &NodeId, from_ms: u64) -> u64 {
+        let all = self.attempts.spent.iter();
+        let own = all.filter(|((hour, it), _)| *hour >= from_ms / HOUR_MS && it == member);
+        own.fold(0, |sum, (_, fee)| sum.saturating_add(*fee))
+    }
+
+    /// On a chain that pays in any order, no lower nonce than this was confirmed since a time.
+    pub fn lowest_paid_since(&self, from_ms: u64) -> Option<u64> {
+        let days = self.attempts.lowest_paid.range(from_ms / DAY_MS..);
+        days.map(|(_, nonce)| *nonce).min()
+    }
+
     /// What the chain still has to execute, and the attempts that were made.
     pub fn work(&self) -> Work {
         let first = self.submitted_nonces().min();
@@ -80,8 +118,11 @@ impl LogState {
         Work {
             rules: self.rules.clone(),
             start_nonce: self.attempts.start_nonce,
+            next_nonce: self.reserved_nonces().end,
+            lost_nonce: self.attempts.lost_nonce,
             items,
             attempts: self.attempts.all.clone(),
+            absent: Vec::new(),
         }
     }
 
@@ -102,7 +143,9 @@ impl LogState {
             .is_some_and(|it| it.tx_hash.is_empty());
         let (task, is_approved) = match ballot.state {
             BallotState::Submitted if ballot.given_up => (Task::Cancel, true),
-            BallotState::Failed if ballot.given_up && is_unused => (Task::Cancel, true),
+            BallotState::Failed if ballot.given_up && is_unused && self.keeps_attempts() => {
+                (Task::Cancel, true)
+            }
             BallotState::Submitted if ballot.tx_id.is_rules() => {
                 (Task::HandOver, is_certified && nonce == first_submitted)
             }
@@ -142,10 +185,15 @@ impl LogState {
                 chain.most_nonces()
             ));
         }
-        let first = self
-            .submitted_nonces()
-            .min()
-            .ok_or("no ballot is SUBMITTED")?;
+        // Finding the first nonce takes time, and a single payment does not depend on it.
+        let is_change = self
+            .reserved_for(nonces.start)
+            .is_some_and(|it| it.is_rules());
+        let first = match self.keeps_attempts() || is_change {
+            true => self.submitted_nonces().min(),
+            false => Some(nonces.start),
+        };
+        let first = first.ok_or("no ballot is SUBMITTED")?;
         let ready = |nonce| match self.item(nonce, first) {
             Some(item) if item.is_ready => Ok((nonce, item)),
             _ => Err(format!("nonce {nonce} does not wait for an attempt")),
@@ -162,8 +210,13 @@ impl LogState {
         if is_handover && work.items.len() > 1 {
             return Err("a handover needs an attempt of its own".into());
         }
+        let mut built = chain.build(&draft, &work)?;
+        if chain.proposer_pays() {
+            // Otherwise a liar could copy a draft, take its place, and never send it.
+            built.id = blake3::keyed_hash(&built.id, by.as_str().as_bytes()).into();
+        }
         Ok(Attempt {
-            built: chain.build(&draft, &work)?,
+            built,
             draft,
             by: by.clone(),
             rules: self.rules.clone(),
@@ -200,11 +253,12 @@ impl LogState {
         let (by, AttemptBody { number, draft }) = (said.node_id, said.body);
         self.next_attempt(&by, self.time_ms)
             .filter(|least| number >= *least)?;
-        // A refused draft counts too, because building it costs every node some time.
+        // With an anchor, a refused draft counts too, because building a large one takes time.
+        let cost = u64::from(self.keeps_attempts());
         let own = self.attempts.proposers.entry(by.clone()).or_default();
-        (own.number, own.used, own.last_ms) = (number, own.used + 1, self.time_ms);
+        (own.number, own.used, own.last_ms) = (number, own.used + cost, self.time_ms);
         let attempt = self.build_attempt(&by, draft).ok()?;
-        if self.attempt(&attempt.built.id).is_none() {
+        if self.attempt(&attempt.built.id).is_none() && self.has_room_for(&attempt, self.time_ms) {
             self.forget_attempts();
             self.attempts.all.push(Arc::new(attempt));
         }
@@ -235,6 +289,9 @@ impl LogState {
     /// Drops the attempts after which the chain paid a ballot more than a day ago. Until then a
     /// reorganisation can bring a losing rival back, and the next attempt may need its parent.
     fn forget_attempts(&mut self) {
+        if !self.keeps_attempts() {
+            return;
+        }
         let paid = self.last_collected.get(&BallotState::Confirmed).copied();
         let waiting = self.submitted_nonces().min().unwrap_or(u64::MAX);
         self.attempts
@@ -242,11 +299,49 @@ impl LogState {
             .retain(|it| Some(it.draft.nonces.end) > paid || it.draft.nonces.end >= waiting);
     }
 
+    /// Drops the attempts of a ballot that has ended, unless observers need them. Their fees still
+    /// count towards the ceilings.
+    pub(super) fn end_attempts(&mut self, nonce: u64, outcome: ChainOutcome) {
+        let Some(exclusion) = self.rules.exclusion().filter(|_| !self.keeps_attempts()) else {
+            return;
+        };
+        let (own, hour) = (&mut self.attempts, self.time_ms / HOUR_MS);
+        match outcome {
+            ChainOutcome::NonceTaken if nonce >= own.start_nonce => own.lost_nonce = Some(nonce),
+            ChainOutcome::Undone => drop(own.lost_nonce.take_if(|it| *it == nonce)),
+            ChainOutcome::Confirmed if exclusion == Exclusion::Marker => {
+                let lowest = own
+                    .lowest_paid
+                    .entry(self.time_ms / DAY_MS)
+                    .or_insert(nonce);
+                *lowest = nonce.min(*lowest);
+            }
+            _ => {}
+        }
+        let ended = own.all.extract_if(.., |it| it.draft.nonces.start == nonce);
+        let ended = Vec::from_iter(ended.filter(|it| !it.only_cancels() && !it.is_handover));
+        for member in self.rules.members().map(|it| &it.node_id) {
+            let signed = ended
+                .iter()
+                .filter(|it| it.is_complete() || it.signatures.contains_key(member));
+            if let Some(fee) = signed
+                .filter(|it| it.concerns(member))
+                .map(|it| it.built.fee)
+                .max()
+            {
+                let sum = own.spent.entry((hour, member.clone())).or_default();
+                *sum = sum.saturating_add(fee);
+            }
+        }
+        own.spent.retain(|(at, _), _| at + 48 > hour);
+    }
+
     /// Follows the rules that have just taken effect.
     pub(super) fn restart_attempts(&mut self) {
         self.attempts.proposers.clear();
         if self.rules.starts_afresh() {
             self.attempts.start_nonce = self.reserved_nonces().end;
+            self.attempts.lost_nonce = None;
         }
     }
 }

@@ -336,7 +336,7 @@ structures! {
     LogState: rules, revision, time_ms, ballots, members, reservations, pardoned, pardoned_lies,
         head, clocks, ahead, proposals, changing, holders, custody, wishes, protocol, requests,
         last_collected, attempts;
-    Attempts: all, proposers, start_nonce;
+    Attempts: all, proposers, start_nonce, lost_nonce, spent, lowest_paid;
     Proposer: number, used, last_ms;
     Attempt: draft, built, by, rules, cancelled, is_handover, segment, time_ms, signatures;
     Draft: nonces, parameters;

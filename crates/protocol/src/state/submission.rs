@@ -8,6 +8,7 @@ use crate::ballot::{Ballot, Lease};
 use crate::fsm::Move;
 use crate::ids::NodeId;
 use crate::rules::Rules;
+use crate::rules::attempt::Exclusion;
 use crate::state::moves::not_before;
 use crate::state::step::{Effect, OpContext, malformed, node_id, tx_id, unproven};
 use crate::state::votes::{release_unstarted, state_of};
@@ -283,14 +284,15 @@ impl LogState {
             block_number: seen.block_number,
             block_hash: seen.block_hash.clone(),
         };
-        let reason = format!(
-            "{} trustees {what}, block {}",
-            self.observers(ballot).threshold(),
-            seen.block_number
-        );
+        let mut reason = format!("{} trustees {what}", self.observers(ballot).threshold());
+        // A payment marker does not say in which block it was set.
+        if self.rules.exclusion() != Some(Exclusion::Marker) {
+            reason += &format!(", block {}", seen.block_number);
+        }
         step.event(Some(&tx_id), Event::Concluded(concluded));
         self.ballots.revive(&tx_id);
         self.conclude_change(&tx_id, to, &op.observations);
+        self.end_attempts(seen.nonce, seen.outcome);
         if let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) {
             ballot.observed = Some(seen);
             ballot.reports = Default::default();

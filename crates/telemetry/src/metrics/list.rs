@@ -198,9 +198,9 @@ list! {
     chain_trouble: Many<Gauge, 1> = ("trouble")
         "1 while the chain, or this node's connection to it, has this problem, otherwise 0";
     chain_requests: Many<Counter, 1> = ("method")
-        "JSON-RPC requests that this node has sent to its Ethereum endpoints, by method";
+        "JSON-RPC requests that this node has sent to its chain's endpoints, by method";
     wallet_balance: Many<Gauge, 1> = ("wallet")
-        "Balance of this node's gas wallet, in ether";
+        "Balance of this node's gas wallet, in ether or SOL";
     wallet_payments: Many<Gauge, 1> = ("wallet")
         "Number of payments that the gas wallet can pay for at the current fee";
 

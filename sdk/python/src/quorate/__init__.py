@@ -17,6 +17,7 @@ from quorate._messages import ABSTAIN, Vote, Wait, replacement_item, request_ite
 from quorate._signer import KeySigner, Signer
 from quorate._verify.bitcoin import BitcoinTransfer, read_bitcoin_transfer
 from quorate._verify.facts import Abort, Accusation, Decision, Fact, Misbehaviour
+from quorate._verify.solana import SolanaTransfer, read_solana_transfer
 from quorate._verify.verifier import Verifier
 from quorate.v1.board_pb2 import BallotState, BoardEvent
 from quorate.v1.request_service_pb2 import Payment, PaymentOrder
@@ -47,11 +48,13 @@ __all__ = [
     "QuorateError",
     "Reason",
     "Signer",
+    "SolanaTransfer",
     "Verifier",
     "Vote",
     "Wait",
     "evm",
     "read_bitcoin_transfer",
+    "read_solana_transfer",
     "replacement_item",
     "request_item",
 ]

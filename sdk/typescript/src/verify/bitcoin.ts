@@ -1,13 +1,12 @@
-import { equalBytes } from "@noble/curves/utils.js";
 import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex, hexToBytes } from "@noble/hashes/utils.js";
 import { bech32, bech32m, createBase58check } from "@scure/base";
 import { InputError } from "../errors.js";
 import * as wire from "../gen/quorate/v1/rules_pb.js";
-import type { Reservation } from "../gen/quorate/v1/statement_pb.js";
 import type { Value } from "../messages.js";
 import { check, decode, Invalid, within } from "./checks.js";
-import { encodePayload, type Epoch, type Settlement } from "./settlement.js";
+import { Multisig } from "./multisig.js";
+import type { Epoch } from "./settlement.js";
 
 const PREFIXES = new Map(
   Object.entries({ bitcoin: "bc", testnet4: "tb", signet: "tb", regtest: "bcrt" }),
@@ -34,44 +33,32 @@ export function readBitcoinTransfer(value: Value): BitcoinTransfer {
 }
 
 /** Derives the multisig account on Bitcoin, and checks the payments from it. */
-export class Bitcoin implements Settlement {
-  static readonly hasChainKeys = true;
-  static readonly hasAttempts = true;
-  readonly handover?: Uint8Array;
-  readonly #epoch: Epoch;
+export class Bitcoin extends Multisig {
+  static readonly curve = "secp256k1";
+  static readonly ownFields = ["start", "first_block"];
 
-  constructor(epoch: Epoch, previous?: Settlement) {
-    const { chain } = epoch;
-    within("the number of members", epoch.members.size, 1, 20);
-    within("confirmations", chain.confirmations, 1, 100);
+  /** Returns the address of wsh(sortedmulti(t, keys)). */
+  protected derive({ chain, chainKeys, document }: Epoch): string {
+    within("the number of members", chainKeys.length, 1, 20);
     check(chain.encoding === wire.PayloadEncoding.BITCOIN_PAYMENT, "the encoding is not valid");
-    const foreign = chain.firstNonce || chain.callGas || chain.destination || chain.function;
-    check(!foreign, "the chain has settings that Bitcoin does not use");
-    const vout = /^[0-9a-f]{64}:(0|[1-9]\d{0,9})$/.exec(chain.start)?.[1];
-    check(!chain.start || (vout && Number(vout) < 2 ** 32), "the root is not a valid coin");
-    check(chain.account === account(epoch), "the account is not derived from the members");
-    this.#epoch = epoch;
-    if (previous instanceof Bitcoin) {
-      const old = previous.#epoch.chain;
-      check(chain.chainId === old.chainId, "the network has changed");
-      // Without a root there is nothing to hand over, and a new root replaces the handover.
-      if (chain.account !== old.account && chain.start && chain.start === old.start) {
-        this.handover = encodePayload(epoch, "", chain.account, epoch.digest);
-      }
-    }
+    const sorted = chainKeys.map(bytesToHex).sort().map(hexToBytes);
+    const keys = sorted.flatMap((it) => [it.length, ...it]);
+    const script = [...push(document.threshold), ...keys, ...push(sorted.length), OP_CHECKMULTISIG];
+    return address(Uint8Array.of(0, 32, ...sha256(Uint8Array.from(script))), chain.chainId);
+  }
+
+  protected override follow(old: wire.ChainTarget): boolean {
+    const { account, confirmations, start } = this.chain;
+    within("confirmations", confirmations, 1, 100);
+    const vout = /^[0-9a-f]{64}:(0|[1-9]\d{0,9})$/.exec(start)?.[1];
+    check(!start || (vout && Number(vout) < 2 ** 32), "the root is not a valid coin");
+    // Without a root there is nothing to hand over, and a new root replaces the handover.
+    return account !== old.account && start !== "" && start === old.start;
   }
 
   checkValue(value: Value): void {
-    check(read(value).network === this.#epoch.chain.chainId, "the payment is for another network");
-    check(this.#epoch.chain.start, "the account has no root coin");
-  }
-
-  payload(txId: string, value: Value): Uint8Array {
-    return encodePayload(this.#epoch, txId, "", value);
-  }
-
-  allowsChange(digest: Uint8Array, reservation?: Reservation): boolean {
-    return !reservation || equalBytes(reservation.payload.subarray(-digest.length), digest);
+    check(read(value).network === this.chain.chainId, "the payment is for another network");
+    check(this.chain.start, "the account has no root coin");
   }
 }
 
@@ -80,14 +67,6 @@ function read(value: Value): BitcoinTransfer {
   const { script, satoshis, network } = decode(wire.BitcoinPaymentSchema, value);
   within("the amount in satoshis", satoshis, DUST, MAX_MONEY);
   return { network, payee: address(script, network), satoshis };
-}
-
-/** Returns the address of wsh(sortedmulti(t, keys)). */
-function account({ chain, chainKeys, document }: Epoch): string {
-  const sorted = chainKeys.map(bytesToHex).sort().map(hexToBytes);
-  const keys = sorted.flatMap((it) => [it.length, ...it]);
-  const script = [...push(document.threshold), ...keys, ...push(sorted.length), OP_CHECKMULTISIG];
-  return address(Uint8Array.of(0, 32, ...sha256(Uint8Array.from(script))), chain.chainId);
 }
 
 /** Only the numbers up to 16 have opcodes of their own. */

@@ -7,8 +7,7 @@ import { encodePayload, type Epoch, type Settlement } from "./settlement.js";
 
 /** The development ledger, and clusters without a chain. */
 export class Ledger implements Settlement {
-  static readonly hasChainKeys = false;
-  static readonly hasAttempts = false;
+  static readonly curve = undefined;
   readonly #epoch: Epoch;
 
   constructor(epoch: Epoch) {

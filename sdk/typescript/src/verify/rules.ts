@@ -4,16 +4,20 @@ import { bytesToHex } from "@noble/hashes/utils.js";
 import * as wire from "../gen/quorate/v1/rules_pb.js";
 import { Bitcoin } from "./bitcoin.js";
 import { ascending, check, decode, within } from "./checks.js";
+import { Cosmos } from "./cosmos.js";
 import { Ledger } from "./ledger.js";
 import { Safe } from "./safe.js";
 import type { Chain, Epoch, Settlement } from "./settlement.js";
-import { approvingKey, isSoundKey, tagged, verifies } from "./signatures.js";
+import { approvingKey, ed25519Key, isSoundKey, tagged, verifies } from "./signatures.js";
+import { Solana } from "./solana.js";
 
 const CHAINS: Partial<Record<wire.ChainKind, Chain>> = {
   [wire.ChainKind.NONE]: Ledger,
   [wire.ChainKind.LEDGER]: Ledger,
   [wire.ChainKind.ETHEREUM]: Safe,
   [wire.ChainKind.BITCOIN]: Bitcoin,
+  [wire.ChainKind.COSMOS]: Cosmos,
+  [wire.ChainKind.SOLANA]: Solana,
 };
 
 export function digestOf(document: Uint8Array): Uint8Array {
@@ -81,10 +85,15 @@ function kindOf(chain: wire.ChainTarget): Chain {
     chain.kind === wire.ChainKind.LEDGER || !chain.ledgerAssets.length,
     "only the ledger has assets",
   );
-  check(
-    kind.hasAttempts || !(chain.start || chain.firstBlock),
-    "this chain has no start or first_block",
-  );
+  const reserved = {
+    start: chain.start,
+    first_block: chain.firstBlock,
+    handover_assets: chain.handoverAssets.length,
+    cosmos: chain.cosmos,
+  };
+  for (const [field, isSet] of Object.entries(reserved)) {
+    check(!isSet || kind.ownFields?.includes(field), `this chain does not use ${field}`);
+  }
   return kind;
 }
 
@@ -93,11 +102,9 @@ type Member = wire.MemberRecord & { chainKey?: Uint8Array };
 function readMembers(document: wire.RulesDocument, kind: Chain): Member[] {
   const members = document.members.map((signed) => readMember(signed, document, kind));
   ascending(members);
-  const keys = members
-    .flatMap((it) => [it.voteKey, it.nodeKey, it.chainAddress])
-    .map(bytesToHex)
-    .filter(Boolean);
-  check(new Set(keys).size === keys.length, "a key occurs twice");
+  const areDistinct = (keys: Uint8Array[]) => new Set(keys.map(bytesToHex)).size === keys.length;
+  check(areDistinct(members.flatMap((it) => [it.voteKey, it.nodeKey])), "a key occurs twice");
+  check(areDistinct(members.flatMap((it) => it.chainKey ?? [])), "a chain key occurs twice");
   return members;
 }
 
@@ -117,8 +124,9 @@ function readMember(
   check(member.clusterName === document.clusterName, `${nodeId} belongs to another cluster`);
   checkKey(member.voteKey, signed.voteSignature);
   checkKey(member.nodeKey, signed.nodeSignature);
-  if (kind.hasChainKeys) {
-    const chainKey = approvingKey(chainAddress, message, signed.chainSignature);
+  if (kind.curve) {
+    const signer = kind.curve === "secp256k1" ? approvingKey : ed25519Key;
+    const chainKey = signer(chainAddress, message, signed.chainSignature);
     check(chainKey, `the chain key of ${nodeId} has not signed its record`);
     return { ...member, chainKey };
   }

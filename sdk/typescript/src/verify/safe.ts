@@ -32,8 +32,7 @@ const HANDOVER_GAS_PER_BYTE = 400;
 
 /** Derives what the owners of the paying account sign on Ethereum. */
 export class Safe implements Settlement {
-  static readonly hasChainKeys = true;
-  static readonly hasAttempts = false;
+  static readonly curve = "secp256k1";
   readonly handover?: Uint8Array;
   readonly #epoch: bigint;
   readonly #chain: wire.ChainTarget;

@@ -10,15 +10,16 @@ export interface Epoch {
   readonly digest: Uint8Array;
   readonly clusterId: Uint8Array;
   readonly members: Map<string, wire.MemberRecord>;
-  /** The members' compressed chain keys. */
+  /** The members' chain keys, which are compressed on secp256k1. */
   readonly chainKeys: Uint8Array[];
 }
 
 /** One kind of chain. `rules.ts` lists them. */
 export interface Chain {
-  readonly hasChainKeys: boolean;
-  /** Only a chain with attempts can have `start` and `first_block`. */
-  readonly hasAttempts: boolean;
+  /** The curve of the members' chain keys, if they have any. */
+  readonly curve: "secp256k1" | "ed25519" | undefined;
+  /** The fields of the chain target that this chain can have, of those that `rules.ts` reserves. */
+  readonly ownFields?: readonly string[];
   /** Validates the chain target, and how it differs from the previous one of the same kind. */
   new (epoch: Epoch, previous?: Settlement): Settlement;
 }

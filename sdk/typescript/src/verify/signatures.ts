@@ -35,6 +35,17 @@ export function verifies(key: Uint8Array, message: Uint8Array, signature: Uint8A
   );
 }
 
+/** Returns a plain Ed25519 key if it is sound and has signed. */
+export function ed25519Key(
+  key: Uint8Array,
+  message: Uint8Array,
+  signature: Uint8Array,
+): Uint8Array | undefined {
+  return isSoundKey(SignatureScheme.ED25519, key) && verifies(key, message, signature)
+    ? key
+    : undefined;
+}
+
 /**
  * Returns the compressed key of the address if it has signed.
  * Accepts only `r || s || v` with a low s, so that a signature has one form.

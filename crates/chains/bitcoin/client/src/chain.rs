@@ -11,7 +11,8 @@ use bitcoin::{BlockHash, Transaction};
 use futures_util::future::try_join_all;
 use quorate_bitcoin_rules::{MAX_DEPOSITS, Outcome, Payments, Planner, Terms, digests, id_of};
 use quorate_chain::{
-    Block, Chain, ChainError, ChainTransaction, Cost, Doubt, Ownership, Report, Setup, TroubleKind,
+    Block, Chain, ChainError, ChainTransaction, Cost, Doubt, Ownership, Report, Setup, Trouble,
+    TroubleKind,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Sighting};
 use quorate_protocol::Value;
@@ -23,10 +24,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::follower::{Demand, Follower, Seen, final_height};
+use crate::locked;
 use crate::rpc::{Rpc, RpcError};
 use crate::settings::BitcoinSettings;
 use crate::standing::Standing;
-use crate::{locked, trouble};
 
 /// How long a node's question waits for the first poll under new rules.
 const SETTLING: Duration = Duration::from_secs(2);
@@ -40,6 +41,7 @@ const SIGNATURES: usize = 100 * MAX_DEPOSITS;
 pub(crate) struct Bitcoin {
     rpc: Arc<Rpc>,
     settings: BitcoinSettings,
+    ceilings: Ceilings,
     key: Option<AccountKey>,
     /// A command waits for the scan, whereas a node asks again later.
     is_command: bool,
@@ -82,6 +84,7 @@ impl Bitcoin {
         Ok(Self {
             rpc: follower.rpc.clone(),
             settings: settings.clone(),
+            ceilings: settings.ceilings(setup.rules)?,
             key: setup.approver,
             is_command,
             demand,
@@ -149,19 +152,10 @@ impl Bitcoin {
             self.is_command || before.as_deref().map(gist) != Some(gist(&work))
         });
         let now = self.settled().await?;
-        let BitcoinSettings {
-            max_fee,
-            max_daily_fees,
-            gather_ms,
-            ..
-        } = self.settings;
         let terms = Terms {
             rate: now.rate(),
-            gather_ms,
-            ceilings: Ceilings {
-                max_fee,
-                max_daily_fees,
-            },
+            gather_ms: self.settings.gather_ms,
+            ceilings: self.ceilings,
         };
         let plan = locked(&self.planner).plan(&work, &now.seen.scan.view, terms);
         locked(&self.refusals).retain(|id, _| plan.send.contains(id));
@@ -284,14 +278,14 @@ impl Chain for Bitcoin {
         troubles.extend(
             locked(&self.refusals)
                 .values()
-                .map(|why| trouble(TroubleKind::Refused, why)),
+                .map(|why| Trouble::new(TroubleKind::Refused, why)),
         );
         if now.seen.unsure.is_none() {
             troubles.extend(
                 self.rpc
                     .left_out()
                     .iter()
-                    .map(|why| trouble(TroubleKind::EndpointLeftOut, why)),
+                    .map(|why| Trouble::new(TroubleKind::EndpointLeftOut, why)),
             );
         }
         troubles.sort_by_key(|it| it.kind);
@@ -309,18 +303,14 @@ impl Chain for Bitcoin {
         })
     }
 
-    async fn transaction(&self, tx_hash: &[u8; 32], _: u64) -> Option<[u8; 32]> {
-        Some(*tx_hash)
+    async fn transaction(&self, tx_hash: &[u8; 32], block: u64) -> Option<ChainTransaction> {
+        Some(ChainTransaction::direct(*tx_hash, block))
     }
 
     fn take_transactions(&self) -> Vec<ChainTransaction> {
         let found = std::mem::take(&mut *locked(&self.found)).into_iter();
         found
-            .map(|(tx_hash, block_number)| ChainTransaction {
-                tx_hash,
-                chain_tx_hash: tx_hash,
-                block_number,
-            })
+            .map(|(id, block)| ChainTransaction::direct(id, block))
             .collect()
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_bitcoin_rules::{Account, Coin, DUST, LEAST_RATE, btc, root_of};
-use quorate_chain::{ChainError, Finding, Setup, check_keys};
+use quorate_chain::{ChainError, Finding, Setup};
 use quorate_protocol::Rules;
 
 use crate::follower::{final_height, scan_once};
@@ -71,7 +71,7 @@ pub(crate) async fn check_chain(
     if let Err(error) = check_endpoints(settings, &rpc, setup.rules, &mut all).await {
         all.push(Finding::new("endpoints", Err(error.to_string())));
     }
-    all.push(Finding::new("chain key", key(settings, &setup).await));
+    all.push(Finding::of_chain_key(&settings.remote, &setup).await);
     Ok(all)
 }
 
@@ -208,34 +208,16 @@ fn fees(settings: &BitcoinSettings, rules: &Rules, known: Option<u64>) -> Option
         _ => from("because no endpoint has an estimate"),
     };
     let one = fee(Account::of(rules)?, 1, 0, rate);
-    let [cost, most, daily] = [one, settings.max_fee, settings.max_daily_fees].map(btc);
+    let ceilings = settings.ceilings(rules).ok()?;
+    let [cost, most, daily] = [one, ceilings.max_fee, ceilings.max_daily_fees].map(btc);
     let is = format!(
         "one payment costs {cost}, chain.max_fee is {most} and chain.max_daily_fees is {daily}"
     );
-    let is = match one <= settings.max_fee.min(settings.max_daily_fees) {
+    let is = match one <= ceilings.max_fee.min(ceilings.max_daily_fees) {
         true => Ok(is),
         false => Err(format!(
             "{is}: wait until fees fall, or raise those settings"
         )),
     };
     Some([estimate, Finding::new("fee ceilings", is)])
-}
-
-async fn key(settings: &BitcoinSettings, setup: &Setup<'_>) -> Result<String, String> {
-    let source = settings
-        .remote
-        .chain_key
-        .as_ref()
-        .ok_or("there is none: set keys.chain_key_path")?;
-    let key = source
-        .find_account_key(None)
-        .await
-        .map_err(|it| it.to_string())?;
-    check_keys(setup.rules, setup.node_id, Some(&key), None).map_err(|it| it.to_string())?;
-    key.key().check().await.map_err(|it| it.to_string())?;
-    Ok(format!(
-        "it is in {}, and signs for {}",
-        key.key().place(),
-        setup.node_id
-    ))
 }

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use crate::rpc::{LAG, Rpc, RpcError, Tip};
 use crate::scan::{Named, Scan};
 use crate::settings::BitcoinSettings;
-use crate::{store, trouble};
+use crate::store;
 
 /// How often a long scan stores and reports its progress.
 const PROGRESS: Duration = Duration::from_secs(10);
@@ -55,8 +55,8 @@ pub(crate) struct Seen {
 impl From<RpcError> for Trouble {
     fn from(error: RpcError) -> Self {
         match error {
-            RpcError::Refused(why) => trouble(TroubleKind::Refused, why),
-            other => trouble(TroubleKind::Away, other),
+            RpcError::Refused(why) => Trouble::new(TroubleKind::Refused, why),
+            other => Trouble::new(TroubleKind::Away, other),
         }
     }
 }
@@ -165,7 +165,7 @@ impl Follower {
                      wait until it has caught up, or use another endpoint",
                     tip.height
                 );
-                return Err(trouble(TroubleKind::Stale, why));
+                return Err(Trouble::new(TroubleKind::Stale, why));
             }
             if self.scan.tip() != Some(tip.hash) {
                 self.undo_replaced_blocks(&owners.rules, tip).await?;
@@ -183,12 +183,12 @@ impl Follower {
             }
         }
         let why = "the endpoint's latest block changes between calls: check that its servers agree";
-        Err(trouble(TroubleKind::Away, why))
+        Err(Trouble::new(TroubleKind::Away, why))
     }
 
     async fn undo_replaced_blocks(&mut self, rules: &Rules, tip: Tip) -> Result<(), Trouble> {
         if let Some(why) = self.rpc.disagreement(final_height(rules, tip.height)).await {
-            return Err(trouble(TroubleKind::EndpointsDisagree, why));
+            return Err(Trouble::new(TroubleKind::EndpointsDisagree, why));
         }
         if let Some(Mined { height, hash }) = self.scan.last_final
             && self.rpc.hash_at(height).await? != hash
@@ -198,7 +198,7 @@ impl Follower {
                  is observed, signed or sent. Compare with another endpoint and find out what \
                  happened; then stop the node and run `quorate reconcile`"
             );
-            return Err(trouble(TroubleKind::FinalityBroken, why));
+            return Err(Trouble::new(TroubleKind::FinalityBroken, why));
         }
         while let Some(hash) = self.scan.tip()
             && self.rpc.hash_at(self.scan.view.height).await? != hash
@@ -224,7 +224,7 @@ impl Follower {
                     tip.height
                 );
                 self.seen
-                    .send_modify(|it| it.unsure = Some(trouble(TroubleKind::Away, why)));
+                    .send_modify(|it| it.unsure = Some(Trouble::new(TroubleKind::Away, why)));
                 since = Instant::now();
             }
             let hash = match height == tip.height {
@@ -335,7 +335,7 @@ impl Follower {
             .await
             .unwrap_or_else(|it| Err(it.into()));
         written.map_err(|why| {
-            trouble(
+            Trouble::new(
                 TroubleKind::Away,
                 format!("cannot store the account's coins: {why}"),
             )

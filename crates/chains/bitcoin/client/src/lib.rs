@@ -29,11 +29,9 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use miniscript::{Descriptor, Threshold};
 use quorate_bitcoin_rules::Account;
-use quorate_chain::{Trouble, TroubleKind};
+use quorate_chain::locked;
 use quorate_protocol::Rules;
 
 pub use check::check_root;
@@ -46,13 +44,4 @@ pub fn descriptor(rules: &Rules) -> Option<String> {
     let keys = account.keys.iter().map(|(_, key)| *key).collect();
     let keys = Threshold::new(account.threshold, keys).ok()?;
     Some(Descriptor::new_wsh_sortedmulti(keys).ok()?.to_string())
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn trouble(kind: TroubleKind, detail: impl ToString) -> Trouble {
-    let detail = detail.to_string();
-    Trouble { kind, detail }
 }

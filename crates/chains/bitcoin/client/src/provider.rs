@@ -12,11 +12,10 @@ use quorate_chain::{
 use quorate_http::Http;
 use quorate_protocol::Rules;
 use quorate_settings::ConfigError;
-use quorate_signer::ONLY_KECCAK;
 
 use crate::chain::Bitcoin;
 use crate::recovery::CoinRecovery;
-use crate::settings::{BitcoinSettings, KEYS, WEB3SIGNER};
+use crate::settings::{BitcoinSettings, KEYS};
 use crate::{check, store};
 
 /// Bitcoin's entry in the registry.
@@ -55,15 +54,8 @@ impl ChainProvider for BitcoinSettings {
         }
     }
 
-    fn check_complete(&self) -> Result<(), ConfigError> {
-        if let Some(place) = &self.web3signer {
-            return Err(ConfigError::Value {
-                place: place.clone(),
-                key: WEB3SIGNER.into(),
-                reason: format!("cannot be used on Bitcoin. {ONLY_KECCAK}"),
-            });
-        }
-        self.remote.check_complete()
+    fn check_complete(&self, rules: &Rules) -> Result<(), ConfigError> {
+        self.remote.check_for_attempts(rules)
     }
 
     async fn check(&self, setup: Setup<'_>) -> Result<Vec<Finding>, ChainError> {

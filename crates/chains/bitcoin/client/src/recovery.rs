@@ -12,7 +12,9 @@ use bitcoin::consensus::serialize;
 use bitcoin::{OutPoint, ScriptBuf};
 use quorate_bitcoin_rules::{Account, LEAST_RATE, Mined, Payments, View, btc};
 use quorate_chain::ChainError;
-use quorate_chain::recovery::{LeftOut, Plan, Recovery, RecoveryError, Signatures, Unsigned};
+use quorate_chain::recovery::{
+    LeftOut, Plan, Recovery, RecoveryError, Signatures, Unsigned, Wish, check_recipient,
+};
 use quorate_protocol::Rules;
 use quorate_protocol::payment::{Address, Token};
 use quorate_protocol::rules::Member;
@@ -47,12 +49,7 @@ fn account_of(rules: &Rules) -> Result<&Account, RecoveryError> {
 }
 
 fn recipient(rules: &Arc<Rules>, to: &Address) -> Result<ScriptBuf, RecoveryError> {
-    let is_at = |it: &Arc<Rules>| it.chain().account == to.as_str();
-    if !is_at(rules) && rules.history().any(is_at) {
-        return Err(invalid(format!(
-            "{to} is an earlier address of the account, from which removed keys may spend"
-        )));
-    }
+    check_recipient(rules, to)?;
     let payments =
         Payments::on(&rules.chain().chain_id).ok_or_else(|| invalid("its network is unknown"))?;
     Ok(payments
@@ -152,12 +149,10 @@ impl Recovery for CoinRecovery<'_> {
         Ok(())
     }
 
-    async fn plan(
-        &self,
-        rules: &Arc<Rules>,
-        to: &Address,
-        tokens: &[Address],
-    ) -> Result<(Plan, LeftOut), RecoveryError> {
+    async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, LeftOut), RecoveryError> {
+        let Wish {
+            rules, to, tokens, ..
+        } = wish;
         if !tokens.is_empty() {
             return Err(invalid("Bitcoin has no tokens, so remove --token"));
         }
@@ -184,8 +179,9 @@ impl Recovery for CoinRecovery<'_> {
         let (account, sweeps) = (account_of(&plan.rules)?, sweeps_of(plan)?);
         // The ceiling covers the whole plan, because a planner can split it as it likes.
         let fees = sweeps.iter().map(|it| it.fee).fold(0, u64::saturating_add);
-        if fees > self.0.max_fee {
-            let (needs, most) = (btc(fees), btc(self.0.max_fee));
+        let max_fee = self.0.ceilings(&plan.rules)?.max_fee;
+        if fees > max_fee {
+            let (needs, most) = (btc(fees), btc(max_fee));
             return Err(invalid(format!(
                 "its fees are {needs}, but chain.max_fee is {most}. Write a plan with a lower \
                  chain.fee_rate, or raise the ceiling with --set if you accept these fees"

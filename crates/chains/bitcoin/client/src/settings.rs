@@ -2,21 +2,20 @@
 
 use std::path::PathBuf;
 
-use bitcoin::{Amount, OutPoint};
+use bitcoin::OutPoint;
 use quorate_chain::{ChainError, Remote};
 use quorate_protocol::Rules;
-use quorate_settings::{ConfigError, Key, Kind, SettingLocation, Settings, de};
+use quorate_protocol::attempt::Ceilings;
+use quorate_settings::{ConfigError, Key, Kind, Settings};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
 use crate::rpc::{Rpc, RpcError};
 
-pub(crate) const WEB3SIGNER: &str = "keys.chain_signer_url";
-
 pub(crate) const KEYS: &[Key] = &Remote::keys_with::<19>(&[
     Key::text("chain.cookie_path"),
-    Key::text("chain.max_fee").or("0.005 BTC"),
-    Key::text("chain.max_daily_fees").or("0.05 BTC"),
+    Key::text("chain.max_fee"),
+    Key::text("chain.max_daily_fees"),
     Key::new("chain.fee_rate", Kind::Number(2, 5_000)),
     Key::new("chain.gather_ms", Kind::Number(0, 3_600_000)).or("60000"),
     Key::new("chain.poll_ms", Kind::Number(50, 60_000)),
@@ -24,19 +23,12 @@ pub(crate) const KEYS: &[Key] = &Remote::keys_with::<19>(&[
     Key::new("chain.coins", Kind::List),
 ]);
 
-/// The settings of a node whose cluster pays on Bitcoin. Amounts are in satoshis.
+/// The settings of a node whose cluster pays on Bitcoin.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct BitcoinSettings {
     #[serde(skip)]
     pub(crate) remote: Remote,
-    /// Where a Web3Signer is named. That is an error only if the rules name Bitcoin.
-    #[serde(skip)]
-    pub(crate) web3signer: Option<SettingLocation>,
     cookie_path: Option<PathBuf>,
-    #[serde(deserialize_with = "amount")]
-    pub(crate) max_fee: u64,
-    #[serde(deserialize_with = "amount")]
-    pub(crate) max_daily_fees: u64,
     /// The operator's own rate, in sat/vB.
     pub(crate) fee_rate: Option<u64>,
     pub(crate) gather_ms: u64,
@@ -51,11 +43,12 @@ impl BitcoinSettings {
     pub(crate) fn read(settings: &Settings) -> Result<Self, ConfigError> {
         Ok(Self {
             remote: Remote::read(settings)?,
-            web3signer: settings
-                .is_set(WEB3SIGNER)
-                .then(|| settings.location(WEB3SIGNER)),
             ..settings.section(KEYS, "chain")?
         })
+    }
+
+    pub(crate) fn ceilings(&self, rules: &Rules) -> Result<Ceilings, ChainError> {
+        Ok(self.remote.ceilings(rules, [5, 50])?)
     }
 
     pub(crate) fn rpc(&self, rules: &Rules) -> Result<Rpc, ChainError> {
@@ -75,14 +68,6 @@ impl BitcoinSettings {
     pub(crate) fn first_block(&self, rules: &Rules) -> u64 {
         self.scan_from.unwrap_or(rules.chain().first_block).max(1)
     }
-}
-
-fn amount<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-    de::checked(from, |text| {
-        let satoshis = text.parse().map(Amount::to_sat).ok().filter(|it| *it > 0);
-        satoshis
-            .ok_or("must be a positive amount with its unit, as in \"0.005 BTC\" or \"5000 sat\"")
-    })
 }
 
 fn coins<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<OutPoint>, D::Error> {

@@ -15,7 +15,6 @@ use quorate_protocol::attempt::AttemptId;
 
 use crate::follower::{Demand, Seen};
 use crate::scan::{MOST_COINS, NOTABLE, script_of, scripts_of};
-use crate::trouble;
 
 /// A block's time can be an hour behind, and a gap of two hours occurs every few years.
 const STALE_HOURS: u64 = 3;
@@ -247,11 +246,11 @@ impl Standing {
         ];
         let all = all
             .into_iter()
-            .filter_map(|(kind, why)| Some(trouble(kind, why?)));
+            .filter_map(|(kind, why)| Some(Trouble::new(kind, why?)));
         let left = self
             .left_behind()
             .into_iter()
-            .map(|why| trouble(TroubleKind::MoneyLeftBehind, why));
+            .map(|why| Trouble::new(TroubleKind::MoneyLeftBehind, why));
         all.chain(seen.unsure.clone()).chain(left).collect()
     }
 }

@@ -22,11 +22,11 @@ const MARGIN: u64 = 6;
 /// How a command reaches Bitcoin.
 #[derive(Clone, Debug, Args)]
 pub struct Access {
-    /// On Bitcoin, check a new root at the endpoints in this node's configuration
+    /// Check a new starting point, such as a root on Bitcoin, at the endpoints in this node's configuration
     #[arg(long, value_name = "FILE", conflicts_with = "rpc_url")]
     pub config: Option<PathBuf>,
 
-    /// On Bitcoin, check a new root at this endpoint. `none` skips the check
+    /// Check a new starting point at this endpoint. `none` skips the check
     #[arg(long, value_name = "URL|none")]
     pub rpc_url: Option<String>,
 

@@ -13,21 +13,22 @@ use serde::{Deserialize, Serialize};
 
 /// The flags that `rules init` and `setup invite` share.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Payments on Bitcoin")]
+#[command(next_help_heading = "Payments on Bitcoin, Cosmos and Solana")]
 #[group(conflicts_with_all = ["chain_id", "call_gas"])]
 pub struct BitcoinArgs {
-    /// The network: bitcoin (which is mainnet), testnet4, signet or regtest
+    /// The network. On Bitcoin: bitcoin (which is mainnet), testnet4, signet or regtest. On Cosmos:
+    /// cosmoshub, noble, osmosis, local or a chain id. On Solana: mainnet, devnet, testnet or local
     #[arg(long, value_name = "NAME")]
-    pub network: Option<Network>,
+    pub network: Option<String>,
 
-    /// The height from which nodes search blocks for deposits. It must not be after the first
+    /// On Bitcoin, the height from which nodes search blocks for deposits. It must not be after the first
     /// deposit [default: six blocks before the endpoint's latest block]
     #[arg(long, value_name = "HEIGHT", requires = "network")]
     pub first_block: Option<u64>,
 
     /// Bitcoin Core's cookie file, instead of a password in the endpoint's URL
     #[arg(long, value_name = "FILE")]
-    pub(crate) rpc_cookie_path: Option<PathBuf>,
+    pub rpc_cookie_path: Option<PathBuf>,
 }
 
 /// A known network, under the name that the rules give it.
@@ -59,6 +60,14 @@ impl fmt::Display for Network {
 }
 
 impl Network {
+    /// Reads the value of `--network`.
+    pub fn named(text: &str) -> Outcome<Self> {
+        text.parse().map_err(|why| {
+            Failure::usage(format!("--network {text:?}: {why}"))
+                .hint("for another chain, add --chain cosmos or --chain solana")
+        })
+    }
+
     /// The terms for so many trustees. The caller sets the first block.
     pub fn terms(&self, trustees: usize, confirmations: Option<u32>) -> Outcome<BitcoinTerms> {
         if trustees > MAX_KEYS {

@@ -4,6 +4,7 @@ use bitcoin::address::NetworkUnchecked;
 use bitcoin::{Amount, Network, Script, ScriptBuf, TxOut};
 use prost::Message as _;
 use quorate_protocol::Value;
+use quorate_protocol::multisig::read_value;
 use quorate_protocol::payment::{Action, Address, Denomination, PaymentFormat, Transfer};
 use quorate_protocol::wire::BitcoinPayment;
 
@@ -43,18 +44,9 @@ fn check_script(it: &Script) -> Result<(), String> {
     }
 }
 
-fn read(value: &Value) -> Option<BitcoinPayment> {
-    let Value::Data(bytes) = value else {
-        return None;
-    };
-    BitcoinPayment::decode(&bytes[..])
-        .ok()
-        .filter(|it| it.encode_to_vec() == bytes[..])
-}
-
 /// Describes a payment on any network.
 pub(crate) fn words(value: &Value) -> Option<String> {
-    let payment = read(value)?;
+    let payment: BitcoinPayment = read_value(value)?;
     let payee = Payments::on(&payment.network)?.decode(value)?.payee?;
     Some(format!("pay {} to {payee}", btc(payment.satoshis)))
 }
@@ -97,8 +89,8 @@ impl Payments {
 
     /// The output that a value asks for. An error is a human-readable reason.
     pub fn output(&self, value: &Value) -> Result<TxOut, String> {
-        let payment =
-            read(value).ok_or("this cluster pays only bitcoin: name a payee and an amount")?;
+        let payment: BitcoinPayment = read_value(value)
+            .ok_or("this cluster pays only bitcoin: name a payee and an amount")?;
         let (script_pubkey, value) = (
             ScriptBuf::from(payment.script),
             Amount::from_sat(payment.satoshis),
@@ -171,6 +163,7 @@ impl PaymentFormat for Payments {
             payee: self.address(payee)?,
             token: None,
             units: amount.to_sat().into(),
+            memo: String::new(),
         })
     }
 
@@ -181,6 +174,7 @@ impl PaymentFormat for Payments {
             payee: Address::canonical(&payee.to_string()),
             token: None,
             units: output.value.to_sat().into(),
+            memo: String::new(),
         };
         Some(transfer.into())
     }

@@ -6,11 +6,10 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use bitcoin::{OutPoint, TxOut};
 use quorate_protocol::attempt::{
-    Attempt, AttemptId, Cause, Ceilings, Draft, Item, Plan, Task, Waiting, Work,
+    Attempt, AttemptId, Cause, Ceilings, Draft, Item, Plan, Task, Work,
 };
 
 use crate::account::Account;
@@ -49,14 +48,6 @@ pub struct Planner {
     since: BTreeMap<AttemptId, u64>,
 }
 
-fn wait(plan: &mut Plan, nonces: Range<u64>, cause: Cause, detail: String) {
-    plan.waits.push(Waiting {
-        nonces,
-        cause,
-        detail,
-    });
-}
-
 /// Whether an attempt pays something that was given up after it was accepted.
 fn is_outdated(attempt: &Attempt, work: &Work) -> bool {
     let mut items = work.items.range(attempt.draft.nonces.clone());
@@ -81,7 +72,7 @@ impl Planner {
             if let Some(mined) = view.mined(attempt) {
                 let (txid, depth) = (txid_of(attempt.built.id), view.depth(mined.height));
                 let detail = format!("transaction {txid} has {depth} of {needed} confirmations");
-                wait(&mut plan, nonces, Cause::Finality, detail);
+                plan.wait(nonces, Cause::Finality, detail);
             } else if view.has_inputs(attempt) {
                 open.push(attempt);
             }
@@ -115,15 +106,9 @@ impl Planner {
             plan.send.push(attempt.built.id);
             let (txid, fee) = (txid_of(attempt.built.id), btc(attempt.built.fee));
             let detail = format!("transaction {txid} with a fee of {fee} waits for a block");
-            wait(
-                &mut plan,
-                attempt.draft.nonces.clone(),
-                Cause::Block,
-                detail,
-            );
+            plan.wait(attempt.draft.nonces.clone(), Cause::Block, detail);
         }
-        wait(
-            &mut plan,
+        plan.wait(
             0..u64::MAX,
             Cause::Turn,
             "it waits for the account's next transaction".into(),
@@ -142,7 +127,7 @@ impl Planner {
     ) -> Option<()> {
         let (account, all) = (Account::of(&work.rules)?, trail.nonce..u64::MAX);
         if let Some(detail) = trail.trouble() {
-            wait(plan, all, Cause::Account, detail);
+            plan.wait(all, Cause::Account, detail);
             return None;
         }
 
@@ -155,8 +140,7 @@ impl Planner {
             confirmations
         };
         if !view.is_spendable(anchor, depth) || anchor.script != account.address.script_pubkey() {
-            wait(
-                plan,
+            plan.wait(
                 all,
                 Cause::Account,
                 format!("the coin {} cannot be spent yet", trail.coin),
@@ -211,10 +195,10 @@ impl Planner {
             && first.waited_ms < terms.gather_ms
             && (next.ready(0).count() as u64) < MAX_NONCES;
         match next.draft(terms.ceilings.max_fee) {
-            Err((cause, detail)) => wait(plan, all, cause, detail),
+            Err((cause, detail)) => plan.wait(all, cause, detail),
             Ok(_) if is_gathering => {}
             Ok(draft) => {
-                wait(plan, draft.nonces.clone(), Cause::Signatures, status);
+                plan.wait(draft.nonces.clone(), Cause::Signatures, status);
                 plan.propose.push(draft);
             }
         }

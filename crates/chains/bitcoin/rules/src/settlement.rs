@@ -1,20 +1,17 @@
 //! Reads Bitcoin's part of the rules, and says how decided values take effect.
 
-use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
 use bitcoin::OutPoint;
 use bitcoin::consensus::{deserialize, serialize};
 use prost::Message as _;
-use quorate_protocol::attempt::{Attempt, AttemptRules, Built, Draft, Work};
+use quorate_protocol::attempt::{Attempt, AttemptRules, Built, Draft, Exclusion, Work};
+use quorate_protocol::chain_key::Curve;
+use quorate_protocol::multisig::{Attempted, Multisig};
 use quorate_protocol::payment::PaymentFormat;
-use quorate_protocol::proof::rules_value;
-use quorate_protocol::rules::{LEAST_NAMED_PROTOCOL, RulesError, within, wrong};
-use quorate_protocol::settlement::{Approved, Delivery, UnusableValue};
-use quorate_protocol::wire::{
-    ChainKind, ChainTarget, Payload, PayloadEncoding, Reservation, RulesDocument,
-};
-use quorate_protocol::{ChainRules, NodeId, Rules, RulesDigest, Settlement, TxId, Value};
+use quorate_protocol::rules::{RulesError, within, wrong};
+use quorate_protocol::wire::{ChainKind, ChainTarget, PayloadEncoding, RulesDocument};
+use quorate_protocol::{ChainRules, NodeId, Rules, Settlement, Value};
 
 use crate::account::{Account, MAX_KEYS};
 use crate::payments::{self, Payments};
@@ -29,8 +26,16 @@ impl ChainRules for BitcoinRules {
         ChainKind::Bitcoin
     }
 
-    fn needs_chain_keys(&self) -> bool {
-        true
+    fn chain_keys(&self) -> Option<Curve> {
+        Some(Curve::Secp256k1)
+    }
+
+    fn needs_majority(&self) -> bool {
+        false
+    }
+
+    fn own_fields(&self) -> &'static [&'static str] {
+        &["chain.start", "chain.first_block"]
     }
 
     fn most_members(&self) -> usize {
@@ -44,20 +49,7 @@ impl ChainRules for BitcoinRules {
                 "must be bitcoin, testnet4, signet or regtest",
             );
         };
-        if chain.encoding() != PayloadEncoding::BitcoinPayment {
-            return wrong("chain.encoding", "is not supported on this chain");
-        }
         within("chain.confirmations", chain.confirmations.into(), 1, 100)?;
-        within("chain.first_nonce", chain.first_nonce, 0, 0)?;
-        within("chain.call_gas", chain.call_gas, 0, 0)?;
-        within("chain.destination", chain.destination.len() as u64, 0, 0)?;
-        within("chain.function", chain.function.len() as u64, 0, 0)?;
-        within(
-            "chain.ledger_assets",
-            chain.ledger_assets.len() as u64,
-            0,
-            0,
-        )?;
         let root = chain.start.parse::<OutPoint>().ok();
         if root.map(|it| it.to_string()).unwrap_or_default() != chain.start {
             return wrong(
@@ -65,12 +57,13 @@ impl ChainRules for BitcoinRules {
                 "must be a coin, written as TXID:VOUT in lower case",
             );
         }
-        Ok(Arc::new(Multisig {
+        let own = Bitcoin {
             payments,
             address: chain.account.clone(),
             root,
             account: OnceLock::new(),
-        }))
+        };
+        Attempted::read(chain, PayloadEncoding::BitcoinPayment, own)
     }
 
     fn derived_account(&self, document: &RulesDocument) -> Option<String> {
@@ -83,7 +76,7 @@ impl ChainRules for BitcoinRules {
 }
 
 #[derive(Debug)]
-struct Multisig {
+struct Bitcoin {
     payments: Payments,
     address: String,
     root: Option<OutPoint>,
@@ -94,33 +87,15 @@ struct Multisig {
 impl Account {
     /// The account of an epoch, or `None` on another chain.
     pub fn of(rules: &Rules) -> Option<&Self> {
-        let own: &Multisig = (rules.settlement() as &dyn Any).downcast_ref()?;
+        let own = Attempted::<Bitcoin>::of(rules)?;
         let derive = || Self::derive(&RulesDocument::decode(rules.document()).ok()?);
         own.account.get_or_init(derive).as_ref()
     }
 }
 
-fn payload(rules: &Rules, tx_id: &str, destination: &str, value: &Value) -> Vec<u8> {
-    let payload = Payload {
-        cluster_id: rules.cluster_id().0.to_vec(),
-        tx_id: tx_id.into(),
-        destination: destination.into(),
-        value: Some(value.into()),
-    };
-    payload.encode_to_vec()
-}
-
-impl Settlement for Multisig {
-    fn implied_protocol(&self) -> u32 {
-        LEAST_NAMED_PROTOCOL
-    }
-
+impl Multisig for Bitcoin {
     fn place(&self) -> &'static str {
         "on Bitcoin"
-    }
-
-    fn account(&self) -> Option<String> {
-        Some(self.address.clone())
     }
 
     fn summary(&self, rules: &Rules) -> Vec<(&'static str, String)> {
@@ -145,96 +120,35 @@ impl Settlement for Multisig {
         ]
     }
 
-    fn payments(&self) -> Option<Arc<dyn PaymentFormat>> {
-        Some(Arc::new(self.payments.clone()))
+    fn payments(&self) -> Arc<dyn PaymentFormat> {
+        Arc::new(self.payments.clone())
     }
 
-    fn check(&self, value: &Value) -> Result<(), UnusableValue> {
-        self.payments.output(value).map_err(UnusableValue)?;
+    fn check(&self, value: &Value) -> Result<(), String> {
+        self.payments.output(value)?;
         self.root.map(drop).ok_or_else(|| {
-            UnusableValue(format!(
+            format!(
                 "the account has no root coin yet: send a deposit to {}, and name that coin with \
-             `quorate rules propose --no-handover --start TXID:VOUT`",
+                 `quorate rules propose --no-handover --start TXID:VOUT`",
                 self.address
-            ))
+            )
         })
-    }
-
-    fn shares_markers(&self) -> bool {
-        false
-    }
-
-    fn retried(&self, _: &TxId, value: &Value) -> Option<Value> {
-        Some(value.clone())
     }
 
     fn words(&self, value: &Value) -> Option<String> {
         payments::words(value)
     }
+}
 
-    fn describe_plain(&self, value: &Value) -> String {
-        value.to_string()
+impl AttemptRules for Bitcoin {
+    fn exclusion(&self) -> Exclusion {
+        Exclusion::Anchor
     }
 
-    fn payload(&self, rules: &Rules, tx_id: &TxId, value: &Value) -> Vec<u8> {
-        payload(rules, tx_id.as_str(), "", value)
-    }
-
-    fn approval(&self, _: &Reservation) -> Option<Vec<u8>> {
-        None
-    }
-
-    fn cancellation(&self, _: u64) -> Option<Vec<u8>> {
-        None
-    }
-
-    fn nonce_to_give_up(&self, reservation: Option<&Reservation>) -> Option<u64> {
-        Some(reservation?.nonce)
-    }
-
-    fn delivery(&self, _: &Rules, _: &Reservation, _: Approved<'_>) -> Option<Delivery> {
-        None
-    }
-
-    fn has_owners(&self) -> bool {
-        true
-    }
-
-    fn handover(&self, next: &Rules) -> Option<Vec<u8>> {
-        let moves = next.previous()?.chain().account != self.address;
-        (moves && self.root.is_some() && !next.starts_afresh())
-            .then(|| payload(next, "", &self.address, &rules_value(next.digest())))
-    }
-
-    fn check_handover(
-        &self,
-        _: u64,
-        digest: &RulesDigest,
-        reservation: Option<&Reservation>,
-    ) -> Result<(), &'static str> {
-        // Only the document says whether there is a handover, and to which address.
-        let names_rules =
-            |it: &Reservation| it.account == self.address && it.payload.ends_with(&digest.0);
-        match reservation.is_none_or(names_rules) {
-            true => Ok(()),
-            false => Err("the handover is not for this account and these rules"),
-        }
-    }
-
-    fn is_observed(&self) -> bool {
-        true
-    }
-
-    fn is_immediate(&self) -> bool {
+    fn proposer_pays(&self) -> bool {
         false
     }
 
-    fn attempts(&self) -> Option<&dyn AttemptRules> {
-        Some(self)
-    }
-}
-
-impl AttemptRules for Multisig {
     fn most_nonces(&self) -> u64 {
         MAX_NONCES
     }

@@ -138,7 +138,12 @@ fn members_change_without_any_deposit_and_even_without_money() {
 
     let mut rig = Rig::new(546);
     let rules = rig.cluster.rules();
-    rig.change(&rules.amended_from(rules.records(), 4, rules.settings(), &coin(5).to_string()));
+    rig.change(&rules.amended_from(
+        rules.records(),
+        4,
+        rules.settings(),
+        (&coin(5).to_string(), &[]),
+    ));
     assert_eq!(
         (rig.state.rules().threshold(), rig.state.reservations()),
         (4, 0)

@@ -222,7 +222,7 @@ impl Events {
             if let Some(chain_tx_hash) = event.transaction.filter(|_| is_new) {
                 found.unrecorded.push(ChainTransaction {
                     tx_hash: hash,
-                    chain_tx_hash,
+                    chain_tx_hash: chain_tx_hash.into(),
                     block_number: event.block,
                 });
             }

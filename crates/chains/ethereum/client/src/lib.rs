@@ -412,12 +412,13 @@ impl Chain for Ethereum {
         })
     }
 
-    async fn transaction(&self, tx_hash: &Word, block: u64) -> Option<Word> {
-        self.outcomes
-            .events()
-            .peek(tx_hash, block)
-            .await?
-            .transaction
+    async fn transaction(&self, tx_hash: &Word, block: u64) -> Option<ChainTransaction> {
+        let event = self.outcomes.events().peek(tx_hash, block).await?;
+        Some(ChainTransaction {
+            tx_hash: *tx_hash,
+            chain_tx_hash: event.transaction?.into(),
+            block_number: block,
+        })
     }
 
     fn take_transactions(&self) -> Vec<ChainTransaction> {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_chain::ChainError;
-use quorate_chain::recovery::{LeftOut, Plan, Recovery, RecoveryError, Signatures, Unsigned};
+use quorate_chain::recovery::{LeftOut, Plan, Recovery, RecoveryError, Signatures, Unsigned, Wish};
 use quorate_crypto::Ed25519Verifier;
 use quorate_ethereum_rules::contracts::COURIER;
 use quorate_ethereum_rules::network::network_name;
@@ -75,12 +75,10 @@ impl Recovery for SafeRecovery<'_> {
         compare_owners(&state(&endpoints, rules).await?.0, rules)
     }
 
-    async fn plan(
-        &self,
-        rules: &Arc<Rules>,
-        to: &Address,
-        tokens: &[Address],
-    ) -> Result<(Plan, LeftOut), RecoveryError> {
+    async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, LeftOut), RecoveryError> {
+        let Wish {
+            rules, to, tokens, ..
+        } = wish;
         let safe = safe_of(rules)?;
         let endpoints = self.connect(safe).await?;
         // The nonce is read first, so that a payment in between makes the plan outdated.
@@ -215,6 +213,7 @@ fn transfer(safe: &Safe, to: &Address, token: &Token, units: u128) -> Result<Cal
             payee,
             token,
             units,
+            memo: String::new(),
         });
         let call = Call::read(&value.map_err(invalid)?).map_err(invalid)?;
         call.check(&safe.account).map_err(invalid)?;

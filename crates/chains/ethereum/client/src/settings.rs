@@ -6,11 +6,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use quorate_chain::recovery::Recovery;
 use quorate_chain::{
-    Chain, ChainClient, ChainError, ChainProvider, Finding, KeySources, Remote, Setup,
+    Chain, ChainClient, ChainError, ChainProvider, Finding, GasWallet, KeySources, Remote, Setup,
 };
-use quorate_ethereum_rules::ChainAddress;
-use quorate_settings::{ConfigError, Key, Kind, Settings, de};
-use quorate_signer::KeySource;
+use quorate_protocol::Rules;
+use quorate_settings::{ConfigError, Key, Kind, Settings};
 use serde::Deserialize;
 
 use crate::recovery::SafeRecovery;
@@ -19,7 +18,7 @@ use crate::{Endpoints, Ethereum, Options, Requests, check_chain, follower};
 /// Ethereum's entry in the registry.
 pub const CLIENT: ChainClient = ChainClient {
     keys: EthereumSettings::KEYS,
-    payer_keys: &EthereumSettings::PAYER_KEYS,
+    payer_keys: &GasWallet::PLACES,
     purpose: "is for payments on Ethereum",
     advice: Some(
         "On Ethereum, keys.chain_key_path approves payments and chain.wallet_key_path pays for gas",
@@ -35,12 +34,9 @@ pub struct EthereumSettings {
     /// The chain key and the endpoints.
     #[serde(skip)]
     pub remote: Remote,
-    /// The key of the wallet that pays for gas. Without it, this node delivers no payments.
+    /// The wallet that pays for gas.
     #[serde(skip)]
-    pub wallet: Option<KeySource>,
-    /// The address of a wallet that is not in a file.
-    #[serde(default, rename = "wallet", deserialize_with = "de::optional")]
-    pub wallet_address: Option<ChainAddress>,
+    pub wallet: GasWallet,
     /// The most that a unit of gas may cost, in gwei.
     pub max_fee_gwei: u64,
     max_requests_per_day: Option<u64>,
@@ -59,33 +55,17 @@ impl EthereumSettings {
         Key::new("chain.max_requests_per_day", PER_DAY),
         Key::new("chain.idle_requests_per_day", PER_DAY).or("8640"),
     ]);
-    /// A node can submit payments if one of these keys is set.
-    const PAYER_KEYS: [&str; 3] = [
-        "chain.wallet_key_path",
-        "chain.wallet_key_uri",
-        "chain.wallet_signer_url",
-    ];
 
     /// Reads Ethereum's keys. None is required here, because the rules may name another chain.
     ///
     /// # Errors
     /// [`ConfigError`] if a value is not valid, or if the values do not fit together.
     pub fn read(settings: &Settings) -> Result<Self, ConfigError> {
-        let read = Self {
+        Ok(Self {
             remote: Remote::read(settings)?,
-            wallet: KeySource::account_from_settings(
-                settings,
-                Self::PAYER_KEYS,
-                "chain.wallet_password_path",
-            )?,
+            wallet: GasWallet::read(settings)?,
             ..settings.section(Self::KEYS, "chain")?
-        };
-        let is_remote = read.wallet.as_ref().is_some_and(|it| it.path().is_none());
-        match (is_remote, read.wallet_address) {
-            (true, None) => Err(ConfigError::missing("chain.wallet")),
-            (false, Some(_)) => Err(ConfigError::missing("chain.wallet_signer_url")),
-            _ => Ok(read),
-        }
+        })
     }
 
     /// How many requests the endpoints may be sent.
@@ -132,13 +112,13 @@ impl ChainProvider for EthereumSettings {
     fn keys(&self) -> KeySources<'_> {
         KeySources {
             approver: self.remote.chain_key.as_ref(),
-            wallet: self.wallet.as_ref(),
-            wallet_address: self.wallet_address,
+            wallet: self.wallet.source.as_ref(),
+            wallet_address: self.wallet.address,
             own_file: None,
         }
     }
 
-    fn check_complete(&self) -> Result<(), ConfigError> {
+    fn check_complete(&self, _: &Rules) -> Result<(), ConfigError> {
         self.remote.check_complete()
     }
 

@@ -31,7 +31,7 @@ pub struct EthereumArgs {
     pub chain_id: Option<u64>,
 
     /// An endpoint of that chain. It is used to check that the network is supported, and to
-    /// simulate a first payment. It also applies on Bitcoin. `none` skips these checks
+    /// simulate a first payment. It also applies on the other chains. On Ethereum and Bitcoin, `none` skips these checks
     #[arg(long, value_name = "URL|none", requires = "remote_chain")]
     pub endpoint: Option<String>,
 

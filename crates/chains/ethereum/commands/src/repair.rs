@@ -182,7 +182,13 @@ async fn owner_key(
     let key = match (config.chain.provider(known).keys().approver, address) {
         (None, _) => Ok(None),
         (Some(source), None) => source.find_account_key(None).await.map(Some),
-        (Some(source), _) => source.account_key(address, &config.node.data_dir).map(Some),
+        (Some(source), _) => source
+            .account_key(
+                quorate_signer::Curve::Secp256k1,
+                address.map(Into::into),
+                &config.node.data_dir,
+            )
+            .map(Some),
     };
     let key = key.map_err(Failure::usage)?;
     let key = key.filter(|it| found.owners.0.contains(&it.address()));

@@ -100,6 +100,7 @@ impl From<Call> for Action {
             asset: token.map(Asset::Money),
             payee: Some(payee),
             units,
+            memo: String::new(),
             call: Some(ContractCall { to, data }),
             again: call.again,
         }

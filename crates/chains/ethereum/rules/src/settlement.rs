@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use quorate_protocol::attempt::AttemptRules;
+use quorate_protocol::chain_key::Curve;
 use quorate_protocol::payment::PaymentFormat;
 use quorate_protocol::rules::FIRST_PROTOCOL;
 use quorate_protocol::rules::{MAX_MEMBERS, RulesError, within, wrong};
@@ -27,8 +28,16 @@ impl ChainRules for EthereumRules {
         ChainKind::Ethereum
     }
 
-    fn needs_chain_keys(&self) -> bool {
-        true
+    fn chain_keys(&self) -> Option<Curve> {
+        Some(Curve::Secp256k1)
+    }
+
+    fn needs_majority(&self) -> bool {
+        false
+    }
+
+    fn own_fields(&self) -> &'static [&'static str] {
+        &[]
     }
 
     fn most_members(&self) -> usize {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use quorate_protocol::attempt::AttemptRules;
+use quorate_protocol::chain_key::Curve;
 use quorate_protocol::payment::PaymentFormat;
 use quorate_protocol::rules::{FIRST_PROTOCOL, LEAST_NAMED_PROTOCOL};
 use quorate_protocol::rules::{MAX_MEMBERS, RulesError, within, wrong};
@@ -39,8 +40,16 @@ impl ChainRules for LedgerRules {
         }
     }
 
-    fn needs_chain_keys(&self) -> bool {
+    fn chain_keys(&self) -> Option<Curve> {
+        None
+    }
+
+    fn needs_majority(&self) -> bool {
         false
+    }
+
+    fn own_fields(&self) -> &'static [&'static str] {
+        &[]
     }
 
     fn most_members(&self) -> usize {

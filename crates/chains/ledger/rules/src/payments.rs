@@ -153,6 +153,7 @@ impl PaymentFormat for Assets {
             payee: Address::canonical(payee),
             token: self.all().find(|(_, it)| it.symbol == symbol)?.0,
             units: number.replace('.', "").parse().ok()?,
+            memo: String::new(),
         };
         (self.encode(&transfer).ok()? == *value).then(|| transfer.into())
     }
@@ -180,7 +181,7 @@ mod tests {
         fn every_payment_is_read_back(name in "[a-zA-Z0-9-]{1,32}", at in 0..3_usize, units: u128, shift in 1..128) {
             let assets = assets();
             let payee = assets.address(&format!(" DEV:{name}")).unwrap();
-            let transfer = Transfer { payee, token: assets.assets().remove(at).token, units: units >> shift };
+            let transfer = Transfer { payee, token: assets.assets().remove(at).token, units: units >> shift, memo: String::new() };
             let action = assets.decode(&assets.encode(&transfer).unwrap());
             prop_assert_eq!(action.unwrap().transfer(), Some(transfer));
         }

@@ -79,6 +79,11 @@ async fn connect(args: &BenchmarkArgs, out: Out) -> Outcome<Vec<Voter>> {
             "this cluster pays on Ethereum, where every ballot costs money".to_owned()
         } else if summary.encoding() == PayloadEncoding::BitcoinPayment {
             "this cluster pays on Bitcoin, where every ballot costs money".to_owned()
+        } else if matches!(
+            summary.encoding(),
+            PayloadEncoding::CosmosPayment | PayloadEncoding::SolanaPayment
+        ) {
+            "this cluster pays on a chain where every ballot costs money".to_owned()
         } else if args.wait != Wait::Recorded && trustees.len() < summary.threshold as usize {
             let (t, given) = (summary.threshold, trustees.len());
             format!(

@@ -3,14 +3,15 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use quorate_crypto::{FileError, file, write_member};
 use quorate_protocol::NodeId;
-use quorate_protocol::chain_key::ChainAddress;
+use quorate_protocol::chain_key::ChainKey;
 use quorate_tls::pki::{self, NodeFiles, Request, Requested, Validity};
 use serde_json::json;
 
 use super::print_files;
+use crate::chains::Chain;
 use crate::failure::{Failure, Outcome};
 use crate::keys::{KeyArgs, TrusteeKeys};
 use crate::output::Out;
@@ -23,7 +24,7 @@ For a cluster that pays on Ethereum, with a new chain key or with an existing on
     --chain-password-file node1-chain.pass
   quorate certs request --cluster bridge --node-id node1 --chain ethereum --chain-key mine.json \\
     --chain-password-file mine.pass
-For a cluster that pays on Bitcoin:
+For a cluster that pays on Bitcoin, and likewise on Cosmos and Solana:
   quorate certs request --cluster bridge --node-id node1 --chain bitcoin
 With an Ethereum key that a Web3Signer holds:
   quorate certs request --cluster bridge --node-id node1 --chain ethereum \\
@@ -54,34 +55,22 @@ pub(super) struct RequestArgs {
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 
-    /// Where the cluster pays. On Ethereum and Bitcoin, each trustee also needs a chain key
-    #[arg(long, value_enum, default_value_t = ChainArg::Ledger)]
-    chain: ChainArg,
+    /// Where the cluster pays. On a public chain, each trustee also needs a chain key
+    #[arg(long, value_enum, default_value_t = Chain::Ledger)]
+    chain: Chain,
 
     #[command(flatten)]
     keys: KeyArgs,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum ChainArg {
-    /// On the embedded ledger
-    Ledger,
-    /// On Ethereum, from an account that the trustees own
-    Ethereum,
-    /// On Bitcoin, from a multisig of the trustees' keys
-    Bitcoin,
-    /// On no chain, because the cluster only issues decision certificates
-    None,
-}
-
 pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
-    if args.chain == ChainArg::Bitcoin {
-        args.keys.check_signs_digests()?;
+    if args.chain.signs_digests() {
+        args.keys.check_signs_digests(&args.chain.to_string())?;
     }
     let keys = args.keys.locate(
         &args.dir,
         (&args.cluster, &args.node_id),
-        matches!(args.chain, ChainArg::Ethereum | ChainArg::Bitcoin),
+        args.chain.curve(),
     )?;
     let files = NodeFiles::in_dir(&args.dir, &args.node_id);
     let new: Vec<_> = keys
@@ -156,8 +145,12 @@ pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
         files.member.display(),
         args.cluster,
         match address {
-            Some(_) => " --chain-id <N> --endpoint <URL>",
-            None => "",
+            Some(_) if args.chain.signs_digests() => format!(
+                " --chain {} --network <NAME> --endpoint <URL>",
+                args.chain.flag()
+            ),
+            Some(_) => " --chain-id <N> --endpoint <URL>".into(),
+            None => String::new(),
         }
     ));
     Ok(())
@@ -166,7 +159,7 @@ pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
 async fn make(
     args: &RequestArgs,
     keys: &TrusteeKeys<'_>,
-) -> Outcome<(Requested, Option<ChainAddress>)> {
+) -> Outcome<(Requested, Option<ChainKey>)> {
     file::create_private_dir(&args.dir).map_err(Failure::failed)?;
     let (member, address) = keys.enrol().await?;
     let request = Request {

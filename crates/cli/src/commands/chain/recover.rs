@@ -9,7 +9,7 @@ mod sources;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_chain::recovery::{Recovery, RecoveryError};
+use quorate_chain::recovery::{Recovery, RecoveryError, Wish};
 use quorate_protocol::Rules;
 use quorate_protocol::payment::Token;
 use quorate_protocol::wire::ChainKind;
@@ -56,12 +56,11 @@ async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
         return Err(Failure::usage("--coin applies only on Bitcoin"));
     }
     let format = quorate_chains::payment_format(Some(&epochs[0]));
-    let address = |flag, text| {
-        let read = format.address(text);
-        read.map_err(|why| Failure::usage(format!("{flag} {text}: {why}")))
-    };
-    let to = address("--to", &args.to)?;
-    if !has_coins && to.as_str() != args.to.trim() {
+    let invalid = |flag, text: &str, why| Failure::usage(format!("{flag} {text}: {why}"));
+    let to = format
+        .address(&args.to)
+        .map_err(|why| invalid("--to", &args.to, why))?;
+    if epochs[0].exclusion().is_none() && to.as_str() != args.to.trim() {
         let message = format!(
             "--to {} has no checksum that would reveal a typing error",
             args.to
@@ -69,16 +68,63 @@ async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
         return Err(Failure::named("ADDRESS_CHECKSUM", message)
             .hint("copy the address from the recipient's wallet, with its upper and lower case"));
     }
-    let tokens = args.token.iter().map(|it| address("--token", it));
-    let tokens = Vec::from_iter(tokens.collect::<Outcome<BTreeSet<_>>>()?);
+    let tokens = args
+        .token
+        .iter()
+        .map(|it| format.token(it).map_err(|why| invalid("--token", it, why)));
+    let mut tokens = tokens.collect::<Outcome<BTreeSet<_>>>()?;
 
     let rules = choose_epoch(&*chain, &epochs, args.epoch).await?;
+    // Payers may still send what the handover from this account has moved.
+    let next = epochs.iter().filter(|it| it.epoch() > rules.epoch());
+    let moved = next
+        .flat_map(|it| &it.chain().handover_assets)
+        .filter(|_| tokens.is_empty());
+    tokens.extend(Vec::from_iter(moved.filter_map(|it| format.token(it).ok())));
+    let tokens = Vec::from_iter(tokens);
+    if rules.exclusion().is_some() && !has_coins && !out.is_json() {
+        out.note(match to.as_str() == epochs[0].chain().account {
+            true => format!("{to} is the cluster's own account in epoch {}.", epochs[0].epoch()),
+            false => format!(
+                "warning: {to} is not the cluster's current account. Compare every character with its \
+                 owner. The transfer has no memo, so it must not go to an exchange"
+            ),
+        });
+    }
     if has_coins && args.coin.is_empty() && !out.is_json() {
         out.note(
             "Searching the account's blocks for coins. That can take hours, which --coin avoids.",
         );
     }
-    let (plan, left_out) = chain.plan(rules, &to, &tokens).await.map_err(failure)?;
+    let (signers, given) = (
+        &args.signers,
+        sources::key("--wallet-key", args.wallet_key, None)?,
+    );
+    let wallet = match chain.names_signers() {
+        true if signers.is_empty() => {
+            let message = format!(
+                "a plan {} must name the {} trustees that will sign it",
+                rules.settlement().place(),
+                rules.threshold()
+            );
+            return Err(Failure::usage(message).hint("add --signers NAME,NAME,…"));
+        }
+        true => sources.wallet(given, rules).await?,
+        false if signers.is_empty() && given.is_none() => None,
+        false => {
+            return Err(Failure::usage(
+                "--signers and --wallet-key apply to a plan only on Solana",
+            ));
+        }
+    };
+    let wish = Wish {
+        rules,
+        to: &to,
+        tokens: &tokens,
+        signers,
+        wallet,
+    };
+    let (plan, left_out) = chain.plan(wish).await.map_err(failure)?;
     for (token, why) in &left_out {
         out.note(match has_coins {
             true => format!("warning: the plan does not move everything, because {why}"),
@@ -257,10 +303,9 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
         });
         remaining.push(amount_json(&token, units));
     }
-    let page = if has_coins(rules) {
-        "docs/chains/bitcoin.md"
-    } else {
-        "docs/guides/withdraw.md"
+    let page = match rules.exclusion() {
+        Some(_) => format!("docs/chains/{:?}.md", rules.chain().kind()).to_lowercase(),
+        None => "docs/guides/withdraw.md".into(),
     };
     out.line(format!(
         "Until its block is final, repeat this command to check it. Pending payments can survive a recovery, so \

@@ -25,7 +25,7 @@ Use this command when payments still wait after the chain has undone final block
 nonces that no node can use any more, and gives the Safe to the members of the rules in force. It
 moves no money from the Safe. The Safe's present owners pass the file on, and the command sends
 the repair when enough of them have signed. On the development ledger, one run is enough.
-Bitcoin needs no such repair.
+The other chains need no such repair.
 
 The node may be running. docs/recovery.md has the whole procedure.";
 
@@ -60,6 +60,14 @@ pub(super) async fn run(args: RepairArgs, out: Out) -> Outcome {
             "follow \"After a deep reorganisation\" or \"When the anchor is lost\" in \
              docs/chains/bitcoin.md",
         )),
+        ChainKind::Cosmos | ChainKind::Solana => Err(Failure::named(
+            "REPAIR_UNSUPPORTED",
+            format!(
+                "there is no such repair {}, where final blocks are not undone",
+                rules.settlement().place()
+            ),
+        )
+        .hint("follow the advice of `quorate doctor`")),
         ChainKind::None | ChainKind::Unspecified => Err(Failure::usage(
             "this cluster pays on no chain, so there is nothing to repair",
         )),

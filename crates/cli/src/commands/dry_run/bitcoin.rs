@@ -5,7 +5,6 @@ use std::time::Instant;
 use quorate_bitcoin_commands::{Access, Network};
 
 use super::{LOOK, Run};
-use crate::commands::chain::{check, configured, findings};
 use crate::commands::rules;
 use crate::failure::Outcome;
 use crate::files::absolute;
@@ -59,20 +58,5 @@ impl Run {
         }
         let failure = self.failed(format!("no block has a deposit to {account} yet"));
         Err(failure.hint("run the same command again to continue with the same account"))
-    }
-
-    /// Checks the chain, and returns the flags of the vote.
-    pub(super) async fn prepare_bitcoin(&self, payee: &str) -> Outcome<String> {
-        let (config, rules) = configured(&self.dir.join("alice.toml"))?;
-        findings(check(&config, &rules).await?).print(self.out, true);
-        self.out.line(format!(
-            "To get the rest of your deposit back after this run, run these commands in {}:\n  \
-             quorate chain recover plan --config alice.toml --to {payee}\n  \
-             quorate chain recover sign recovery.plan --config alice.toml\n  \
-             quorate chain recover sign recovery.plan --config bob.toml\n  \
-             quorate chain recover send recovery.plan --config alice.toml",
-            self.dir.display()
-        ));
-        Ok(format!("--pay {payee} --amount 1000sat"))
     }
 }

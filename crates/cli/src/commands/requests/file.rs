@@ -24,7 +24,7 @@ pub(super) struct ReadArgs {
     sheet: Option<String>,
 
     /// Read a column under your own heading, such as payee=Vendor. NAME is id, invoice, payee,
-    /// amount, asset, value or memo. Repeat the flag for each column
+    /// amount, asset, value, memo or chain_memo. Repeat the flag for each column
     #[arg(long, value_name = "NAME=HEADING", value_parser = heading)]
     column: Vec<(&'static str, String)>,
 

@@ -33,13 +33,14 @@ Examples:
   quorate request --again inv-17
   quorate request inv-18 --pay bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4 --amount \"0.05 BTC\"
   quorate request --replace inv-18
+  quorate request inv-19 --pay cosmos1… --amount \"12 ATOM\" --chain-memo 104729
 
 A request is not an approval, so your own trustee must still run `quorate approve`. It is safe to
 repeat the command, because what is already requested or paid does not change.
 
 A file is CSV or xlsx with at most 20,000 rows. It has the columns id, payee, amount and asset, or
-the columns id and value. A column named memo is optional. Nothing is requested unless the whole
-file is valid. docs/spreadsheets.md says how a file is read.
+the columns id and value. The columns memo and chain_memo are optional.
+Nothing is requested unless the whole file is valid. docs/spreadsheets.md says how a file is read.
 
 The command asks you to confirm a file, and a single request that has a warning. Without a
 terminal it fails instead, unless you give --yes. A file with hidden rows, doubtful ids or a
@@ -63,16 +64,16 @@ pub(crate) struct RequestArgs {
 
     /// Repeat this FAILED payment on Ethereum, as ID.2 unless you give an id. Both attempts share a
     /// payment marker, so only one can be paid
-    #[arg(long, value_name = "ID", value_parser = parse_tx_id, conflicts_with_all = ["invoice", "amount", "reading"])]
+    #[arg(long, value_name = "ID", value_parser = parse_tx_id, conflicts_with_all = ["invoice", "amount", "chain_memo", "reading"])]
     again: Option<TxId>,
 
-    /// Repeat this FAILED payment on Bitcoin, as replace:ID. This pays twice if the failure was faked,
+    /// Repeat this FAILED payment on Bitcoin, Cosmos or Solana, as replace:ID. This pays twice if the failure was faked,
     /// so check the account in an independent block explorer first
-    #[arg(long, value_name = "ID", value_parser = parse_tx_id, conflicts_with_all = ["id", "invoice", "amount", "reading"])]
+    #[arg(long, value_name = "ID", value_parser = parse_tx_id, conflicts_with_all = ["id", "invoice", "amount", "chain_memo", "reading"])]
     replace: Option<TxId>,
 
     /// Request every row of this CSV or xlsx file
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "memo", "amount"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "memo", "amount", "chain_memo"])]
     file: Option<PathBuf>,
 
     #[command(flatten)]
@@ -104,6 +105,11 @@ pub(crate) struct ValueArgs {
     /// The amount and its asset, such as "1250.50 USDC", "0.1 ETH", "0.05 BTC" or "5000 sat"
     #[arg(long, value_parser = amount, requires = "pay", conflicts_with_all = ["value", "data"])]
     amount: Option<(String, String)>,
+
+    /// On Cosmos, the memo of the chain's transaction, by which an exchange finds its customer. It is
+    /// public, and is part of what trustees approve
+    #[arg(long, value_name = "TEXT", requires = "pay", conflicts_with_all = ["value", "data"])]
+    chain_memo: Option<String>,
 
     /// A plain number, 0 to 18446744073709551615
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = vote::number)]
@@ -143,6 +149,7 @@ impl ValueArgs {
                 payee,
                 amount,
                 asset,
+                chain_memo: self.chain_memo.clone().unwrap_or_default(),
             })
         };
         Ok(match (&self.data, self.value) {

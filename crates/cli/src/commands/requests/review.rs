@@ -140,7 +140,10 @@ pub(super) fn print_around(out: Out, notices: &[Notice], print_payments: impl Fn
 /// Adds a review to a command's JSON. `warnings` has what is about the totals or the file, and
 /// `notices` has everything.
 pub(super) fn add_to(mut json: Value, plan: &Plan) -> Value {
-    let general = plan.notices.iter().filter(|it| it.tx_id.is_empty());
+    let general = plan
+        .notices
+        .iter()
+        .filter(|it| it.tx_id.is_empty() && it.kind != "cost");
     let notice = |it: &Notice| json!({ "tx_id": it.tx_id, "row": it.row, "reason": it.reason, "message": it.message });
     json["totals"] = plan
         .totals

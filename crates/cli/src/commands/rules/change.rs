@@ -10,6 +10,7 @@ use clap::{ArgGroup, Args};
 use quorate_bitcoin_commands::{Access, OutPoint, parse_coin};
 use quorate_crypto::Ed25519Verifier;
 use quorate_crypto::member::read_member;
+use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::rules::{Member, Settings};
 use quorate_protocol::{NodeId, Rules, TxId};
 use quorate_wire::v1::submit_request::Vote;
@@ -21,6 +22,8 @@ use serde_json::json;
 
 use super::init::{Dissent, Silence};
 use super::review::{Review, at_present, preview};
+use super::start;
+use crate::chains::confirm_threshold;
 use crate::client::{Client, current};
 use crate::commands::vote::{Wait, cast};
 use crate::failure::{Exit, Failure, Outcome};
@@ -40,6 +43,7 @@ use crate::waiting::until_some;
   quorate rules propose --vote-timeout-ms 600000 --dissent outvote
   quorate rules propose --remove node2 --dry-run             on Bitcoin, see the new address
   quorate rules propose --no-handover --start TXID:VOUT --config node.toml      name a root
+  quorate rules propose --remove node2 --config node.toml    on Cosmos and Solana
 
 A new trustee creates its file with `quorate setup join` or `quorate certs request`.
 This command needs an operator
@@ -89,9 +93,24 @@ pub(super) struct ProposeArgs {
     #[arg(group = "what", requires = "no_handover")]
     start: Option<OutPoint>,
 
-    /// On Bitcoin, move no money to the new rules' address, and continue from --start instead
-    #[arg(long, requires = "start")]
+    /// Move no money to the new rules' address, and continue from a new starting point instead. On
+    /// Bitcoin, name it with --start
+    #[arg(long, group = "what")]
     no_handover: bool,
+
+    /// On Cosmos and Solana, the tokens that the handover moves beside the native asset [default: those
+    /// of your address book that the account holds]
+    #[arg(
+        long = "move",
+        value_name = "ASSET",
+        value_delimiter = ',',
+        conflicts_with = "no_handover"
+    )]
+    moves: Vec<String>,
+
+    /// On Cosmos, accept a threshold that tolerates no dishonest trustee, such as 2 of 3
+    #[arg(long)]
+    yes: bool,
 
     /// Only show what would change, and the account's address after the change
     #[arg(long)]
@@ -133,6 +152,10 @@ pub(super) struct VoteArgs {
     #[arg(long)]
     abstain: bool,
 
+    /// On Cosmos, accept a threshold that tolerates no dishonest trustee, such as 2 of 3
+    #[arg(long)]
+    yes: bool,
+
     /// The stage to wait for before the command returns
     #[arg(long, value_enum, default_value_t = Wait::Recorded)]
     wait: Wait,
@@ -155,7 +178,7 @@ fn member_in(file: &Path, now: &Rules) -> Outcome<(SignedMemberRecord, Member)> 
 
 impl ProposeArgs {
     /// Applies these flags to the current rules, and returns the new rules.
-    fn applied(&self, now: &Arc<Rules>) -> Outcome<Rules> {
+    async fn applied(&self, now: &Arc<Rules>, access: &Access) -> Outcome<Rules> {
         let (mut records, mut named) = (now.records(), BTreeSet::new());
         let mut name = |node_id: &NodeId, is_member: bool| {
             let members: Vec<_> = now
@@ -218,13 +241,27 @@ impl ProposeArgs {
         }
         if self.no_handover && now.settlement().attempts().is_none() {
             return Err(Failure::usage(
-                "--no-handover and --start apply only to a cluster that pays on Bitcoin",
+                "--no-handover and --start apply only to a cluster that pays on Bitcoin, Cosmos or Solana",
+            ));
+        }
+        let (is_numbered, moves) = (
+            start::is_numbered(now),
+            records != now.records() || t != now.threshold(),
+        );
+        if self.no_handover && self.start.is_some() == is_numbered {
+            return Err(Failure::usage(
+                "--no-handover needs --start on Bitcoin, and finds the starting point itself elsewhere",
+            ));
+        }
+        if !(self.moves.is_empty() || is_numbered && moves) {
+            return Err(Failure::usage(
+                "--move applies only to a change of the keys or the threshold on Cosmos and Solana",
             ));
         }
         let start = self
             .start
             .map_or(now.chain().start.clone(), |it| it.to_string());
-        if self.no_handover && start == now.chain().start {
+        if self.start.is_some() && start == now.chain().start {
             return Err(
                 Failure::usage(format!("{start} is already the root")).hint("name a new deposit")
             );
@@ -237,9 +274,21 @@ impl ProposeArgs {
             silence: self.silence.map_or(old.silence, Into::into),
             call_gas: self.call_gas.unwrap_or(old.call_gas),
         };
-        let document = now.amended_from(records, t, settings, &start);
-        now.proposed(&document, &Ed25519Verifier)
-            .map_err(Failure::usage)
+        let with = |start: &str, assets: &[String]| {
+            let document = now.amended_from(records.clone(), t, settings, (start, assets));
+            now.proposed(&document, &Ed25519Verifier)
+                .map_err(Failure::usage)
+        };
+        if !(is_numbered && (moves || self.no_handover)) {
+            return with(&start, &[]);
+        }
+        let epoch = now.epoch() + 1;
+        let number = start::number(access, &with(&format!("{epoch}/0"), &[])?).await?;
+        let assets = match self.no_handover {
+            true => Vec::new(),
+            false => start::assets(now, &self.moves, &self.remote.target()?).await?,
+        };
+        with(&format!("{epoch}/{number}"), &assets)
     }
 }
 
@@ -247,12 +296,20 @@ pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
     let target = as_operator(args.remote.target()?)?;
     let in_force = Client::connect(&target)?.rules().await?;
     let now = current(&in_force)?;
-    let next = args.applied(&now)?;
-    let about_root = args.access.or_of(&target).check_root(&next).await?;
+    let access = args.access.or_of(&target);
+    let next = Arc::new(args.applied(&now, &access).await?);
     if args.dry_run {
-        preview(&next, in_force.protocol, about_root, out);
+        let about_start = match next.exclusion() == Some(Exclusion::Marker) && next.starts_afresh()
+        {
+            true => Some("each proposal gets another address, so send no money to this one".into()),
+            false => start::check(&access, &next).await?,
+        };
+        preview(&next, in_force.protocol, about_start, out);
         return Ok(());
     }
+    confirm_threshold(&next, args.yes, out)?;
+    start::create(&access, &next, out).await?;
+    let about_root = start::check(&access, &next).await?;
     let document = next.document().to_vec();
     let node = Client::connect(&target)?;
     let (info, peers) = (
@@ -294,10 +351,13 @@ pub(super) async fn diff(args: DiffArgs, out: Out) -> Outcome {
     let target = args.remote.target()?;
     let (epoch, mut all) = reviews(&Client::connect(&target)?).await?;
     for review in all.iter_mut().filter(|it| it.is_open()) {
-        let checked = args.access.or_of(&target).check_root(&review.next).await;
+        let checked = start::check(&args.access.or_of(&target), &review.next).await;
         review.warnings.extend(checked.unwrap_or_else(|it| {
             Some(match it.reason() {
                 Some("BAD_ROOT") => format!("do not vote for these rules: {}", it.message()),
+                _ if start::is_numbered(&review.next) => {
+                    format!("the starting point was not checked: {}", it.message())
+                }
                 _ => format!("the root was not checked: {}", it.message()),
             })
         }));
@@ -339,7 +399,8 @@ pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
                 let access = args.access.or_of(&targets[0]);
                 review
                     .warnings
-                    .extend(access.check_root(&review.next).await?);
+                    .extend(start::check(&access, &review.next).await?);
+                confirm_threshold(&review.next, args.yes, out)?;
             }
             out.line(format!("{tx_id}: {}", review.next.changes_in_words()));
             review.print_warnings(out);

@@ -18,6 +18,7 @@ use quorate_protocol::words::weak_threshold;
 use quorate_review::start_warning;
 
 use super::print_rules;
+use crate::chains::{Chain, Network, NetworkArgs, confirm_threshold};
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 
@@ -37,7 +38,10 @@ example, the trustees vote on numbers that are passed to one contract:
     --contract 0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed --function 'updatePrice(uint256)'
 For a cluster that pays on Bitcoin, the member records must contain chain keys too:
   quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules \\
-    --chain bitcoin --network signet --endpoint https://rpc.example.org/KEY";
+    --chain bitcoin --network signet --endpoint https://rpc.example.org/KEY
+The same on Cosmos and Solana:
+    --chain cosmos --network noble --endpoint https://rpc.example.org/KEY
+    --chain solana --network devnet --endpoint https://rpc.example.org/KEY";
 
 /// Create the genesis rules from the member records, and print the cluster id
 #[derive(Debug, Args)]
@@ -67,7 +71,7 @@ pub(super) struct InitArgs {
         long,
         value_enum,
         requires_if("ethereum", "chain_id"),
-        requires_if("bitcoin", "network")
+        requires_ifs = [("bitcoin", "network"), ("cosmos", "network"), ("solana", "network")]
     )]
     chain: Option<Chain>,
 
@@ -83,23 +87,14 @@ pub(super) struct InitArgs {
     #[command(flatten)]
     bitcoin: BitcoinArgs,
 
-    /// The root, which is a confirmed deposit to the account. The account's address does not
+    /// On Bitcoin, the root, which is a confirmed deposit to the account. The account's address does not
     /// depend on it [default: the trustees name the root later, with `rules propose`]
     #[arg(long, value_name = "TXID:VOUT", value_parser = parse_coin)]
     #[arg(requires = "network", conflicts_with = "chain_id")]
     start: Option<OutPoint>,
-}
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Chain {
-    /// It is paid on the embedded ledger, a file for development that all nodes must share
-    Ledger,
-    /// It is paid from a Safe that the trustees own
-    Ethereum,
-    /// It is paid from a multisig of the trustees' keys
-    Bitcoin,
-    /// Nothing is paid. A ballot is CONFIRMED when it has its decision certificate
-    None,
+    #[command(flatten)]
+    cosmos: NetworkArgs,
 }
 
 /// The policies of a genesis, with the defaults of the protocol.
@@ -259,9 +254,10 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
             "check that each trustee created its member record with `quorate certs request{}`, \
              and with this cluster's name",
             match args.ethereum.chain_id {
-                Some(_) => " --chain ethereum",
-                None if args.bitcoin.network.is_some() => " --chain bitcoin",
-                None => "",
+                Some(_) => " --chain ethereum".into(),
+                None if args.bitcoin.network.is_some() =>
+                    format!(" --chain {}", args.chain.unwrap_or(Chain::Bitcoin).flag()),
+                None => String::new(),
             }
         ))
     };
@@ -275,6 +271,10 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
         if let Some(warning) = args.access().check_root(&rules).await? {
             out.note(format!("warning: {warning}"));
         }
+    }
+    if args.chain == Some(Chain::Cosmos) {
+        let rules = preview(&params, &records).map_err(|error| invalid(&error))?;
+        confirm_threshold(&rules, args.cosmos.yes, out)?;
     }
     let rules = init_rules(&params, &records, &args.output).map_err(|error| invalid(&error))?;
     print_rules(out, &rules);
@@ -342,6 +342,38 @@ async fn params(args: &InitArgs, records: &[PathBuf], out: Out) -> Outcome<Genes
     params.settle_window_ms = policy.settle_window_ms;
     params.clock_skew_ms = policy.clock_skew_ms;
     params.first_protocol = policy.protocol.and_then(Protocol::named).unwrap_or(0);
+    if args.cosmos.fee_asset.is_some() && args.chain != Some(Chain::Cosmos) {
+        return Err(Failure::usage("--fee-asset applies only to --chain cosmos"));
+    }
+    if let Some((chain, name)) = args
+        .chain
+        .filter(|it| it.has_networks())
+        .zip(args.bitcoin.network.as_ref())
+    {
+        let (bitcoin, ethereum) = (&args.bitcoin, &args.ethereum);
+        if args.start.is_some()
+            || ledger.confirmations.is_some()
+            || bitcoin.first_block.is_some()
+            || bitcoin.rpc_cookie_path.is_some()
+            || ethereum.contract.is_some()
+        {
+            return Err(Failure::usage(format!("some flags do not apply on {chain}")).hint("remove --start, --confirmations, --first-block, --rpc-cookie-path and --contract"));
+        }
+        let url = ethereum.endpoint.as_ref().filter(|it| *it != "none");
+        let url = url.ok_or_else(|| {
+            Failure::usage(format!("the network is checked at an endpoint on {chain}"))
+                .hint("add --endpoint <URL>")
+        })?;
+        params.chain = Network::find(
+            chain,
+            name,
+            &args.cosmos,
+            (url, ethereum.rpc_ca_path.as_deref()),
+            records.len(),
+        )
+        .await?;
+        return Ok(params);
+    }
     if let Some(chain_id) = args.ethereum.chain_id {
         if args.chain.is_some_and(|chain| chain != Chain::Ethereum) {
             return Err(
@@ -354,9 +386,12 @@ async fn params(args: &InitArgs, records: &[PathBuf], out: Out) -> Outcome<Genes
     }
     if let Some(network) = &args.bitcoin.network {
         if args.chain.is_some_and(|it| it != Chain::Bitcoin) || args.ethereum.contract.is_some() {
-            return Err(Failure::usage("--network applies only to --chain bitcoin")
-                .hint("remove either --network or the flags of the other chain"));
+            return Err(Failure::usage(
+                "--network applies only to --chain bitcoin, cosmos or solana",
+            )
+            .hint("remove either --network or the flags of the other chain"));
         }
+        let network = &quorate_bitcoin_commands::Network::named(network)?;
         let mut terms = network.terms(records.len(), ledger.confirmations)?;
         terms.first_block = args
             .access()
@@ -371,13 +406,13 @@ async fn params(args: &InitArgs, records: &[PathBuf], out: Out) -> Outcome<Genes
     }
     if let Some(owner) = records.iter().find(|record| is_owner(record)) {
         let message = format!(
-            "{} contains a chain key, so this cluster pays on Ethereum or Bitcoin, but no \
+            "{} contains a chain key, so this cluster pays on a public chain, but no \
              --chain-id was given, and no --network",
             owner.display()
         );
         return Err(Failure::usage(message).hint(
             "add --chain-id <N> --endpoint <URL>. The chain id is 1 for Ethereum mainnet and \
-             11155111 for Sepolia. For Bitcoin, add --network <NAME> --endpoint <URL>. For any \
+             11155111 for Sepolia. For Bitcoin, Cosmos or Solana, add --chain <CHAIN> --network <NAME> --endpoint <URL>. For any \
              other cluster, create the records without `--chain ethereum`",
         ));
     }
@@ -409,5 +444,5 @@ async fn params(args: &InitArgs, records: &[PathBuf], out: Out) -> Outcome<Genes
 }
 
 fn is_owner(record: &Path) -> bool {
-    read_member(record).is_ok_and(|(_, member)| member.chain_address.is_some())
+    read_member(record).is_ok_and(|(_, member)| member.chain_key.is_some())
 }

@@ -217,7 +217,7 @@ impl Review {
         ));
         // The keys are not shortened, because users compare them with what their owner says.
         for member in next.members_not_in(now) {
-            let address = member.chain_address.map(|it| format!(", chain key {it}"));
+            let address = member.chain_key.map(|it| format!(", chain key {it}"));
             out.line(format!(
                 "  keys     {}: peer id {}{}",
                 member.node_id,

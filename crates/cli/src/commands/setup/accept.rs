@@ -11,7 +11,7 @@ use quorate_chains::genesis::make_genesis;
 use quorate_crypto::read_member;
 use quorate_node::config::Explained;
 use quorate_node::run::keys::open_keys;
-use quorate_protocol::chain_key::ChainAddress;
+use quorate_protocol::chain_key::ChainKey;
 use quorate_protocol::rules::Member;
 use quorate_protocol::{Address, ClusterId, NodeId, Rules};
 use quorate_tls::pki::{self, NodeFiles, Verify};
@@ -19,6 +19,7 @@ use quorate_tls::{Identity, TlsMaterial, TlsPaths};
 use serde_json::json;
 
 use super::home::{Home, renew_crl};
+use crate::chains::{Network, creation_step, deposit_address};
 use crate::commands::rules;
 use crate::config_file::{self, path, text};
 use crate::contexts::Contexts;
@@ -134,7 +135,7 @@ pub(super) fn run(args: AcceptArgs, out: Out) -> Outcome {
         read_by_node.chain([home.config()]),
     )?;
     let keys = open_keys(&explained.config, &rules).map_err(Failure::usage)?;
-    print(out, home, &rules, keys.wallet.map(|it| it.address()));
+    print(out, home, &rules, keys.wallet.map(|it| it.id()));
     Ok(())
 }
 
@@ -152,6 +153,7 @@ fn check_rules(rules: &Arc<Rules>, invitation: &Invitation, own: &Member) -> Res
             invitation.cluster_id == Some(rules.cluster_id().to_string())
                 && invitation.chain_id == quorate_ethereum_commands::init::chain_id_of(rules)
                 && invitation.bitcoin == BitcoinTerms::of(rules)
+                && invitation.network == Network::of(rules.chain())
         }
         Some(terms) => {
             let params = terms.params(invitation);
@@ -258,7 +260,7 @@ fn pin_in_contexts(home: &Home, cluster_id: ClusterId) -> Outcome {
     all.save(&path)
 }
 
-fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainAddress>) {
+fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainKey>) {
     let (config, account) = (home.config(), rules.settlement().account());
     let account = account.as_deref();
     out.json_pretty(&json!({
@@ -271,14 +273,17 @@ fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainAddress>) {
     let mut steps =
         vec!["Tell all other trustees that you have accepted this cluster id.".to_owned()];
     steps.extend(rules.handover_segment().map(|_| handover::COMPARE.into()));
+    steps.extend(wallet.map(|it| match it {
+        ChainKey::Secp256k1(_) => {
+            format!("Send ether for a few days of gas to your gas wallet, {it}")
+        }
+        ChainKey::Ed25519(_) => format!(
+            "Send SOL for a few days of fees and rent, such as 0.5 SOL, to your gas wallet, {it}"
+        ),
+    }));
     steps.extend(
-        wallet.map(|it| format!("Send ether for a few days of gas to your gas wallet, {it}")),
+        creation_step(rules, &config).map(|it| format!("One trustee creates the account: {it}")),
     );
-    if account.is_some() && rules.epoch() == 1 && rules.settlement().attempts().is_none() {
-        steps.push(format!(
-            "One trustee creates the account: quorate safe create --config {config}"
-        ));
-    }
     steps.extend(BitcoinTerms::of(rules).map(|_| {
         "Keep the descriptor with the backup of your chain key, because spending needs the public \
          keys of all trustees."
@@ -294,7 +299,8 @@ fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainAddress>) {
         account.map(|_| format!("Check the account: quorate chain check --config {config}")),
     );
     steps.extend(
-        account.map(|it| format!("Only when every trustee has come this far, send money to {it}")),
+        deposit_address(rules)
+            .map(|it| format!("Only when every trustee has come this far, send money to {it}")),
     );
     out.line("The rules have your keys and match your invitation. Next:");
     for (number, step) in (1..).zip(steps) {

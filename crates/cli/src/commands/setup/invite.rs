@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use clap::{Args, ValueEnum};
-use quorate_bitcoin_commands::BitcoinArgs;
+use clap::Args;
+use quorate_bitcoin_commands::{self as bitcoin, BitcoinArgs};
 use quorate_chains::CHAINS;
 use quorate_chains::genesis::{GenesisParams, make_genesis};
+use quorate_crypto::member::make_ed25519_record;
 use quorate_crypto::{Ed25519Verifier, EthereumKey, SigningKey, make_member_record};
 use quorate_ethereum_commands::init::check_payments;
 use quorate_pbft::{MAX_MEMBERS, quorum};
+use quorate_protocol::chain_key::Curve;
 use quorate_protocol::words::weak_threshold;
 use quorate_protocol::{NodeId, Rules};
 use quorate_review::start_warning;
@@ -18,6 +20,7 @@ use quorate_tls::pki::{self, InitCa, Validity};
 use serde_json::json;
 
 use super::home::Founder;
+use crate::chains::{Chain, Network, NetworkArgs, confirm_threshold};
 use crate::commands::rules;
 use crate::commands::rules::init::{Dissent, PolicyArgs, Protocol, Silence};
 use crate::failure::{Failure, Outcome};
@@ -32,6 +35,8 @@ Examples:
     --protocol latest --chain-id 11155111 --rpc-url https://sepolia.example.org/KEY
   quorate setup invite --cluster vault --trustees alice,bob,carol,dave --threshold 3 \\
     --chain bitcoin --network signet --rpc-url https://signet.example.org/KEY
+  quorate setup invite --cluster grants --trustees alice,bob,carol,dave --threshold 3 \\
+    --chain cosmos --network noble --rpc-url https://noble.example.org/KEY
   quorate setup invite --cluster oracle --trustees a,b,c,d -t 3 --protocol latest --chain-id none
   quorate setup invite --trustees frank         later: invite a trustee to the existing cluster";
 
@@ -86,9 +91,12 @@ pub(super) struct InviteArgs {
     #[command(flatten)]
     bitcoin: BitcoinArgs,
 
-    /// The depth at which a block counts as final, from 1 to 100 [default: 6]
+    /// On Bitcoin, the depth at which a block counts as final, from 1 to 100 [default: 6]
     #[arg(long, value_name = "N")]
     confirmations: Option<u32>,
+
+    #[command(flatten)]
+    cosmos: NetworkArgs,
 }
 
 #[derive(Clone, Debug)]
@@ -115,31 +123,61 @@ impl FromStr for Names {
     }
 }
 
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum Chain {
-    Ethereum,
-    Bitcoin,
-    None,
-}
-
 impl InviteArgs {
     /// Where the cluster pays, if the flags say so.
-    fn place(&self) -> Option<Place> {
-        let bitcoin = self.bitcoin.network.clone().map(Place::Bitcoin);
-        let nowhere = matches!(self.chain, Some(Chain::None)).then_some(Place::Nowhere);
-        self.chain_id.clone().or(bitcoin).or(nowhere)
+    fn place(&self) -> Outcome<Option<Place>> {
+        let named = match (self.chain, &self.bitcoin.network) {
+            (Some(chain), _) if chain.has_networks() => Some(Place::Other(chain)),
+            (Some(Chain::Ledger), _) => {
+                return Err(Failure::usage(
+                    "independent trustees cannot share the embedded ledger",
+                )
+                .hint("try it with `quorate dev`"));
+            }
+            (_, Some(name)) => Some(Place::Bitcoin(bitcoin::Network::named(name)?)),
+            (chain, None) => (chain == Some(Chain::None)).then_some(Place::Nowhere),
+        };
+        Ok(self.chain_id.clone().or(named))
     }
 
     /// Whether all flags about the chain fit this place.
-    fn fits(&self, place: &Place) -> bool {
+    fn fits(&self, place: &Place) -> Outcome<bool> {
         let is_for_bitcoin = self.confirmations.is_some() || self.bitcoin.first_block.is_some();
-        self.place().is_none_or(|it| it == *place)
-            && match (self.chain, place) {
-                (None | Some(Chain::Bitcoin), Place::Bitcoin(_)) => true,
-                (None | Some(Chain::Ethereum), Place::Ethereum(_))
-                | (None | Some(Chain::None), Place::Nowhere) => !is_for_bitcoin,
-                _ => false,
-            }
+        Ok(self.place()?.is_none_or(|it| it == *place)
+            && self.chain.is_none_or(|it| it == place.chain())
+            && (!is_for_bitcoin || place.chain() == Chain::Bitcoin)
+            && (self.cosmos.fee_asset.is_none() || place.chain() == Chain::Cosmos))
+    }
+
+    fn endpoint(&self, out: Out) -> Outcome<String> {
+        or_ask(
+            out,
+            self.rpc_url.clone(),
+            "--rpc-url",
+            "What is the URL of an endpoint of that network?",
+        )
+    }
+
+    async fn ask_for_network(
+        &self,
+        chain: Chain,
+        trustees: usize,
+        out: Out,
+    ) -> Outcome<Option<Network>> {
+        let choices = match chain {
+            Chain::Cosmos => "cosmoshub, noble, osmosis, or a chain id with --fee-asset",
+            _ => "mainnet, devnet or testnet. Solana is experimental",
+        };
+        let name: String = or_ask(
+            out,
+            self.bitcoin.network.clone(),
+            "--network",
+            &format!("Which network of {chain} is it? Give {choices}."),
+        )?;
+        let endpoint = (&*self.endpoint(out)?, self.rpc_ca_path.as_deref());
+        Ok(Network::of(
+            &Network::find(chain, &name, &self.cosmos, endpoint, trustees).await?,
+        ))
     }
 
     fn ask_for_place(&self, out: Out) -> Outcome<Place> {
@@ -148,16 +186,16 @@ impl InviteArgs {
             _ => (
                 "--chain-id",
                 "1 for Ethereum mainnet, 11155111 for Sepolia, bitcoin, testnet4 or signet for \
-                 Bitcoin, or none",
+                 Bitcoin, cosmos, solana, or none",
             ),
         };
         let question = format!("Which network does the cluster pay on? Give {choices}.");
-        let place = or_ask(out, self.place(), flag, &question)?;
-        match self.fits(&place) {
+        let place = or_ask(out, self.place()?, flag, &question)?;
+        match self.fits(&place)? {
             true => Ok(place),
             false => Err(
                 Failure::usage("the network does not fit the other flags").hint(
-                    "remove --chain, --confirmations and --first-block, or name another network",
+                    "remove --chain, --confirmations, --first-block and --fee-asset, or name another network",
                 ),
             ),
         }
@@ -165,8 +203,7 @@ impl InviteArgs {
 
     /// Checks the network at an endpoint, which also gives the first block on Bitcoin.
     async fn check_network(&self, invitation: &mut Invitation, t: usize, out: Out) -> Outcome {
-        let question = "What is the URL of an endpoint of that network?";
-        let url = || or_ask(out, self.rpc_url.clone(), "--rpc-url", question);
+        let url = || self.endpoint(out);
         if let Some(chain_id) = invitation.chain_id {
             check_payments(
                 (&url()?, self.rpc_ca_path.as_deref()),
@@ -237,7 +274,8 @@ fn is_taken(founder: &Founder, cluster: &str) -> Failure {
 fn to_existing_cluster(args: &InviteArgs, trustees: BTreeSet<String>) -> Outcome<Invitation> {
     let first = Invitation::read(&args.founder.invitation())?;
     if args.cluster.as_ref().is_some_and(|it| *it != first.cluster)
-        || !args.fits(&first.place())
+        || !args.fits(&first.place())?
+        || first.network.is_some() && args.bitcoin.network.is_some()
         || first.bitcoin.as_ref().is_some_and(|it| {
             args.confirmations.is_some_and(|n| n != it.confirmations)
                 || args
@@ -268,7 +306,7 @@ fn named_protocol(args: &InviteArgs) -> Option<u32> {
     let was_asked = args.trustees.is_none()
         || args.cluster.is_none()
         || args.threshold.is_none()
-        || args.place().is_none();
+        || matches!(args.place(), Ok(None));
     match args.policy.protocol {
         None if was_asked => Invitation::read(&args.founder.invitation())
             .map_or(Protocol::Latest.named(), |it| it.named_protocol()),
@@ -293,11 +331,14 @@ async fn to_new_cluster(
         (2 * n).div_ceil(3)
     );
     let threshold = or_ask(out, args.threshold, "--threshold", &question)?;
-    let (chain_id, bitcoin) = match args.ask_for_place(out)? {
-        Place::Ethereum(id) => (Some(id), None),
-        Place::Bitcoin(network) => (None, Some(network.terms(n, args.confirmations)?)),
-        Place::Nowhere => (None, None),
-    };
+    let place = args.ask_for_place(out)?;
+    let (mut chain_id, mut bitcoin, mut network) = (None, None, None);
+    match &place {
+        Place::Ethereum(id) => chain_id = Some(*id),
+        Place::Bitcoin(it) => bitcoin = Some(it.terms(n, args.confirmations)?),
+        Place::Other(chain) => network = args.ask_for_network(*chain, n, out).await?,
+        Place::Nowhere => {}
+    }
     let terms = Terms {
         threshold,
         dissent_aborts: policy.dissent == Dissent::Abort,
@@ -306,10 +347,10 @@ async fn to_new_cluster(
         settle_window_ms: policy.settle_window_ms,
         clock_skew_ms: policy.clock_skew_ms,
         call_gas: chain_id.map(|_| args.call_gas),
-        // No release with an older protocol can pay on Bitcoin.
-        first_protocol: match bitcoin {
-            Some(_) => Protocol::Latest.named(),
-            None => named_protocol(args),
+        // No release with an older protocol can pay on these chains.
+        first_protocol: match place.chain().signs_digests() {
+            true => Protocol::Latest.named(),
+            false => named_protocol(args),
         },
     };
     let mut invitation = Invitation {
@@ -320,6 +361,7 @@ async fn to_new_cluster(
         ca: String::new(),
         terms: None,
         bitcoin,
+        network,
     };
     let rules = rehearse(&terms.params(&invitation), &invitation)
         .map_err(|why| Failure::usage(format!("no cluster can have these terms: {why}")))?;
@@ -332,6 +374,7 @@ async fn to_new_cluster(
     for warning in warnings.into_iter().flatten() {
         out.note(format!("warning: {warning}"));
     }
+    confirm_threshold(&rules, args.cosmos.yes, out)?;
     let ca = pki::cluster_ca_cert(&founder.founder_dir);
     if !ca.exists() {
         let init = InitCa {
@@ -356,18 +399,22 @@ async fn to_new_cluster(
 
 /// Makes a genesis with throwaway keys, so that invalid terms fail before anybody has joined.
 fn rehearse(params: &GenesisParams, invitation: &Invitation) -> anyhow::Result<Rules> {
-    let pays = invitation.place() != Place::Nowhere;
-    let mut records = Vec::new();
+    let (curve, mut records) = (invitation.place().chain().curve(), Vec::new());
     for name in &invitation.trustees {
-        let (vote, node) = (SigningKey::generate()?, SigningKey::generate()?);
-        let chain = pays.then(EthereumKey::generate).transpose()?;
-        records.push(make_member_record(
-            &params.cluster_name,
-            &name.parse()?,
-            &vote,
-            &node,
-            chain.as_ref(),
-        )?);
+        let (cluster, name) = (&params.cluster_name, &name.parse()?);
+        let (vote, node) = (&SigningKey::generate()?, &SigningKey::generate()?);
+        records.push(match curve {
+            Some(Curve::Ed25519) => {
+                make_ed25519_record(cluster, name, [vote, node, &SigningKey::generate()?])?
+            }
+            _ => make_member_record(
+                cluster,
+                name,
+                vote,
+                node,
+                curve.and(Some(&EthereumKey::generate()?)),
+            )?,
+        });
     }
     let document = make_genesis(params, records)?;
     Ok(Rules::genesis(&document, CHAINS, &Ed25519Verifier)?)

@@ -175,7 +175,7 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
     enrolment.write(file.as_ref())?;
 
     let (_, member) = enrolment.open(&invitation.cluster, &files.member)?;
-    let chain_address = member.chain_address.map(|it| it.to_string());
+    let chain_address = member.chain_key.map(|it| it.to_string());
     out.json_pretty(&json!({
         "enrolment": file, "config": home.config(), "context": joining.context_name(),
         "peer_id": member.peer_id.to_string(), "chain_address": chain_address,
@@ -272,13 +272,17 @@ impl<'a> Joining<'a> {
             return Err(Failure::usage("this cluster pays on no chain")
                 .hint("remove --rpc-url and --wallet-key-uri"));
         }
-        if self.invitation.bitcoin.is_some() {
-            self.args.keys.check_signs_digests()?;
-            if self.args.wallet_key_uri.is_some() {
-                return Err(Failure::usage("a Bitcoin account pays its own fees")
-                    .hint("remove --wallet-key-uri"));
-            }
-        } else if self.args.rpc_cookie_path.is_some() {
+        let chain = self.invitation.place().chain();
+        if chain.signs_digests() {
+            self.args.keys.check_signs_digests(&chain.to_string())?;
+        }
+        if !chain.has_wallets() && self.args.wallet_key_uri.is_some() {
+            return Err(
+                Failure::usage(format!("a {chain} account pays its own fees"))
+                    .hint("remove --wallet-key-uri"),
+            );
+        }
+        if self.invitation.bitcoin.is_none() && self.args.rpc_cookie_path.is_some() {
             return Err(Failure::usage("this cluster does not pay on Bitcoin")
                 .hint("remove --rpc-cookie-path"));
         }
@@ -300,7 +304,7 @@ impl<'a> Joining<'a> {
         self.args.keys.locate(
             &self.home.file(""),
             (&self.invitation.cluster, &self.name),
-            self.pays(),
+            self.invitation.place().chain().curve(),
         )
     }
 
@@ -324,7 +328,8 @@ impl<'a> Joining<'a> {
         let earlier = Invitation::read(&home.invitation()).ok();
         let ca = |it: &Invitation| String::from_iter(it.ca.split_whitespace());
         if !earlier.is_some_and(|it| {
-            (&it.cluster, ca(&it), it.place()) == (&now.cluster, ca(now), now.place())
+            (&it.cluster, ca(&it), it.place(), &it.network)
+                == (&now.cluster, ca(now), now.place(), &now.network)
         }) {
             return refuse("another cluster");
         }
@@ -368,16 +373,17 @@ impl<'a> Joining<'a> {
                  votes\" in docs/recovery.md describes",
             );
         }
-        if self.invitation.chain_id.is_some() {
+        let chain = self.invitation.place().chain();
+        if let Some(curve) = chain.curve().filter(|_| chain.has_wallets()) {
             let wallet = wallet.unwrap_or_else(|| {
                 KeySource::file(self.home.file(&format!("{}-gas.key", self.name)))
             });
-            wallet.generate_if_missing(Curve::Secp256k1).await?;
+            wallet.generate_chain_key(curve).await?;
             settings.extend(keys::settings_of("chain.wallet", &wallet));
             if wallet.path().is_none() {
                 settings.push(text(
                     "chain.wallet",
-                    wallet.find_account_key(None).await?.address(),
+                    wallet.find_chain_key(curve, None).await?.id(),
                 ));
             }
         }

@@ -1,6 +1,7 @@
 //! Builds and checks the value of `quorate vote --pay`, in the notation of the cluster's chain.
 
 use quorate_console::doubts::{Doubt, ask, in_recent_ballots, is_void, simulate};
+use quorate_protocol::payment::Transfer;
 use quorate_protocol::{Rules, TxId, Value};
 use quorate_wire::v1::Ballot;
 
@@ -13,6 +14,7 @@ pub(super) struct Typed<'a> {
     pub(super) tx_id: &'a TxId,
     pub(super) payee: &'a str,
     pub(super) amount: &'a str,
+    pub(super) memo: Option<&'a str>,
     pub(super) yes: bool,
 }
 
@@ -37,9 +39,22 @@ impl Typed<'_> {
                 false => failure.hint("only `quorate request` takes names from the address book"),
             }
         })?;
-        let value = format
+        let mut value = format
             .parse(amount, payee)
             .map_err(|why| Failure::named("BAD_AMOUNT", format!("--amount {amount:?}: {why}")))?;
+        if let Some((memo, transfer)) = self
+            .memo
+            .zip(format.decode(&value).and_then(|it| it.transfer()))
+        {
+            let encoded = format.check_memo(memo).and_then(|()| {
+                format.encode(&Transfer {
+                    memo: memo.into(),
+                    ..transfer
+                })
+            });
+            value = encoded
+                .map_err(|why| Failure::named("BAD_CHAIN_MEMO", format!("--chain-memo: {why}")))?;
+        }
         chain
             .check(&value)
             .map_err(|why| Failure::named("NO_PAYLOAD", why))?;

@@ -4,6 +4,7 @@
 use quorate_chain::{Chain, TroubleKind};
 use quorate_engine::{ChainAnswer, ChainAsk, LookHint, Sighting};
 use quorate_protocol::TxId;
+use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::{BallotState, ChainOutcome, Reservation};
 use quorate_protocol::words::outcome_word;
@@ -47,7 +48,8 @@ pub(crate) async fn compare(
     }
     // The hash of a payment depends on the rules of its epoch.
     chain.expect_owners(log_state.rules().clone().into());
-    let has_attempts = log_state.rules().settlement().attempts().is_some();
+    let exclusion = log_state.rules().exclusion();
+    let has_attempts = exclusion.is_some();
     // A look recognises only the attempts of the latest plan.
     if has_attempts
         && let ChainAnswer::Unavailable(why) =
@@ -64,14 +66,23 @@ pub(crate) async fn compare(
     for (tx_id, state, reservation) in ballots {
         let done = state == BallotState::Confirmed;
         let failed = state == BallotState::Failed;
-        let hint = log_state.ballot(&tx_id).map_or(NO_SEARCH, LookHint::of);
+        let known = if has_attempts {
+            log_state.observable(&tx_id)
+        } else {
+            log_state.ballot(&tx_id)
+        };
+        let hint = known.map_or(NO_SEARCH, LookHint::of);
         let mut attempts = log_state.attempts().iter();
-        let has_none =
-            has_attempts && !attempts.any(|it| it.draft.nonces.contains(&reservation.nonce));
+        let has_none = exclusion == Some(Exclusion::Anchor)
+            && !attempts.any(|it| it.draft.nonces.contains(&reservation.nonce));
         let (shows, fits) = match look(chain, reservation.clone(), hint).await {
             // An attempt is forgotten only after a later one was paid, and that one is compared.
             _ if has_none && (done || failed) => (
                 "not compared, because the replicated log keeps no attempt for it".to_owned(),
+                true,
+            ),
+            Ok(Sighting::Unused { final_block: 0 }) if exclusion == Some(Exclusion::Sequence) => (
+                "not compared, because no endpoint shows its block".to_owned(),
                 true,
             ),
             Ok(Sighting::Nothing | Sighting::Unused { .. }) => ("nothing".to_owned(), !done),

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use quorate_protocol::TxId;
+use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::ballot::{is_final, state_name};
 use quorate_protocol::state::{LogState, subject};
 use quorate_protocol::wire::board_op::Op;
@@ -176,8 +177,10 @@ fn lost_approvals(believed: &LogState, state: &LogState) -> Vec<String> {
     let mut lost: Vec<_> = uncertified
         .map(|it| format!("{} had a decision certificate; now it has none", it.tx_id))
         .collect();
-    // Signatures are not counted, because the store can hide them.
-    for attempt in believed.attempts() {
+    // A tag or a marker identifies a payment without its attempt. Signatures are not counted, because
+    // the store can hide them.
+    let needs_attempts = believed.rules().exclusion() == Some(Exclusion::Anchor);
+    for attempt in believed.attempts().iter().filter(|_| needs_attempts) {
         let ids = attempt
             .draft
             .nonces

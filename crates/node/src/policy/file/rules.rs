@@ -179,12 +179,33 @@ impl Reader<'_> {
         let (scope, former) =
             self.scope(asset, table.payees.as_ref(), [&table.above, &table.up_to])?;
         let verdict = self.verdict(table)?;
+        // The memo decides whom such a payee credits, and no rule can check it.
+        let is_listed = |it: &&Address| {
+            scope
+                .payees
+                .as_ref()
+                .is_none_or(|all| all.iter().any(|list| list.contains(it)))
+        };
+        let shared = self
+            .book
+            .needs_memo
+            .iter()
+            .filter(|_| verdict == Verdict::Approve);
+        let except = BTreeSet::from_iter(shared.filter(is_listed).cloned());
+        self.warnings.extend((!except.is_empty()).then(|| {
+            format!(
+                "the rule {:?} does not apply to payees that require a chain memo, because a person \
+                 must check that memo",
+                table.name.as_ref()
+            )
+        }));
         self.restricts = matches!(verdict, Verdict::Hold(_) | Verdict::Refuse);
         let mut rule = Rule {
             name: self.name(&table.name)?,
             verdict,
             kind: kind(table)?,
             scope,
+            except,
             clients: table
                 .clients
                 .as_ref()

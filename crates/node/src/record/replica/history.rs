@@ -34,7 +34,12 @@ pub(crate) fn call_key(action: &Action) -> Key {
     let (to, data) = action.call.as_ref().map(|it| (&it.to, &*it.data)).unzip();
     let names = [action.payee.as_ref(), token, to].map(|it| it.map_or("", |it| it.as_str()));
     let head = format!("{} {} ", action.units, names.join(" "));
-    hash(&[head.as_bytes(), data.unwrap_or_default()])
+    // No chain has both a call's data and a memo.
+    hash(&[
+        head.as_bytes(),
+        data.unwrap_or_default(),
+        action.memo.as_bytes(),
+    ])
 }
 
 /// Identifies an id, whatever its letter case and leading zeros are.

@@ -108,11 +108,6 @@ fn status(node: &Operators, report: Report) -> ChainStatus {
         let duration = Duration::try_from_secs_f64(seconds).unwrap_or_default();
         u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
     };
-    let wallet = |wallet: Wallet| GasWallet {
-        address: wallet.address,
-        balance_gwei: u64::try_from(wallet.balance / WEI_IN_GWEI).unwrap_or(u64::MAX),
-        payments: wallet.payments,
-    };
     let troubles = report.troubles.into_iter().map(|trouble| ChainTrouble {
         trouble: trouble::word(trouble.kind).to_owned(),
         detail: trouble.detail,
@@ -126,6 +121,14 @@ fn status(node: &Operators, report: Report) -> ChainStatus {
     let written = |units: Option<u128>| match units.zip(native.as_ref()) {
         Some((units, it)) => format!("{} {}", amount::write(units, it.decimals), it.symbol),
         None => String::new(),
+    };
+    let wallet = |wallet: Wallet| GasWallet {
+        address: wallet.address,
+        balance_gwei: u64::try_from(wallet.balance / WEI_IN_GWEI).unwrap_or(u64::MAX),
+        payments: wallet.payments,
+        balance: native.as_ref().map_or_else(String::new, |it| {
+            format!("{} {}", amount::write(wallet.balance, 18), it.symbol)
+        }),
     };
     ChainStatus {
         chain_id: rules.chain().chain_id.clone(),

@@ -489,7 +489,8 @@ impl VoteService for Api {
         request: Request<SimulateRequest>,
     ) -> Result<Response<SimulateResponse>, Status> {
         let (rules, chain) = (self.rules.get(), self.payments.chain());
-        let simulated = simulate::simulate(chain, rules.settlement(), request.into_inner());
+        let book = self.book.current_or_empty();
+        let simulated = simulate::simulate(chain, rules.settlement(), &book, request.into_inner());
         Ok(Response::new(simulated.await?))
     }
 

@@ -9,6 +9,7 @@ use quorate_protocol::wire::simulate_request::Subject;
 use quorate_protocol::wire::{SimulateRequest, SimulateResponse};
 use quorate_protocol::{Settlement, Value};
 
+use crate::shared::book::Book;
 use crate::shared::status::{ApiError, invalid};
 
 /// The most gas that can be signed for one transaction of the account, with room to spare.
@@ -17,6 +18,7 @@ const MOST_SIGNED_GAS: u64 = 1 << 32;
 pub(super) async fn simulate(
     chain: &dyn Chain,
     settlement: &dyn Settlement,
+    book: &Book,
     request: SimulateRequest,
 ) -> Result<SimulateResponse, ApiError> {
     if settlement.account().is_none() && settlement.payments().is_none() {
@@ -37,7 +39,10 @@ pub(super) async fn simulate(
         Some(Subject::Value(choice)) => {
             let value = Value::try_from(&choice).map_err(|e| invalid("value", e))?;
             settlement.check(&value).map_err(|e| invalid("value", e))?;
-            if let Some(doubt) = chain.simulate(&value).await.map_err(unavailable)? {
+            let transfer = book.format.decode(&value).and_then(|it| it.transfer());
+            if let Some(error) = transfer.and_then(|it| book.check_memo(&it).err()) {
+                (response.doubt, response.detail) = (error.reason, error.message);
+            } else if let Some(doubt) = chain.simulate(&value).await.map_err(unavailable)? {
                 (response.doubt, response.detail) = (doubt.reason, doubt.detail);
             }
         }

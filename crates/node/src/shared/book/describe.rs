@@ -4,6 +4,7 @@
 use quorate_engine::replacements::predecessors;
 use quorate_invoice::amount;
 use quorate_invoice::warning::{item_error, warning};
+use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::payment::{Address, Denomination, Kind, Transfer};
 use quorate_protocol::statement::request_digest;
 use quorate_protocol::wire::{ItemError, Payment, PaymentOrder, Warning};
@@ -30,6 +31,18 @@ impl Book {
 
     /// Reads the symbol or address of an asset in this book.
     pub(crate) fn known_asset(&self, symbol: &str) -> Result<Denomination, ItemError> {
+        // A denomination such as uusdc also names the smallest unit, so an amount would be ambiguous.
+        let is_denomination = |it: &Denomination| {
+            it.token.is_some()
+                && !it.symbol.eq_ignore_ascii_case(symbol)
+                && self.format.address(symbol).is_err()
+        };
+        if let Some(Denomination { symbol: own, .. }) = self.asset(symbol).filter(is_denomination) {
+            let message = format!(
+                "{symbol} is the smallest unit of {own}: convert the amount, and write it in {own}"
+            );
+            return Err(item_error("asset", "UNKNOWN_ASSET", message));
+        }
         self.asset(symbol).ok_or_else(|| {
             let symbol: String = symbol.chars().take(60).collect();
             let known: Vec<_> = self.assets().take(10).map(|asset| asset.symbol).collect();
@@ -38,6 +51,16 @@ impl Book {
                 format!("this trustee's address book has no asset {symbol:?}, only {known}");
             item_error("asset", "UNKNOWN_ASSET", message)
         })
+    }
+
+    /// Refuses a payment without a chain memo if its payee needs one.
+    pub(crate) fn check_memo(&self, transfer: &Transfer) -> Result<(), ItemError> {
+        let why = "this trustee's address book says that the payee needs a chain memo to credit the \
+                   payment. The requester must give it with --chain-memo, or in the column chain_memo";
+        match transfer.memo.is_empty() && self.needs_memo.contains(&transfer.payee) {
+            true => Err(item_error("chain_memo", "CHAIN_MEMO_REQUIRED", why)),
+            false => Ok(()),
+        }
     }
 
     /// The value for a payment.
@@ -65,11 +88,17 @@ impl Book {
                 "the amount must be more than zero",
             ));
         }
+        let memo = order.chain_memo.trim();
+        if !memo.is_empty() {
+            let checked = self.format.check_memo(memo);
+            checked.map_err(|why| item_error("chain_memo", "BAD_CHAIN_MEMO", why))?;
+        }
         let pay = |units| {
             self.format.encode(&Transfer {
                 payee: payee.clone(),
                 token: asset.token.clone(),
                 units,
+                memo: memo.into(),
             })
         };
         // If the payee can be paid one whole unit, then the chain has refused the amount.
@@ -127,6 +156,27 @@ impl Book {
             None => {
                 let message = format!("the payee {payee} is not in your address book");
                 payment.warnings.push(warning("UNKNOWN_PAYEE", message));
+                // Without a checksum, nothing else reveals a typing error at either end.
+                let ends = |it: &str| {
+                    [it.get(..12), it.get(it.len().saturating_sub(12)..)]
+                        .map(|it| it.map(str::to_owned))
+                };
+                let is_alike = |it: &Address| {
+                    ends(it.as_str())
+                        .iter()
+                        .zip(ends(payee))
+                        .any(|(one, other)| *one == other)
+                };
+                let mut known = self
+                    .names
+                    .iter()
+                    .filter(|_| rules.exclusion() == Some(Exclusion::Marker));
+                if let Some((address, name)) = known.find(|it| is_alike(it.0)) {
+                    let message = format!(
+                        "{payee} differs only slightly from {address}, the address of {name}"
+                    );
+                    payment.warnings.push(warning("LOOKALIKE_PAYEE", message));
+                }
                 if let Some(name) = self.former_names.get(&transfer.payee) {
                     let message = format!(
                         "{payee} was the address of {name}, but has been removed from your \
@@ -137,6 +187,10 @@ impl Book {
                 format!("{what} to {payee}")
             }
         };
+        if !transfer.memo.is_empty() {
+            payment.description += &format!(" with the chain memo {:?}", transfer.memo);
+        }
+        payment.chain_memo = transfer.memo;
         if self
             .assets
             .iter()

@@ -12,10 +12,12 @@ use quorate_audit::rows::{
 };
 use quorate_audit::seal::Head;
 use quorate_audit::{AuditError, AuditStore, Lineage, Mark, SubmissionCounts};
-use quorate_chain::{Block, Chain, ChainError, ChainTransaction, Doubt, Ownership, Report};
+use quorate_chain::{
+    Block, Chain, ChainError, ChainTransaction, Doubt, Inspection, Ownership, Report,
+};
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, StoreError};
-use quorate_protocol::payment::Token;
+use quorate_protocol::payment::{Token, Transfer};
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId, Value};
 use quorate_telemetry::metrics::{Histogram, Many};
@@ -188,7 +190,7 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
         timed(family, "approve", of_asking, self.inner.approve(message)).await
     }
 
-    async fn transaction(&self, tx_hash: &[u8; 32], block: u64) -> Option<[u8; 32]> {
+    async fn transaction(&self, tx_hash: &[u8; 32], block: u64) -> Option<ChainTransaction> {
         self.inner.transaction(tx_hash, block).await
     }
 
@@ -199,6 +201,10 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
     async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
         let family = &self.meter.chain_operation_duration;
         timed(family, "simulate", of_asking, self.inner.simulate(value)).await
+    }
+
+    async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
+        self.inner.inspect(transfers).await
     }
 
     async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError> {

@@ -218,6 +218,7 @@ impl Event {
             "asset": payment.asset,
             "token": payment.token,
             "amount": payment.amount,
+            "chain_memo": payment.chain_memo,
             "memo": request.memo,
             "requested_by": request.requested_by,
             "approved_by": request.approved_by,

@@ -31,7 +31,9 @@ pub(crate) fn wait_of(engine: &Engine, ballot: &Ballot) -> Option<(Cause, String
     // The advice to give a payment up must not be taken for this one.
     let first = wait.nonces.start;
     let ahead = engine.state().reserved_for(first);
-    let detail = match ahead.filter(|_| wait.cause == Cause::Funds && first != nonce) {
+    let detail = match ahead
+        .filter(|_| matches!(wait.cause, Cause::Funds | Cause::Failure) && first != nonce)
+    {
         Some(id) => format!(
             "it waits for nonce {first}, which belongs to {id}; {}",
             wait.detail
@@ -109,7 +111,7 @@ impl Delays {
     ) -> Vec<(&'static str, String)> {
         let judge = |(delay, since): &(Delay, Instant)| {
             let is_stuck = match delay.cause {
-                Cause::Fee | Cause::Funds => true,
+                Cause::Fee | Cause::Funds | Cause::Failure => true,
                 Cause::Signatures | Cause::Unavailable | Cause::Pause => now - *since >= UNSIGNED,
                 // The chain reports a lost starting point itself. A new one only needs more blocks.
                 Cause::Account | Cause::Turn | Cause::Block | Cause::Finality => false,

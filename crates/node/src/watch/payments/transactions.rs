@@ -37,18 +37,25 @@ impl Payments {
         {
             ballot.advice = doubt.to_owned();
         }
-        let Some(submission) = ballot.submission.as_mut().filter(|it| it.block_number > 0) else {
+        // The result of a payment marker names no block.
+        let has_ended = self.has_attempts && ballot.state() != BallotState::Submitted;
+        let Some(submission) = ballot
+            .submission
+            .as_mut()
+            .filter(|it| it.block_number > 0 || has_ended)
+        else {
             return;
         };
         let Ok(tx_hash) = (*submission.tx_hash).try_into() else {
             return;
         };
         let found = self.chain.transaction(&tx_hash, submission.block_number);
-        let Ok(Some(hash)) = tokio::time::timeout(ANSWER, found).await else {
+        let Ok(Some(found)) = tokio::time::timeout(ANSWER, found).await else {
             return;
         };
-        submission.chain_tx_hash = hash.to_vec();
-        submission.transaction_hash = self.chain.hash_text(&hash);
+        submission.transaction_hash = self.chain.hash_text(&found.chain_tx_hash);
+        (submission.chain_tx_hash, submission.block_number) =
+            (found.chain_tx_hash, found.block_number);
         if let Some(explorer) = &self.explorer_url {
             submission.explorer_url = format!("{explorer}/tx/{}", submission.transaction_hash);
         }

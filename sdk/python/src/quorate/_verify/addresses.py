@@ -1,4 +1,6 @@
-"""Writes the encodings that addresses use."""
+"""Writes and checks the encodings that addresses use."""
+
+import re
 
 _BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 _BECH32 = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
@@ -14,6 +16,23 @@ def base58(data: bytes) -> str:
         number, digit = divmod(number, 58)
         text = _BASE58[digit] + text
     return "1" * (len(data) - len(data.lstrip(b"\0"))) + text
+
+
+def is_base58_key(text: str) -> bool:
+    """Returns whether the text is 32 bytes in Base58."""
+    if not re.fullmatch(f"[{_BASE58}]{{32,44}}", text):
+        return False
+    number = sum(_BASE58.index(it) * 58**at for at, it in enumerate(reversed(text)))
+    return len(text) - len(text.lstrip("1")) + (number.bit_length() + 7) // 8 == 32
+
+
+def is_bech32_account(prefix: str, text: str) -> bool:
+    """Returns whether the text is 20 or 32 bytes in Bech32, in lower case and with this prefix."""
+    data = text[len(prefix) + 1 : -6]
+    # The last digit of 32 bytes has four bits of padding, which are zero only in q and s.
+    if not re.fullmatch(f"[{_BECH32}]{{32}}|[{_BECH32}]{{51}}[qs]", data):
+        return False
+    return text == bech32(prefix, [_BECH32.index(it) for it in data], BECH32)
 
 
 def five_bit_groups(data: bytes) -> list[int]:

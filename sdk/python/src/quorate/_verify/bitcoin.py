@@ -7,9 +7,10 @@ from hashlib import sha256
 from quorate._errors import InputError
 from quorate._verify.addresses import BECH32, BECH32M, base58, bech32, five_bit_groups
 from quorate._verify.checks import InvalidError, decode, require, within
-from quorate._verify.settlement import Epoch, Settlement
+from quorate._verify.multisig import Multisig
+from quorate._verify.settlement import Epoch
 from quorate.v1 import rules_pb2 as wire
-from quorate.v1.statement_pb2 import Choice, Reservation
+from quorate.v1.statement_pb2 import Choice
 
 _PREFIXES = {"bitcoin": "bc", "testnet4": "tb", "signet": "tb", "regtest": "bcrt"}
 _DUST, _MAX_MONEY = 546, 21_000_000 * 100_000_000
@@ -35,53 +36,36 @@ def read_bitcoin_transfer(value: int | bytes) -> BitcoinTransfer:
         raise InputError(f"the value is not a payment of bitcoin: {error}") from None
 
 
-class Bitcoin(Settlement):
-    has_chain_keys = True
-    has_attempts = True
+class Bitcoin(Multisig):
+    curve = "secp256k1"
+    own_fields = ("start", "first_block")
+    encoding = wire.PAYLOAD_ENCODING_BITCOIN_PAYMENT
+    most_members = 20
 
-    def __init__(self, epoch: Epoch, previous: "Bitcoin | None") -> None:
-        chain = epoch.document.chain
-        within("the number of members", len(epoch.chain_keys), 1, 20)
+    def derive(self, epoch: Epoch) -> str:
+        """Returns the address of wsh(sortedmulti(t, keys))."""
+        keys = [bytes([len(it)]) + it for it in sorted(epoch.chain_keys.values())]
+        script = [_push(epoch.document.threshold), *keys, _push(len(keys)), _OP_CHECKMULTISIG]
+        return _address(b"\x00\x20" + sha256(b"".join(script)).digest(), self.chain.chain_id)
+
+    def follow(self, old: wire.ChainTarget) -> bool:
+        chain = self.chain
         within("confirmations", chain.confirmations, 1, 100)
-        require(
-            chain.encoding == wire.PAYLOAD_ENCODING_BITCOIN_PAYMENT, "the encoding is not valid"
-        )
-        foreign = (chain.first_nonce, chain.call_gas, chain.destination, chain.function)
-        require(not any(foreign), "the chain has settings that Bitcoin does not use")
         root = re.fullmatch(r"[0-9a-f]{64}:(0|[1-9][0-9]{0,9})", chain.start)
         require(not chain.start or (root and int(root[1]) < 2**32), "the root is not a valid coin")
-        require(chain.account == _account(epoch), "the account is not derived from the members")
-        self._epoch: Epoch = epoch
-        if previous:
-            old = previous._epoch.document.chain
-            require(chain.chain_id == old.chain_id, "the network has changed")
-            # Without a root there is nothing to hand over, and a new root replaces the handover.
-            if chain.account != old.account and chain.start and chain.start == old.start:
-                self.handover = epoch.payload("", chain.account, Choice(data=epoch.digest))
+        # Without a root there is nothing to hand over, and a new root replaces the handover.
+        return chain.account != old.account and chain.start != "" and chain.start == old.start
 
     def check_value(self, value: Choice) -> None:
-        chain = self._epoch.document.chain
-        require(_read(value.data).network == chain.chain_id, "the payment is for another network")
-        require(chain.start, "the account has no root coin")
-
-    def payload(self, tx_id: str, value: Choice) -> bytes:
-        return self._epoch.payload(tx_id, "", value)
-
-    def allows_change(self, digest: bytes, reservation: Reservation | None) -> bool:
-        return reservation is None or reservation.payload.endswith(digest)
+        network = _read(value.data).network
+        require(network == self.chain.chain_id, "the payment is for another network")
+        require(self.chain.start, "the account has no root coin")
 
 
 def _read(value: bytes) -> BitcoinTransfer:
     it = decode(wire.BitcoinPayment, value)
     within("the amount in satoshis", it.satoshis, _DUST, _MAX_MONEY)
     return BitcoinTransfer(it.network, _address(it.script, it.network), it.satoshis)
-
-
-def _account(epoch: Epoch) -> str:
-    """Returns the address of wsh(sortedmulti(t, keys))."""
-    keys = [bytes([len(it)]) + it for it in sorted(epoch.chain_keys.values())]
-    script = [_push(epoch.document.threshold), *keys, _push(len(keys)), _OP_CHECKMULTISIG]
-    return _address(b"\x00\x20" + sha256(b"".join(script)).digest(), epoch.document.chain.chain_id)
 
 
 def _push(number: int) -> bytes:

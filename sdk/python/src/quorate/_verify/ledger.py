@@ -9,8 +9,7 @@ from quorate.v1.statement_pb2 import Choice, Reservation
 
 
 class Ledger(Settlement):
-    has_chain_keys = False
-    has_attempts = False
+    curve = None
 
     def __init__(self, epoch: Epoch, previous: "Ledger | None") -> None:
         chain = epoch.document.chain

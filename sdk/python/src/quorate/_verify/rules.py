@@ -6,10 +6,12 @@ from blake3 import blake3
 
 from quorate._verify.bitcoin import Bitcoin
 from quorate._verify.checks import ascending, decode, require, within
+from quorate._verify.cosmos import Cosmos
 from quorate._verify.ledger import Ledger
 from quorate._verify.safe import Safe
 from quorate._verify.settlement import Epoch, Settlement
-from quorate._verify.signatures import approving_key, is_sound_key, tagged, verifies
+from quorate._verify.signatures import approving_key, ed25519_key, is_sound_key, tagged, verifies
+from quorate._verify.solana import Solana
 from quorate.v1 import rules_pb2 as wire
 
 _CHAINS: dict[int, type[Settlement]] = {
@@ -17,7 +19,10 @@ _CHAINS: dict[int, type[Settlement]] = {
     wire.CHAIN_KIND_LEDGER: Ledger,
     wire.CHAIN_KIND_ETHEREUM: Safe,
     wire.CHAIN_KIND_BITCOIN: Bitcoin,
+    wire.CHAIN_KIND_COSMOS: Cosmos,
+    wire.CHAIN_KIND_SOLANA: Solana,
 }
+_RESERVED_FIELDS = ("start", "first_block", "handover_assets", "cosmos")
 
 
 def digest_of(document: bytes) -> bytes:
@@ -40,18 +45,20 @@ class Rules:
             self._follow(previous)
         else:
             require(self.epoch == 1 and not document.predecessor, "the document is not a genesis")
-        epoch = Epoch(document, self.digest, self.cluster_id, self._chain_keys(kind.has_chain_keys))
+        epoch = Epoch(document, self.digest, self.cluster_id, self._chain_keys(kind.curve))
         self.settlement: Settlement = kind(epoch, previous.settlement if previous else None)
 
-    def _chain_keys(self, are_needed: bool) -> dict[bytes, bytes]:
+    def _chain_keys(self, curve: str | None) -> dict[bytes, bytes]:
         keys = {}
         for member, signed in zip(self.members.values(), self.document.members, strict=True):
             name, address, signature = member.node_id, member.chain_address, signed.chain_signature
-            if are_needed:
-                keys[address] = approving_key(address, tagged("member", signed.record), signature)
-                require(keys[address], f"the chain key of {name} has not signed its record")
-            else:
+            if curve is None:
                 require(not address and not signature, f"{name} has a chain key")
+                continue
+            require(address not in keys, "a chain key occurs twice")
+            signer = approving_key if curve == "secp256k1" else ed25519_key
+            keys[address] = signer(address, tagged("member", signed.record), signature)
+            require(keys[address], f"the chain key of {name} has not signed its record")
         return keys
 
     def _follow(self, previous: "Rules") -> None:
@@ -82,17 +89,16 @@ def _settlement_of(chain: wire.ChainTarget) -> type[Settlement]:
         "only the ledger has assets",
     )
     kind = _CHAINS[chain.kind]
-    require(
-        kind.has_attempts or not (chain.start or chain.first_block),
-        "this chain has no start or first_block",
-    )
+    for field, _ in chain.ListFields():
+        is_foreign = field.name in _RESERVED_FIELDS and field.name not in kind.own_fields
+        require(not is_foreign, f"this chain does not use {field.name}")
     return kind
 
 
 def _read_members(document: wire.RulesDocument) -> dict[str, wire.MemberRecord]:
     members = [_read_member(signed, document) for signed in document.members]
     ascending(it.node_id for it in members)
-    keys = [key for it in members for key in (it.vote_key, it.node_key, it.chain_address) if key]
+    keys = [key for it in members for key in (it.vote_key, it.node_key)]
     require(len(set(keys)) == len(keys), "a key occurs twice")
     return {it.node_id: it for it in members}
 

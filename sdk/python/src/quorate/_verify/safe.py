@@ -36,8 +36,7 @@ _HANDOVER_GAS_PER_BYTE = 400
 class Safe(Settlement):
     """A validated chain target of the kind Ethereum."""
 
-    has_chain_keys = True
-    has_attempts = False
+    curve = "secp256k1"
 
     def __init__(self, epoch: Epoch, previous: "Safe | None") -> None:
         document, chain = epoch.document, epoch.document.chain

@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import ClassVar
+from typing import ClassVar, Literal
 
 from typing_extensions import Self
 
@@ -12,7 +12,7 @@ from quorate.v1.statement_pb2 import Choice, Reservation
 
 @dataclass(frozen=True)
 class Epoch:
-    """A document whose members are verified. `chain_keys` maps addresses to compressed keys."""
+    """A document whose members are verified. `chain_keys` maps addresses to public keys."""
 
     document: RulesDocument
     digest: bytes
@@ -28,9 +28,10 @@ class Epoch:
 class Settlement(ABC):
     """How the decided values of one epoch take effect. `rules.py` lists the subclasses."""
 
-    has_chain_keys: ClassVar[bool]
-    # Only a chain with attempts can have `start` and `first_block`.
-    has_attempts: ClassVar[bool]
+    # The curve of the members' chain keys, if they have any.
+    curve: ClassVar[Literal["secp256k1", "ed25519"] | None]
+    # The fields of the chain target that this chain can have, of those that `rules.py` reserves.
+    own_fields: ClassVar[tuple[str, ...]] = ()
     # The payload that gave the account to this epoch's members, if that took a transaction.
     handover: bytes | None = None
 

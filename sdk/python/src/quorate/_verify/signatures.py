@@ -39,6 +39,12 @@ def verifies(key: bytes, message: bytes, signature: bytes) -> bool:
     return bool(ed25519_zebra.ed_verify(signature[:64], message, key[:32]))
 
 
+def ed25519_key(key: bytes, message: bytes, signature: bytes) -> bytes:
+    """Returns a plain Ed25519 key if it is sound and has signed, and otherwise no bytes."""
+    is_sound = is_sound_key(SignatureScheme.SIGNATURE_SCHEME_ED25519, key)
+    return key if is_sound and verifies(key, message, signature) else b""
+
+
 def approving_key(address: bytes, message: bytes, signature: bytes) -> bytes:
     """Returns the compressed key of the address if it has signed, and otherwise no bytes.
 

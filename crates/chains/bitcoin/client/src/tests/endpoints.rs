@@ -87,8 +87,10 @@ fn deposits(amounts: std::ops::Range<u64>, per_transaction: usize, witness: usiz
 #[test]
 fn wrong_settings_are_named() {
     let read = settings("chain.max_daily_fees = '7000 sat'").unwrap();
+    let rules = rules("");
+    let ceilings = read.ceilings(&rules).unwrap();
     assert_eq!(
-        (read.max_fee, read.max_daily_fees, read.gather_ms),
+        (ceilings.max_fee, ceilings.max_daily_fees, read.gather_ms),
         (500_000, 7_000, 60_000)
     );
     for (key, value, words) in [
@@ -104,7 +106,7 @@ fn wrong_settings_are_named() {
         ),
     ] {
         let why = settings(&format!("{key} = {value}"))
-            .and_then(|it| it.check_complete())
+            .and_then(|it| it.check_complete(&rules))
             .unwrap_err()
             .to_string();
         assert!(why.contains(key) && why.contains(words), "{why}");

@@ -113,12 +113,7 @@ impl Rig {
             proxy.endpoint(),
             proxy.cookie_path()
         );
-        let work = Work {
-            rules,
-            start_nonce: 0,
-            items: BTreeMap::new(),
-            attempts: Vec::new(),
-        };
+        let work = Work::unknown(rules);
         Self {
             chain,
             proxy,

@@ -88,6 +88,7 @@ impl Mapping {
             payee,
             token,
             units,
+            memo: String::new(),
         })?;
         if !self.0.mints {
             return Ok(value);

@@ -104,7 +104,10 @@ async fn everything_is_delivered(fork: Fork) {
                 assert_eq!(geth.balance(*payee), 1);
                 let hash = rig.safe().hash(&rig.safe().payment(reservation));
                 let real = ethereum.transaction(&hash, block).await.unwrap();
-                let receipt = geth.ask("eth_getTransactionReceipt", json!([data(&real)]));
+                let receipt = geth.ask(
+                    "eth_getTransactionReceipt",
+                    json!([data(&real.chain_tx_hash)]),
+                );
                 assert_eq!(receipt["blockNumber"], quantity(block));
             }
         }
@@ -246,7 +249,10 @@ async fn an_old_payment_and_its_time_are_found_after_a_restart() {
     let ethereum = rig.open(&geth.endpoint()).await;
     let hash = rig.safe().hash(&payment);
     let found = ethereum.transaction(&hash, number("number")).await;
-    assert_eq!(data(&found.unwrap()), block["transactions"][0]);
+    assert_eq!(
+        data(&found.unwrap().chain_tx_hash),
+        block["transactions"][0]
+    );
     let time = ethereum.block_time_ms(number("number")).await;
     assert_eq!(time.unwrap(), number("timestamp") * 1_000);
     assert!(ethereum.block_time_ms(1 << 40).await.is_err());

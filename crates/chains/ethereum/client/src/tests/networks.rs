@@ -152,7 +152,12 @@ async fn pays(profile: Profile) {
     );
     let hash = net.rig.safe().hash(&net.rig.safe().payment(&all[0]));
     let real = eventually(&ethereum, async || ethereum.transaction(&hash, block).await).await;
-    assert!(net.proxy.sent().iter().any(|sent| sent.hash == real));
+    assert!(
+        net.proxy
+            .sent()
+            .iter()
+            .any(|sent| real.chain_tx_hash == sent.hash)
+    );
     assert_eq!(net.anvil.balance(payee), 1);
 }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use quorate_bitcoin_commands::{OutPoint, parse_coin};
-use quorate_protocol::ClusterId;
+use quorate_protocol::{ClusterId, NodeId};
 
 use crate::commands::run::parse_setting;
 
@@ -20,12 +20,15 @@ Without a node's configuration:
   quorate chain recover sign recovery.plan --cluster-id ID --chain-key bob-chain.key
   quorate chain recover send recovery.plan --cluster-id ID --rpc-url URL --wallet-key gas.key
 
-On Bitcoin, the account pays the fee, so no wallet is needed:
+On Bitcoin and Cosmos, the account pays the fee, so no wallet is needed:
   quorate chain recover plan --config alice.toml --to ADDRESS --epoch 2 --set chain.fee_rate=20
   quorate chain recover plan --config alice.toml --to ADDRESS --coin TXID:0 --coin TXID:1
 
+On Solana, a plan names its t signers, and only the wallet that has made it can send it:
+  quorate chain recover plan --config alice.toml --to ADDRESS --signers alice,bob,carol
+
 A recovery bypasses all votes, pauses and limits, and pending payments can survive it. Stop the
-nodes first. docs/guides/withdraw.md and docs/chains/bitcoin.md have the whole procedure.";
+nodes first. docs/guides/withdraw.md and the pages in docs/chains have the whole procedure.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -36,7 +39,7 @@ pub(crate) struct RecoverArgs {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Step {
-    /// Read the account's balances, and write a plan that moves them. This needs no key
+    /// Read the account's balances, and write a plan that moves them. This needs no chain key
     #[command(after_help = EXAMPLES)]
     Plan(PlanArgs),
     /// Review a plan, and sign it with your chain key. This needs no endpoint
@@ -75,6 +78,14 @@ pub(super) struct PlanArgs {
     /// On Bitcoin, move only this coin, and search no blocks. Repeat the flag for every coin
     #[arg(long, value_name = "TXID:VOUT", value_delimiter = ',', value_parser = parse_coin)]
     pub(super) coin: Vec<OutPoint>,
+
+    /// On Solana, the t trustees that will sign
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    pub(super) signers: Vec<NodeId>,
+
+    /// On Solana, the wallet that will send the plan: a key file or a key's URI [default: the gas wallet]
+    #[arg(long, value_name = "KEY")]
+    pub(super) wallet_key: Option<String>,
 
     /// The epoch whose members sign [default: the latest one whose keys control the account]
     #[arg(long, value_name = "NUMBER")]

@@ -137,14 +137,10 @@ impl Stored {
         let rules = decode(&self.rules).ok_or("its rules are not valid Base64")?;
         let rules = rules::verify(&rules, cluster_id)?;
         let format = quorate_chains::payment_format(Some(&rules));
-        let address = |text: &String| {
-            format
-                .address(text)
-                .map_err(|why| format!("{text:?}: {why}"))
-        };
+        let token = |text: &String| format.token(text).map_err(|why| format!("{text:?}: {why}"));
         let mut amounts = BTreeMap::new();
         for (asset, units) in &self.amounts {
-            let token = (asset != NATIVE).then(|| address(asset)).transpose()?;
+            let token = (asset != NATIVE).then(|| token(asset)).transpose()?;
             let units = units.parse().map_err(|_| {
                 format!("the amount {units:?} is not a whole number of the smallest unit")
             })?;
@@ -157,13 +153,15 @@ impl Stored {
         }
         let plan = Plan {
             rules,
-            to: address(&self.to)?,
+            to: format
+                .address(&self.to)
+                .map_err(|why| format!("{:?}: {why}", self.to))?,
             amounts,
             parameters: self.parameters.clone(),
         };
         Ok((
             plan,
-            self.tokens.iter().map(address).collect::<Result<_, _>>()?,
+            self.tokens.iter().map(token).collect::<Result<_, _>>()?,
         ))
     }
 }

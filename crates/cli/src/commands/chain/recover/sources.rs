@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_chain::ChainError;
 use quorate_chain::recovery::{Recovery, RecoveryError};
+use quorate_chain::{ChainError, curve_of};
 use quorate_crypto::EthereumKeyError;
 use quorate_http::Endpoint;
 use quorate_node::config::ChainSection;
@@ -127,9 +127,9 @@ impl Sources {
             )
             .hint("add --set node.node_id=NAME"));
         }
-        let key = source.find_account_key(own).await?;
-        let (address, epoch) = (key.address(), rules.epoch());
-        match rules.members().find(|it| it.chain_address == Some(address)) {
+        let key = source.find_chain_key(curve_of(rules), own).await?;
+        let (address, epoch) = (key.id(), rules.epoch());
+        match rules.members().find(|it| it.chain_key == Some(address)) {
             Some(member) => Ok((member.node_id.clone(), key)),
             None => Err(Failure::named(
                 "NOT_AN_OWNER",
@@ -148,7 +148,12 @@ impl Sources {
         let Some(source) = given.as_ref().or(keys.wallet) else {
             return Ok(None);
         };
-        let opened = source.find_account_key(keys.wallet_address).await;
+        let opened = source
+            .find_chain_key(
+                curve_of(rules),
+                keys.wallet_address.and_then(|it| it.address()),
+            )
+            .await;
         opened.map(Some).map_err(|error| {
             let hint = match error {
                 OpenError::ChainKey(EthereumKeyError::NoPassword(_)) => {

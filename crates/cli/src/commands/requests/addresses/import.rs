@@ -26,7 +26,7 @@ use crate::remote::RemoteArgs;
 #[derive(Debug, Args)]
 pub(super) struct ImportArgs {
     /// Print the payees of a Safe's address book export as entries for the address book. On
-    /// Bitcoin, give a table with the columns name and address
+    /// other chains, give a table with the columns name and address
     #[arg(long, value_name = "FILE")]
     pub(super) import: Option<PathBuf>,
 
@@ -51,7 +51,7 @@ async fn own_chain(remote: &RemoteArgs) -> Outcome<(String, Arc<dyn PaymentForma
         .or(own)
         .ok_or_else(|| {
             Failure::usage(
-                "this cluster does not pay on Ethereum or Bitcoin, so it cannot import payees",
+                "this cluster does not pay on a public chain, so it cannot import payees",
             )
         })?;
     Ok((rules.chain().chain_id.clone(), format))

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use quorate_chain::ChainTransaction;
 use quorate_engine::Engine;
 use quorate_protocol::TxId;
 use quorate_protocol::state::ListCursor;
@@ -106,16 +107,17 @@ impl Found {
         let Ok(observed) = <[u8; 32]>::try_from(&*self.observed) else {
             return Ok(());
         };
-        let hash = match viewer.rules.settlement().is_immediate() {
-            true => observed,
-            false => {
-                let found = chain.transaction(&observed, block).await;
-                found
-                    .ok_or_else(|| format!("no endpoint shows its transaction in block {block}"))?
-            }
+        let found = match viewer.rules.settlement().is_immediate() {
+            true => Some(ChainTransaction::direct(observed, block)),
+            false => chain.transaction(&observed, block).await,
         };
-        self.payment.transaction_hash = chain.hash_text(&hash);
-        let time_ms = chain.block_time_ms(block).await;
+        let found = found.ok_or_else(|| match block {
+            0 => "no endpoint shows its transaction".to_owned(),
+            _ => format!("no endpoint shows its transaction in block {block}"),
+        })?;
+        self.payment.transaction_hash = chain.hash_text(&found.chain_tx_hash);
+        self.payment.block_number = found.block_number;
+        let time_ms = chain.block_time_ms(found.block_number).await;
         self.payment.block_time_ms = time_ms.map_err(|error| error.to_string())?;
         Ok(())
     }

@@ -2,8 +2,8 @@
 //!
 //! `facts` gathers what the replicated log says about a payment, `say` has the engine sign requests
 //! and answers, and `list` and `history` list payments. `review` checks values with `duplicates`,
-//! `limits` and `totals`, which compare them with the payments from `known`. `policy` implements
-//! `PolicyService`.
+//! `limits` and `totals`, which compare them with the payments from `known`. `payable` finds those
+//! that would not reach their payee. `policy` implements `PolicyService`.
 
 mod duplicates;
 mod facts;
@@ -11,6 +11,7 @@ mod history;
 mod known;
 mod limits;
 mod list;
+mod payable;
 mod policy;
 mod review;
 mod say;

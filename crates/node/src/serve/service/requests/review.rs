@@ -19,7 +19,7 @@ use quorate_protocol::{TxId, Value};
 use super::facts::{Facts, Viewer};
 use super::known::{self, Known, Stage};
 use super::totals::{large_share, totals};
-use super::{AT_ONCE, check_count, duplicates, limits};
+use super::{AT_ONCE, check_count, duplicates, limits, payable};
 use crate::serve::service::Api;
 use crate::shared::clock::wall_ms;
 use crate::shared::human::utc;
@@ -237,12 +237,16 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
         )
     });
     let mut judged = judged.await?.into_iter();
+    let mut payables = payable::judge(&viewer, &items).await.into_iter();
     viewer.catch_up().await?;
     let (mut unpaid, mut unpaid_at) = (Vec::new(), Vec::new());
     for ((item, standing), at) in items.iter().zip(standings).zip(places) {
         let is_decided = standing.facts.as_ref().is_some_and(Facts::is_decided);
         let obstacle = standing.obstacle(api).filter(|_| !is_decided);
+        let obstacle = obstacle.map(|(reason, why)| item_error("tx_id", reason, why));
+        let payable = payables.next().filter(|_| !is_decided).unwrap_or_default();
         let mut payment = describe(&viewer, item, standing.facts);
+        payment.cost = payable.cost;
         if let Some((ruling, mut signals)) = judged.next().filter(|_| !is_decided) {
             // The warning of that name below searches the whole history.
             signals.retain(|it| it.reason != "SAME_CALL");
@@ -286,13 +290,14 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
                 ),
             };
         }
-        match obstacle {
-            // An open request can still be declined.
-            Some((reason, why)) if payment.request.is_some() => {
-                payment.warnings.push(warning(reason, why))
+        for obstacle in obstacle.into_iter().chain(payable.refusal) {
+            match payment.request {
+                // An open request can still be declined.
+                Some(_) => payment
+                    .warnings
+                    .push(warning(&obstacle.reason, obstacle.message)),
+                None => error = error.or(Some(obstacle)),
             }
-            Some((reason, why)) => error = error.or(Some(item_error("tx_id", reason, why))),
-            None => {}
         }
         let others = standing.others.into_iter();
         reviews[at] = ItemReview {
@@ -389,10 +394,12 @@ async fn simulate(viewer: &Viewer<'_>, unpaid: &[Known]) -> Vec<Option<Warning>>
             false => None,
         };
         let why = match simulated {
-            // The review reports a blocked account by itself.
+            // The review reports a blocked account and an unpayable payee or token by itself.
             Some(Ok(doubt)) => {
                 return doubt
-                    .filter(|it| it.reason != "ACCOUNT_BLOCKED")
+                    .filter(|it| {
+                        it.reason != "ACCOUNT_BLOCKED" && !it.reason.starts_with("UNPAYABLE_")
+                    })
                     .map(|it| warning(&it.reason, it.detail));
             }
             Some(Err(error)) => error.to_string(),

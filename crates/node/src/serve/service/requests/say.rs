@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::facts::{Facts, Viewer, answer_of};
 use super::review::{describe, error_of, read_item, standing};
-use super::{check_count, duplicates};
+use super::{check_count, duplicates, payable};
 use crate::serve::service::{Api, deadline, name_of, tx_id};
 
 use crate::shared::status::{ApiError, invalid, unavailable};
@@ -140,8 +140,13 @@ impl<'a> Call<'a> {
         let expires_ms = self.api.clock.wall_ms() + lifetime_ms;
         let mut new = Vec::new();
         let standings = viewer.look_up(&items, standing).await?;
+        let mut payables = payable::judge(&viewer, &items).await.into_iter();
         for (at, (item, standing)) in items.iter().zip(standings).enumerate() {
-            if let Some(error) = error_of(item, None) {
+            let unpayable = payables
+                .next()
+                .and_then(|it| it.refusal)
+                .filter(|_| standing.facts.is_none());
+            if let Some(error) = error_of(item, None).or(unpayable) {
                 return Err(refused(at, &error.message));
             }
             let obstacle = standing.obstacle(self.api);

@@ -37,7 +37,7 @@ pub(super) async fn totals(
     }
     let mut sums: BTreeMap<Token, Sum> = BTreeMap::new();
     for total in earlier.iter().take(super::MOST_ITEMS) {
-        let token = viewer.book.format.address(&total.token).ok();
+        let token = viewer.book.format.token(&total.token).ok();
         let read = |text: &str| {
             let units = amount::read(text, "", viewer.book.asset_of(&token).decimals);
             units.map_err(|detail| invalid("earlier", detail))

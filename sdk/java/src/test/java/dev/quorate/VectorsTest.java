@@ -15,6 +15,7 @@ import dev.quorate.internal.Ids;
 import dev.quorate.proof.Bitcoin;
 import dev.quorate.proof.Fact;
 import dev.quorate.proof.ProofException;
+import dev.quorate.proof.Solana;
 import dev.quorate.proof.Verifier;
 import dev.quorate.v1.Choice;
 import java.io.IOException;
@@ -28,6 +29,7 @@ import java.util.HashMap;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
+import java.util.function.Function;
 import org.junit.jupiter.api.Test;
 
 /** The conformance vectors, and the random ones that tools/sdk names in QUORATE_VECTORS. */
@@ -68,12 +70,31 @@ class VectorsTest {
 
   @Test
   void bitcoinValues() throws Exception {
-    for (JsonObject it : read("bitcoin_values.json")) {
+    checkValues(
+        "bitcoin_values.json",
+        value -> {
+          Bitcoin.Transfer it = Bitcoin.readTransfer(value);
+          return it.getNetwork() + " " + it.getPayee() + " " + it.getSatoshis();
+        });
+  }
+
+  @Test
+  void solanaValues() throws Exception {
+    checkValues(
+        "solana_values.json",
+        value -> {
+          Solana.Transfer it = Solana.readTransfer(value);
+          String asset = it.getMint().isEmpty() ? "SOL" : it.getMint();
+          return it.getNetwork() + " " + it.getPayee() + " " + it.getAmount() + " " + asset;
+        });
+  }
+
+  private static void checkValues(String file, Function<Choice, String> describe) throws Exception {
+    for (JsonObject it : read(file)) {
       Choice value = Choice.newBuilder().setData(ByteString.fromHex(text(it, "value"))).build();
       String found;
       try {
-        Bitcoin.Transfer paid = Bitcoin.readTransfer(value);
-        found = paid.getNetwork() + " " + paid.getPayee() + " " + paid.getSatoshis();
+        found = describe.apply(value);
       } catch (IllegalArgumentException e) {
         found = "REFUSED";
       }

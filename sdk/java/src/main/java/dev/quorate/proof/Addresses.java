@@ -5,7 +5,7 @@ import java.math.BigInteger;
 import java.util.ArrayList;
 import java.util.List;
 
-/** Writes the encodings that addresses use. */
+/** Writes and checks the encodings that addresses use. */
 final class Addresses {
   // These are the checksum constants of BIP 173 and BIP 350.
   static final int BECH32 = 1;
@@ -30,6 +30,29 @@ final class Addresses {
       text.append('1');
     }
     return text.reverse().toString();
+  }
+
+  /** Returns whether the text is 32 bytes in Base58. */
+  static boolean isBase58Key(String text) {
+    if (!text.matches("[" + BASE58_DIGITS + "]{32,44}")) {
+      return false;
+    }
+    BigInteger number = BigInteger.ZERO;
+    for (char digit : text.toCharArray()) {
+      number = number.multiply(BigInteger.valueOf(58));
+      number = number.add(BigInteger.valueOf(BASE58_DIGITS.indexOf(digit)));
+    }
+    int zeros = text.length() - text.replaceFirst("^1+", "").length();
+    return zeros + (number.bitLength() + 7) / 8 == 32;
+  }
+
+  /** Returns whether the text is 20 or 32 bytes in Bech32, in lower case and with this prefix. */
+  static boolean isBech32Account(String prefix, String text) {
+    String digit = "[" + BECH32_DIGITS + "]";
+    // The last digit of 32 bytes has four bits of padding, which are zero only in q and s.
+    return text.matches(prefix + "1(" + digit + "{32}|" + digit + "{51}[qs])" + digit + "{6}")
+        && text.equals(
+            bech32(prefix, text.substring(prefix.length() + 1, text.length() - 6), BECH32));
   }
 
   /** Writes one digit for every five bits, and fills the last one with zeros. */

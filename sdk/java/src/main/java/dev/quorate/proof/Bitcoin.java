@@ -10,20 +10,15 @@ import dev.quorate.v1.BitcoinPayment;
 import dev.quorate.v1.ChainTarget;
 import dev.quorate.v1.Choice;
 import dev.quorate.v1.PayloadEncoding;
-import dev.quorate.v1.Reservation;
 import java.util.ArrayList;
 import java.util.List;
-import org.bouncycastle.crypto.digests.SHA256Digest;
 import org.jspecify.annotations.Nullable;
 
 /** Derives the multisig account on Bitcoin, and reads the payments from it. */
-public final class Bitcoin extends Settlement {
+public final class Bitcoin extends Multisig {
   private static final long DUST = 546;
   private static final long MAX_MONEY = 21_000_000L * 100_000_000L;
   private static final int OP_CHECKMULTISIG = 0xae;
-
-  private final Rules rules;
-  private final boolean isHandedOver;
 
   /** What a value pays. */
   public static final class Transfer {
@@ -64,58 +59,30 @@ public final class Bitcoin extends Settlement {
   }
 
   Bitcoin(Rules rules, @Nullable Rules previous) {
-    this.rules = rules;
-    ChainTarget chain = rules.chain;
-    within("the number of members", rules.members.size(), 1, 20);
+    super(rules, previous, PayloadEncoding.PAYLOAD_ENCODING_BITCOIN_PAYMENT, 20);
+  }
+
+  @Override
+  boolean follow(ChainTarget old) {
     within("confirmations", chain.getConfirmations(), 1, 100);
-    require(
-        chain.getEncoding() == PayloadEncoding.PAYLOAD_ENCODING_BITCOIN_PAYMENT,
-        "the encoding is not valid");
-    require(
-        chain.getFirstNonce() == 0
-            && chain.getCallGas() == 0
-            && chain.getDestination().isEmpty()
-            && chain.getFunction().isEmpty(),
-        "the chain has settings that Bitcoin does not use");
     String root = chain.getStart();
     require(root.isEmpty() || isCoin(root), "the root is not a valid coin");
-    require(chain.getAccount().equals(account()), "the account is not derived from the members");
-    ChainTarget old = previous == null ? chain : previous.chain;
-    require(chain.getChainId().equals(old.getChainId()), "the network has changed");
     // Without a root there is nothing to hand over, and a new root replaces the handover.
-    isHandedOver =
-        !chain.getAccount().equals(old.getAccount())
-            && !root.isEmpty()
-            && root.equals(old.getStart());
+    return !chain.getAccount().equals(old.getAccount())
+        && !root.isEmpty()
+        && root.equals(old.getStart());
   }
 
   @Override
   void checkValue(Choice value) {
     String network = new Transfer(value).getNetwork();
-    require(network.equals(rules.chain.getChainId()), "the payment is for another network");
-    require(!rules.chain.getStart().isEmpty(), "the account has no root coin");
-  }
-
-  @Override
-  ByteString payload(String txId, Choice value) {
-    return rules.encodePayload(txId, "", value);
-  }
-
-  @Override
-  boolean allowsChange(ByteString digest, @Nullable Reservation reservation) {
-    return reservation == null || reservation.getPayload().endsWith(digest);
-  }
-
-  @Override
-  ByteString handover() {
-    Choice digest = Choice.newBuilder().setData(rules.digest).build();
-    return isHandedOver
-        ? rules.encodePayload("", rules.chain.getAccount(), digest)
-        : ByteString.EMPTY;
+    require(network.equals(chain.getChainId()), "the payment is for another network");
+    require(!chain.getStart().isEmpty(), "the account has no root coin");
   }
 
   /** Returns the address of wsh(sortedmulti(t, keys)). */
-  private String account() {
+  @Override
+  String derive() {
     List<ByteString> keys = new ArrayList<>(rules.chainKeys);
     keys.sort(ByteString.unsignedLexicographicalComparator());
     keys.replaceAll(it -> octet(it.size()).concat(it));
@@ -124,7 +91,7 @@ public final class Bitcoin extends Settlement {
             .concat(ByteString.copyFrom(keys))
             .concat(push(keys.size()))
             .concat(octet(OP_CHECKMULTISIG));
-    return address(ByteString.fromHex("0020").concat(sha256(script)), rules.chain.getChainId());
+    return address(ByteString.fromHex("0020").concat(sha256(script)), chain.getChainId());
   }
 
   /** Only the numbers up to 16 have opcodes of their own. */
@@ -133,8 +100,7 @@ public final class Bitcoin extends Settlement {
   }
 
   private static boolean isCoin(String text) {
-    return text.matches("[0-9a-f]{64}:(0|[1-9][0-9]{0,9})")
-        && Long.parseLong(text.substring(65)) < 1L << 32;
+    return text.matches("[0-9a-f]{64}:[0-9]+") && isNumber(text.substring(65), 32);
   }
 
   private static String address(ByteString script, String network) {
@@ -161,13 +127,5 @@ public final class Bitcoin extends Settlement {
   private static String base58Check(int version, ByteString hash) {
     ByteString data = octet(version).concat(hash);
     return Addresses.base58(data.concat(sha256(sha256(data)).substring(0, 4)));
-  }
-
-  private static ByteString sha256(ByteString data) {
-    return ByteString.copyFrom(Signatures.hash(new SHA256Digest(), data.toByteArray()));
-  }
-
-  private static ByteString octet(int value) {
-    return ByteString.copyFrom(new byte[] {(byte) value});
   }
 }

@@ -2,21 +2,42 @@ package dev.quorate.proof;
 
 import static dev.quorate.proof.Checks.require;
 
+import com.google.protobuf.ByteString;
 import dev.quorate.v1.ChainKind;
 import dev.quorate.v1.ChainTarget;
+import java.util.Arrays;
+import java.util.List;
 import java.util.function.BiFunction;
 import org.jspecify.annotations.Nullable;
 
 /** The kinds of chain that this verifier knows. */
 enum Chain {
-  NONE(ChainKind.CHAIN_KIND_NONE, false, false, Ledger::new),
-  LEDGER(ChainKind.CHAIN_KIND_LEDGER, false, false, Ledger::new),
-  ETHEREUM(ChainKind.CHAIN_KIND_ETHEREUM, true, false, Safe::new),
-  BITCOIN(ChainKind.CHAIN_KIND_BITCOIN, true, true, Bitcoin::new);
+  NONE(ChainKind.CHAIN_KIND_NONE, null, Ledger::new),
+  LEDGER(ChainKind.CHAIN_KIND_LEDGER, null, Ledger::new),
+  ETHEREUM(ChainKind.CHAIN_KIND_ETHEREUM, Signatures::approvingKey, Safe::new),
+  BITCOIN(
+      ChainKind.CHAIN_KIND_BITCOIN, Signatures::approvingKey, Bitcoin::new, "start", "first_block"),
+  COSMOS(
+      ChainKind.CHAIN_KIND_COSMOS,
+      Signatures::approvingKey,
+      Cosmos::new,
+      "start",
+      "handover_assets",
+      "cosmos"),
+  SOLANA(
+      ChainKind.CHAIN_KIND_SOLANA, Signatures::ed25519Key, Solana::new, "start", "handover_assets");
+
+  /** The curve of the members' chain keys. */
+  interface Curve {
+    /** Returns the key of the address if it has signed. */
+    @Nullable ByteString signer(ByteString address, byte[] message, ByteString signature);
+  }
 
   private final ChainKind kind;
-  final boolean hasChainKeys;
-  private final boolean hasAttempts;
+  private final List<String> ownFields;
+
+  /** This is null on a chain without chain keys. */
+  final @Nullable Curve curve;
 
   /**
    * Validates the chain target of rules whose members are verified, and how it differs from the
@@ -26,22 +47,27 @@ enum Chain {
 
   Chain(
       ChainKind kind,
-      boolean hasChainKeys,
-      boolean hasAttempts,
-      BiFunction<Rules, @Nullable Rules, Settlement> reader) {
+      @Nullable Curve curve,
+      BiFunction<Rules, @Nullable Rules, Settlement> reader,
+      String... ownFields) {
     this.kind = kind;
-    this.hasChainKeys = hasChainKeys;
-    this.hasAttempts = hasAttempts;
+    this.curve = curve;
     this.reader = reader;
+    this.ownFields = Arrays.asList(ownFields);
+  }
+
+  private void checkField(String name, boolean isSet) {
+    require(!isSet || ownFields.contains(name), "this chain does not use " + name);
   }
 
   static Chain of(ChainTarget target) {
     for (Chain it : values()) {
       if (it.kind == target.getKind()) {
         require(it == LEDGER || target.getLedgerAssetsCount() == 0, "only the ledger has assets");
-        require(
-            it.hasAttempts || (target.getStart().isEmpty() && target.getFirstBlock() == 0),
-            "this chain has no start or first_block");
+        it.checkField("start", !target.getStart().isEmpty());
+        it.checkField("first_block", target.getFirstBlock() != 0);
+        it.checkField("handover_assets", target.getHandoverAssetsCount() > 0);
+        it.checkField("cosmos", target.hasCosmos());
         return it;
       }
     }

@@ -36,7 +36,7 @@ final class Rules {
   final TreeMap<String, MemberRecord> members = new TreeMap<>();
   final Settlement settlement;
 
-  /** The members' compressed chain keys. */
+  /** The members' chain keys, which are compressed on secp256k1. */
   final List<ByteString> chainKeys = new ArrayList<>();
 
   Rules(RulesLink link, @Nullable Rules previous) {
@@ -110,10 +110,10 @@ final class Rules {
       checkKey(member, member.getVoteKey(), message, signed.getVoteSignature());
       checkKey(member, member.getNodeKey(), message, signed.getNodeSignature());
       ByteString address = member.getChainAddress();
-      if (kind.hasChainKeys) {
-        require(keys.add(address), "a chain key occurs twice");
-        ByteString key = Signatures.approvingKey(address, message, signed.getChainSignature());
+      if (kind.curve != null) {
+        ByteString key = kind.curve.signer(address, message, signed.getChainSignature());
         require(key != null, "the chain key of " + name + " has not signed its record");
+        require(!chainKeys.contains(key), "a chain key occurs twice");
         chainKeys.add(key);
       } else {
         require(

@@ -45,6 +45,12 @@ final class Signatures {
         && (!isHybrid || mlDsa(key.substring(32), message, signature.substring(64)));
   }
 
+  /** Returns a plain Ed25519 key if it is sound and has signed. */
+  static @Nullable ByteString ed25519Key(ByteString key, byte[] message, ByteString signature) {
+    boolean isSound = isSoundKey(SignatureScheme.SIGNATURE_SCHEME_ED25519, key);
+    return isSound && verifies(key, message, signature) ? key : null;
+  }
+
   /**
    * Returns the compressed key of the address if it has signed. Accepts only r, s and v with a low
    * s, and recovers the key by SEC 1, section 4.1.6.

@@ -1,0 +1,213 @@
+//! Tests what a payment needs, for `quorate chain check`, and tests the start of proposed rules.
+
+use std::time::{Duration, SystemTime};
+
+use quorate_chain::{ChainError, Finding};
+use quorate_cosmos_rules::{Payments, Transaction, coin, fee_for, tag_of};
+use quorate_protocol::Rules;
+use quorate_protocol::multisig::start_number;
+use quorate_protocol::payment::{Address, Transfer};
+use quorate_protocol::words::duration;
+
+use crate::follower::USUAL_GAS;
+use crate::node::{Node, Tip};
+use crate::results::in_block;
+use crate::settings::CosmosSettings;
+
+/// Blocks come every few seconds, and an idle node looks once a minute.
+const STALE: Duration = Duration::from_secs(300);
+
+/// Says so if the latest block is too old.
+pub(crate) fn stale(tip: Tip) -> Option<String> {
+    let age = (SystemTime::UNIX_EPOCH + Duration::from_millis(tip.time_ms))
+        .elapsed()
+        .ok();
+    age.filter(|it| *it > STALE).map(|age| {
+        format!(
+            "the latest block, {}, is {} old: check whether the chain has halted, or use another endpoint",
+            tip.height,
+            duration(age.as_millis() as u64)
+        )
+    })
+}
+
+/// A payment for a simulation.
+pub(crate) fn payment(rules: &Rules, it: &Transfer) -> Transaction {
+    Transaction {
+        to: it.payee.to_string(),
+        coins: vec![coin(
+            Payments::of(rules.chain()).denom(it.token.as_ref()),
+            it.units,
+        )],
+        memo: it.memo.clone(),
+        tag: tag_of(&[], false),
+        gas: 1,
+        fee: 1,
+        ..Transaction::default()
+    }
+}
+
+/// Checks that the account of proposed rules is at the sequence that they name, and that their
+/// handover would succeed.
+pub(crate) async fn check_start(
+    settings: &CosmosSettings,
+    rules: &Rules,
+) -> Result<Finding, ChainError> {
+    let (node, chain) = (settings.connect(rules).await?, rules.chain());
+    let (account, named) = (&chain.account, start_number(&chain.start).unwrap_or(0));
+    let found = node.account(account).await?.1.map_or(0, |it| it.sequence);
+    let mut is = match found == named {
+        true => Ok(format!("the account {account} is at sequence {found}")),
+        false => Err(format!(
+            "the rules start at sequence {named}, but the account {account} is at {found}"
+        )),
+    };
+    let format = Payments::of(chain);
+    let (price, params) = (settings.price(&node, rules).await.0, node.params().await?);
+    for denom in &chain.handover_assets {
+        let old = rules.previous().map_or(rules, |it| it);
+        let (has, fee) = (
+            node.balance(&old.chain().account, denom, 0).await?,
+            handover_fee(params.byte_gas, price),
+        );
+        let tx = Transaction {
+            to: account.clone(),
+            coins: vec![coin(denom, 1)],
+            gas: 1,
+            fee: 1,
+            ..Transaction::default()
+        };
+        if *denom == format.network.denom && has <= fee.into() {
+            is = Err(format!(
+                "a handover costs about {}, but the account has {}: send a deposit, or add --no-handover",
+                format.native().write(fee.into()),
+                format.native().write(has)
+            ));
+            break;
+        } else if has > 0
+            && let Err(why) = node.simulate(old, tx).await?
+        {
+            is = Err(format!(
+                "the handover cannot move {denom} ({why}): name the other tokens with --move"
+            ));
+        }
+    }
+    Ok(Finding::new("start", is))
+}
+
+fn handover_fee(byte_gas: u64, price: u64) -> u64 {
+    fee_for(
+        USUAL_GAS.saturating_add(byte_gas.saturating_mul(1 << 20)),
+        price,
+    )
+}
+
+pub(crate) async fn check_chain(
+    settings: &CosmosSettings,
+    rules: &Rules,
+    all: &mut Vec<Finding>,
+) -> Result<(), ChainError> {
+    let (chain, format) = (rules.chain(), Payments::of(rules.chain()));
+    let node = Node::new(&settings.remote, &chain.chain_id)?;
+    let tip = node.tip().await?;
+    all.extend(
+        node.endpoints
+            .left_out()
+            .into_iter()
+            .map(|why| Finding::new("endpoints", Err(why.into()))),
+    );
+    all.push(Finding::new("network", Ok(chain.chain_id.clone())));
+    all.push(Finding::new(
+        "latest block",
+        stale(tip).map_or(Ok(format!("block {}", tip.height)), Err),
+    ));
+
+    let (height, account) = node.account(&chain.account).await?;
+    // The results of the latest block may still be on their way to the disk.
+    let results = node
+        .endpoints
+        .first(|it| in_block(it, &chain.account, height.max(2) - 1))
+        .await;
+    let results = results.map(|_| "they are kept".into());
+    let results = results.map_err(|why| format!("{why}. Without them no payment ends, so use an endpoint that does not discard ABCI responses"));
+    all.push(Finding::new("block results", results));
+
+    let (params, n) = (node.params().await?, rules.total() as u64);
+    let limits = format!(
+        "a transaction may have {} keys, and a memo of {} bytes",
+        params.most_keys, params.memo_len
+    );
+    all.push(match () {
+        () if params.most_keys < n => Finding::new(
+            "limits",
+            Err(format!(
+                "{limits}. Nobody could spend from this account, so send it no money"
+            )),
+        ),
+        () if params.memo_len < 256 => Finding::warning(
+            "limits",
+            format!("{limits}. A payment with a longer memo would wait"),
+        ),
+        () => Finding::new("limits", Ok(limits)),
+    });
+
+    let (money, write) = (
+        node.balance(&chain.account, format.denom(None), 0).await?,
+        |it: u64| format.native().write(it.into()),
+    );
+    let (price, source) = settings.price(&node, rules).await;
+    let has = format!("{} at {}", format.native().write(money), chain.account);
+    if account.is_none() || money < fee_for(USUAL_GAS, price).into() {
+        all.push(Finding::warning(
+            "money",
+            format!(
+                "{has}, so nothing can be paid or simulated: send a small deposit, and check again"
+            ),
+        ));
+    } else {
+        all.push(Finding::new("money", Ok(has)));
+        let transfer = Transfer {
+            payee: Address::canonical(&chain.account),
+            token: None,
+            units: 1,
+            memo: String::new(),
+        };
+        let simulated = node.simulate(rules, payment(rules, &transfer)).await?;
+        all.push(Finding::new(
+            "simulation",
+            simulated.map(|gas| format!("a payment uses {gas} gas")),
+        ));
+    }
+
+    all.push(Finding::new(
+        "gas price",
+        Ok(format!(
+            "{} {}, {source}",
+            price as f64 / 1e6,
+            format.denom(None)
+        )),
+    ));
+    let (ceilings, one, handover) = (
+        settings.ceilings(rules)?,
+        fee_for(USUAL_GAS, price),
+        handover_fee(params.byte_gas, price),
+    );
+    let is = format!(
+        "a payment costs about {} and a handover {}, chain.max_fee is {} and chain.max_daily_fees is {}",
+        write(one),
+        write(handover),
+        write(ceilings.max_fee),
+        write(ceilings.max_daily_fees)
+    );
+    all.push(match () {
+        () if one > ceilings.max_fee.min(ceilings.max_daily_fees) => {
+            Finding::new("fee ceilings", Err(format!("{is}: raise those settings")))
+        }
+        () if handover > ceilings.max_fee => Finding::warning(
+            "fee ceilings",
+            format!("{is}, so handovers and replacements would wait"),
+        ),
+        () => Finding::new("fee ceilings", Ok(is)),
+    });
+    Ok(())
+}

@@ -1,0 +1,29 @@
+//! Pays decided ballots on a Cosmos SDK chain, through CometBFT's JSON-RPC.
+//!
+//! The decisions are made in `quorate-cosmos-rules`. This crate supplies their inputs.
+//!
+//! | module | job |
+//! |-|-|
+//! | `provider`, `networks` | read the configuration, and know the public networks |
+//! | `node` | ask the endpoints |
+//! | `follower` | keep the account's view current, simulate, and send in order |
+//! | `results` | find what has used a sequence |
+//! | `chain` | answer the engine and the node |
+//! | `check` | test what a payment needs |
+//! | `recovery` | empty the account without a node |
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)
+)]
+
+mod chain;
+mod check;
+mod follower;
+mod networks;
+mod node;
+mod provider;
+mod recovery;
+mod results;
+mod settings;
+
+pub use provider::CLIENT;

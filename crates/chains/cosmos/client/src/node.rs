@@ -1,0 +1,429 @@
+//! Asks the endpoints of a chain. CometBFT's `abci_query` carries the SDK's gRPC queries.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use prost::Message;
+use quorate_chain::rpc::{Endpoints, RpcError, Server};
+use quorate_chain::{ChainError, Remote};
+use quorate_cosmos_rules::Transaction;
+use quorate_cosmos_rules::sdk::{List, One, Two, one, two};
+use quorate_protocol::Rules;
+use quorate_protocol::wire::CosmosCoin;
+use serde_json::{Value, json};
+
+/// An endpoint may be so many blocks behind another.
+const LAG: u64 = 5;
+
+/// The SDK's codes for a low fee, a transaction that the mempool has, an account that does not
+/// exist, and a wrong sequence.
+const LOW_FEE: u64 = 13;
+const IN_MEMPOOL: u64 = 19;
+const NOT_FOUND: i64 = 22;
+const WRONG_SEQUENCE: u64 = 32;
+
+/// Our own code for a simulation that the account's other transactions keep overtaking.
+pub(crate) const CHANGING: i64 = -1;
+
+/// The parameters of the auth module.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Params {
+    #[prost(uint64, tag = 1)]
+    pub(crate) memo_len: u64,
+    #[prost(uint64, tag = 2)]
+    pub(crate) most_keys: u64,
+    #[prost(uint64, tag = 3)]
+    pub(crate) byte_gas: u64,
+}
+
+#[derive(Message)]
+struct GasInfo {
+    #[prost(uint64, tag = 2)]
+    used: u64,
+}
+
+#[derive(Message)]
+struct SendEnabled {
+    #[prost(bool, tag = 2)]
+    enabled: bool,
+}
+
+/// `BaseAccount`.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct BaseAccount {
+    #[prost(string, tag = 1)]
+    address: String,
+    #[prost(uint64, tag = 3)]
+    pub(crate) number: u64,
+    #[prost(uint64, tag = 4)]
+    pub(crate) sequence: u64,
+}
+
+/// The latest block.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Tip {
+    pub(crate) height: u64,
+    pub(crate) time_ms: u64,
+}
+
+/// What a mempool says to a transaction.
+pub(crate) enum Admission {
+    /// It has this transaction or a rival, or the sequence is used already.
+    Held,
+    Underpriced,
+    /// An earlier sequence is missing.
+    Early,
+    Refused(String),
+}
+
+pub(crate) struct Node {
+    pub(crate) endpoints: Endpoints,
+    chain_id: String,
+    /// The sequence that the last simulation needed.
+    simulated: AtomicU64,
+}
+
+/// CometBFT writes numbers of 64 bits as strings.
+pub(crate) fn number(value: &Value) -> Option<u64> {
+    value.as_str()?.parse().ok()
+}
+
+pub(crate) fn bytes(value: &Value) -> Option<Vec<u8>> {
+    STANDARD.decode(value.as_str().unwrap_or_default()).ok()
+}
+
+fn time_ms(value: &Value) -> Option<u64> {
+    let (day, time) = value.as_str()?.split_once('T')?;
+    let seconds = time
+        .get(..8)?
+        .split(':')
+        .try_fold(0, |sum, it| Some(sum * 60 + it.parse::<u64>().ok()?))?;
+    Some(quorate_date::read_day(day)? + seconds * 1_000)
+}
+
+/// Decodes the message in field 1.
+fn inner<M: Message + Default>(bytes: &[u8]) -> Option<M> {
+    M::decode(&*One::decode(bytes).ok()?.value).ok()
+}
+
+/// Every kind of account has its base account in field 1, at some depth. Anybody can create a
+/// vesting account at an unused address.
+fn account_in(any: &[u8]) -> Option<BaseAccount> {
+    let Two {
+        first: kind,
+        second: mut bytes,
+    } = Two::decode(any).ok()?;
+    let depth = match () {
+        () if kind.ends_with(b".BaseAccount") => 0,
+        () if kind.windows(7).any(|it| it == b"vesting") => 2,
+        () => 1,
+    };
+    for _ in 0..depth {
+        bytes = One::decode(&*bytes).ok()?.value;
+    }
+    BaseAccount::decode(&*bytes).ok()
+}
+
+/// An amount beyond 128 bits counts as the largest one.
+fn units(coin: &CosmosCoin) -> Option<u128> {
+    let is_number = coin.amount.bytes().all(|it| it.is_ascii_digit()) && !coin.amount.is_empty();
+    is_number.then(|| coin.amount.parse().unwrap_or(u128::MAX))
+}
+
+/// The first number after "expected" in the SDK's message about a wrong sequence.
+fn expected_in(log: &str) -> Option<u64> {
+    let rest = log.split_once("sequence mismatch, expected ")?.1;
+    rest.split(',').next()?.parse().ok()
+}
+
+/// Runs a query at a height, where 0 is the latest. Returns the height too.
+async fn query<T>(
+    server: &Server,
+    (path, data): (&str, &[u8]),
+    height: u64,
+    read: impl FnOnce(&[u8]) -> Option<T>,
+) -> Result<(u64, Result<T, RpcError>), RpcError> {
+    let params = json!({ "path": format!("/cosmos.{path}"), "data": hex::encode(data), "height": height.to_string() });
+    let read = |it: Value| {
+        let it = &it["response"];
+        let answer = match it["code"].as_i64()? {
+            0 => Ok(read(&bytes(&it["value"])?)?),
+            code => Err(RpcError::Refused(code, server.quoted(it["log"].as_str()?))),
+        };
+        Some((number(&it["height"])?, answer))
+    };
+    server.call("abci_query", params, read).await
+}
+
+/// The account at a height, if it exists, and that height.
+pub(crate) async fn account_at(
+    server: &Server,
+    address: &str,
+    height: u64,
+) -> Result<(u64, Option<BaseAccount>), RpcError> {
+    let read = |it: &[u8]| account_in(&One::decode(it).ok()?.value);
+    match query(
+        server,
+        ("auth.v1beta1.Query/Account", &one(address)),
+        height,
+        read,
+    )
+    .await?
+    {
+        (height, Err(RpcError::Refused(NOT_FOUND, _))) => Ok((height, None)),
+        (height, account) => Ok((height, Some(account?))),
+    }
+}
+
+/// Offers a transaction to one endpoint's mempool.
+pub(crate) async fn broadcast(
+    server: &Server,
+    raw: &[u8],
+    sequence: u64,
+) -> Result<Admission, RpcError> {
+    let read = |it: Value| {
+        let (log, is_sdk) = (
+            it["log"].as_str().unwrap_or_default(),
+            it["codespace"] == "sdk",
+        );
+        Some(match it["code"].as_u64()? {
+            0 => Admission::Held,
+            IN_MEMPOOL if is_sdk => Admission::Held,
+            LOW_FEE if is_sdk => Admission::Underpriced,
+            WRONG_SEQUENCE if is_sdk && expected_in(log) > Some(sequence) => Admission::Held,
+            WRONG_SEQUENCE if is_sdk => Admission::Early,
+            code => Admission::Refused(format!("code {code}: {}", server.quoted(log))),
+        })
+    };
+    match server
+        .call(
+            "broadcast_tx_sync",
+            json!({ "tx": STANDARD.encode(raw) }),
+            read,
+        )
+        .await
+    {
+        Err(RpcError::Refused(_, why)) if why.contains("already exists in cache") => {
+            Ok(Admission::Held)
+        }
+        Err(RpcError::Refused(_, why)) => Ok(Admission::Refused(why)),
+        other => other,
+    }
+}
+
+impl Node {
+    pub(crate) fn new(remote: &Remote, chain_id: &str) -> Result<Self, ChainError> {
+        let endpoints = Endpoints::new(remote)?;
+        Ok(Self {
+            endpoints,
+            chain_id: chain_id.into(),
+            simulated: 0.into(),
+        })
+    }
+
+    pub(crate) async fn connect(remote: &Remote, chain_id: &str) -> Result<Self, ChainError> {
+        let node = Self::new(remote, chain_id)?;
+        node.tip().await?;
+        Ok(node)
+    }
+
+    /// Checks every endpoint's network and height.
+    pub(crate) async fn tip(&self) -> Result<Tip, RpcError> {
+        let chosen = self.endpoints.choose(LAG, |server| async move {
+            let read = |it: Value| {
+                let sync = &it["sync_info"];
+                let tip = (
+                    number(&sync["latest_block_height"])?,
+                    time_ms(&sync["latest_block_time"])?,
+                );
+                Some((
+                    it["node_info"]["network"].as_str()?.to_owned(),
+                    sync["catching_up"] == true,
+                    tip,
+                ))
+            };
+            let (network, is_catching_up, tip) = server.call("status", json!({}), read).await?;
+            server.check_network(&network, &self.chain_id)?;
+            match is_catching_up || tip.0 == 0 {
+                true => {
+                    Err(server.unreachable(format!("it is still catching up, at block {}", tip.0)))
+                }
+                false => Ok(tip),
+            }
+        });
+        chosen
+            .await
+            .map(|(height, time_ms)| Tip { height, time_ms })
+    }
+
+    async fn ask<T>(
+        &self,
+        path: &str,
+        data: &[u8],
+        height: u64,
+        read: fn(&[u8]) -> Option<T>,
+    ) -> Result<T, RpcError> {
+        self.endpoints
+            .first(|server| async move { query(server, (path, data), height, read).await?.1 })
+            .await
+    }
+
+    /// The account in the latest block, and that block's height.
+    pub(crate) async fn account(
+        &self,
+        address: &str,
+    ) -> Result<(u64, Option<BaseAccount>), RpcError> {
+        self.endpoints
+            .first(|server| account_at(server, address, 0))
+            .await
+    }
+
+    /// What an address can spend at a height, where 0 is the latest.
+    pub(crate) async fn balance(
+        &self,
+        address: &str,
+        denom: &str,
+        height: u64,
+    ) -> Result<u128, RpcError> {
+        let path = "bank.v1beta1.Query/SpendableBalanceByDenom";
+        self.ask(path, &two(address, denom), height, |it| units(&inner(it)?))
+            .await
+    }
+
+    /// The first hundred denominations that an address holds.
+    pub(crate) async fn denoms(&self, address: &str) -> Result<Vec<String>, RpcError> {
+        let read = |it: &[u8]| {
+            List::decode(it)
+                .ok()?
+                .items
+                .iter()
+                .map(|it| Some(CosmosCoin::decode(&**it).ok()?.denom))
+                .collect()
+        };
+        self.ask("bank.v1beta1.Query/AllBalances", &one(address), 0, read)
+            .await
+    }
+
+    pub(crate) async fn supply(&self, denom: &str) -> Result<u128, RpcError> {
+        self.ask("bank.v1beta1.Query/SupplyOf", &one(denom), 0, |it| {
+            units(&inner(it)?)
+        })
+        .await
+    }
+
+    pub(crate) async fn prefix(&self) -> Result<String, RpcError> {
+        let read = |it: &[u8]| String::from_utf8(One::decode(it).ok()?.value).ok();
+        self.ask("auth.v1beta1.Query/Bech32Prefix", &[], 0, read)
+            .await
+    }
+
+    pub(crate) async fn params(&self) -> Result<Params, RpcError> {
+        self.ask("auth.v1beta1.Query/Params", &[], 0, inner).await
+    }
+
+    /// The addresses that belong to the chain's own modules.
+    pub(crate) async fn modules(&self) -> Result<BTreeSet<String>, RpcError> {
+        let read = |it: &[u8]| {
+            Some(
+                List::decode(it)
+                    .ok()?
+                    .items
+                    .iter()
+                    .filter_map(|it| Some(account_in(it)?.address))
+                    .collect(),
+            )
+        };
+        self.ask("auth.v1beta1.Query/ModuleAccounts", &[], 0, read)
+            .await
+    }
+
+    /// Whether the bank module has disabled transfers of a denomination.
+    pub(crate) async fn is_frozen(&self, denom: &str) -> Result<bool, RpcError> {
+        let read = |it: &[u8]| {
+            Some(
+                List::decode(it)
+                    .ok()?
+                    .items
+                    .iter()
+                    .any(|it| SendEnabled::decode(&**it).is_ok_and(|it| !it.enabled)),
+            )
+        };
+        self.ask("bank.v1beta1.Query/SendEnabled", &one(denom), 0, read)
+            .await
+    }
+
+    /// The price of a million gas that the endpoint's operator demands, if it says so.
+    pub(crate) async fn price(&self, denom: &str) -> Option<u64> {
+        let read = |it: &[u8]| String::from_utf8(One::decode(it).ok()?.value).ok();
+        let all = self
+            .ask("base.node.v1beta1.Service/Config", &[], 0, read)
+            .await
+            .ok()?;
+        all.split(',')
+            .find_map(|it| read_price(it.strip_suffix(denom)?))
+    }
+
+    /// The gas that a transaction uses, or why it fails.
+    pub(crate) async fn simulate(
+        &self,
+        rules: &Rules,
+        mut tx: Transaction,
+    ) -> Result<Result<u64, String>, RpcError> {
+        // A simulation needs the sequence after those in the mempool, which only its error reveals.
+        for _ in 0..8 {
+            tx.sequence = self.simulated.load(Relaxed);
+            let data = two([], tx.unsigned(rules).unwrap_or_default());
+            let (asked, read) = (("tx.v1beta1.Service/Simulate", &*data), |it: &[u8]| {
+                Some(inner::<GasInfo>(it)?.used)
+            });
+            match self
+                .endpoints
+                .first(|server| query(server, asked, 0, read))
+                .await?
+                .1
+            {
+                Ok(gas) => return Ok(Ok(gas)),
+                Err(why) => match expected_in(&why.to_string()) {
+                    Some(sequence) => self.simulated.store(sequence, Relaxed),
+                    None => return Ok(Err(cause_of(&why.to_string()))),
+                },
+            }
+        }
+        Err(RpcError::Refused(
+            CHANGING,
+            "the account's sequence keeps changing during the simulation".into(),
+        ))
+    }
+
+    pub(crate) async fn block_time_ms(&self, height: u64) -> Result<u64, RpcError> {
+        let read = |it: Value| time_ms(&it["header"]["time"]);
+        self.endpoints
+            .first(|server| server.call("header", json!({ "height": height.to_string() }), read))
+            .await
+    }
+}
+
+/// Removes the layers that gRPC and the SDK wrap around the cause of a failure.
+fn cause_of(log: &str) -> String {
+    let log = log
+        .rsplit_once("message index: 0: ")
+        .or(log.rsplit_once("desc = "))
+        .map_or(log, |it| it.1);
+    let end = [" [", " with gas used"]
+        .iter()
+        .filter_map(|it| log.find(it))
+        .min();
+    log[..end.unwrap_or(log.len())].into()
+}
+
+/// Reads the price of one gas, and returns that of a million.
+pub(crate) fn read_price(text: &str) -> Option<u64> {
+    let price = text
+        .trim()
+        .parse::<f64>()
+        .ok()
+        .filter(|it| (1e-6..1e12).contains(it))?;
+    Some((price * 1e6).round() as u64)
+}

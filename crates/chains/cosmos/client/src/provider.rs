@@ -1,0 +1,104 @@
+//! Declares the settings for Cosmos, and connects them to the node and the commands.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use quorate_chain::recovery::Recovery;
+use quorate_chain::{
+    Chain, ChainClient, ChainError, ChainProvider, Finding, KeySources, Remote, Setup, check_keys,
+};
+use quorate_protocol::Rules;
+use quorate_protocol::wire::ChainTarget;
+use quorate_settings::{ConfigError, Key, Kind};
+
+use crate::chain::Cosmos;
+use crate::node::Node;
+use crate::recovery::BankRecovery;
+use crate::settings::CosmosSettings;
+use crate::{check, networks};
+
+const KEYS: &[Key] = &Remote::keys_with::<16>(&[
+    Key::text("chain.max_fee"),
+    Key::text("chain.max_daily_fees"),
+    Key::new("chain.poll_ms", Kind::Number(50, 60_000)),
+    Key::text("chain.gas_price"),
+    Key::new("chain.pad_gas", Kind::Flag).or("false"),
+]);
+
+/// The entry of Cosmos in the registry.
+pub const CLIENT: ChainClient = ChainClient {
+    keys: KEYS,
+    payer_keys: &[],
+    purpose: "is for payments on Cosmos",
+    advice: Some("On Cosmos, keys.chain_key_path signs payments and the account pays its own fees"),
+    read: |settings| {
+        let remote = Remote::read(settings)?;
+        Ok(Arc::new(CosmosSettings {
+            remote,
+            ..settings.section(KEYS, "chain")?
+        }))
+    },
+};
+
+#[async_trait]
+impl ChainProvider for CosmosSettings {
+    fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError> {
+        check_keys(setup.rules, setup.node_id, setup.approver.as_ref(), None)?;
+        let runtime = tokio::runtime::Handle::try_current();
+        let runtime = runtime.map_err(|error| ChainError::Unavailable(error.to_string()))?;
+        Ok(Arc::new(runtime.block_on(Cosmos::open(self, setup))?))
+    }
+
+    fn rehearse(&self, _: bool) -> Result<(), ChainError> {
+        Node::new(&self.remote, "").map(drop)
+    }
+
+    fn keys(&self) -> KeySources<'_> {
+        KeySources {
+            approver: self.remote.chain_key.as_ref(),
+            ..KeySources::default()
+        }
+    }
+
+    fn check_complete(&self, rules: &Rules) -> Result<(), ConfigError> {
+        self.remote.check_for_attempts(rules)
+    }
+
+    async fn check(&self, setup: Setup<'_>) -> Result<Vec<Finding>, ChainError> {
+        let mut all = Vec::new();
+        if let Err(error) = check::check_chain(self, setup.rules, &mut all).await {
+            all.push(Finding::new("endpoints", Err(error.to_string())));
+        }
+        all.push(Finding::of_chain_key(&self.remote, &setup).await);
+        Ok(all)
+    }
+
+    async fn check_start(&self, proposed: &Rules) -> Result<Finding, ChainError> {
+        check::check_start(self, proposed).await
+    }
+
+    async fn target(
+        &self,
+        network: &str,
+        fee_asset: Option<&str>,
+    ) -> Result<ChainTarget, ChainError> {
+        networks::target(&self.remote, network, fee_asset).await
+    }
+
+    async fn start_number(&self, draft: &Rules) -> Result<u64, ChainError> {
+        let (_, account) = self
+            .connect(draft)
+            .await?
+            .account(&draft.chain().account)
+            .await?;
+        Ok(account.map_or(0, |it| it.sequence))
+    }
+
+    fn recovery(&self) -> Option<Box<dyn Recovery + '_>> {
+        Some(Box::new(BankRecovery(self)))
+    }
+
+    fn explorer_url(&self) -> Option<String> {
+        self.remote.explorer_url.clone()
+    }
+}

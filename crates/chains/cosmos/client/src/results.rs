@@ -1,0 +1,129 @@
+//! Finds the transaction that has used a sequence. Nothing is ever concluded from an absence.
+
+use std::collections::BTreeMap;
+
+use quorate_chain::rpc::{RpcError, Server};
+use quorate_cosmos_rules::tag_in;
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+
+use crate::node::{account_at, bytes, number};
+
+/// A transaction of the account in a block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Used {
+    pub(crate) tag: u64,
+    pub(crate) hash: [u8; 32],
+    pub(crate) height: u64,
+    pub(crate) has_succeeded: bool,
+}
+
+/// Transactions by their sequence.
+pub(crate) type Found = BTreeMap<u64, Used>;
+
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+/// The sequence that a transaction has used. The event exists only if its signatures were valid.
+/// The events of messages have an index, and are ignored because a contract could choose them.
+fn sequence_in(result: &Value, account: &str) -> Option<u64> {
+    let is_own = |it: &&Value| {
+        it["type"] == "tx" && items(&it["attributes"]).all(|it| it["key"] != "msg_index")
+    };
+    let attributes = items(&result["events"])
+        .filter(is_own)
+        .flat_map(|it| items(&it["attributes"]));
+    let mut values = attributes
+        .filter(|it| it["key"] == "acc_seq")
+        .filter_map(|it| it["value"].as_str());
+    values.find_map(|it| it.strip_prefix(account)?.strip_prefix('/')?.parse().ok())
+}
+
+fn used(raw: &Value, code: u64, height: u64) -> Option<Used> {
+    let raw = bytes(raw).filter(|it| !it.is_empty())?;
+    Some(Used {
+        tag: tag_in(&raw)?,
+        hash: Sha256::digest(&raw).into(),
+        height,
+        has_succeeded: code == 0,
+    })
+}
+
+/// The account's transactions in one block.
+pub(crate) async fn in_block(
+    server: &Server,
+    account: &str,
+    height: u64,
+) -> Result<Found, RpcError> {
+    let params = || json!({ "height": height.to_string() });
+    let read = |it: Value| {
+        let all = items(&it["txs_results"]).enumerate();
+        let own =
+            all.filter_map(|(at, it)| Some((at, sequence_in(it, account)?, it["code"].as_u64())));
+        own.map(|(at, sequence, code)| Some((at, sequence, code?)))
+            .collect::<Option<Vec<_>>>()
+    };
+    let own = server.call("block_results", params(), read).await?;
+    if own.is_empty() {
+        return Ok(Found::new());
+    }
+    let read = |it: Value| {
+        let txs = &it["block"]["data"]["txs"];
+        own.iter()
+            .map(|(at, sequence, code)| Some((*sequence, used(&txs[at], *code, height)?)))
+            .collect()
+    };
+    server.call("block", params(), read).await
+}
+
+/// Asks the index, which an endpoint need not have.
+async fn search(server: &Server, account: &str, sequence: u64) -> Option<Used> {
+    let read = |it: Value| {
+        let hit = items(&it["txs"])
+            .find(|it| sequence_in(&it["tx_result"], account) == Some(sequence))?;
+        used(
+            &hit["tx"],
+            hit["tx_result"]["code"].as_u64()?,
+            number(&hit["height"])?,
+        )
+    };
+    let params = json!({ "query": format!("tx.acc_seq='{account}/{sequence}'") });
+    server.call("tx_search", params, read).await.ok()
+}
+
+/// Finds a sequence that was used between two heights, and whatever shares its block.
+pub(crate) async fn find(
+    server: &Server,
+    account: &str,
+    sequence: u64,
+    (mut low, mut high): (u64, u64),
+) -> Result<Found, RpcError> {
+    let hit = match low < high {
+        true => search(server, account, sequence).await,
+        false => None,
+    };
+    if let Some(it) = hit {
+        (low, high) = (it.height, it.height);
+    }
+    while low < high {
+        let middle = low.midpoint(high);
+        match account_at(server, account, middle).await {
+            Ok((_, Some(it))) if it.sequence > sequence => high = middle,
+            // A pruned height counts as too early. The block's own events confirm the answer.
+            Ok(_) | Err(RpcError::Refused(..)) => low = middle + 1,
+            Err(error) => return Err(error),
+        }
+    }
+    let why = match in_block(server, account, high).await {
+        Ok(found) if found.contains_key(&sequence) => return Ok(found),
+        Ok(_) => server.unreachable("it has pruned the block"),
+        Err(error) => error,
+    };
+    // The results of a block can be too large to read, or can be discarded.
+    let hit = match hit {
+        None => search(server, account, sequence).await,
+        known => known,
+    };
+    hit.map(|it| Found::from([(sequence, it)])).ok_or(why)
+}

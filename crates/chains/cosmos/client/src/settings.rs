@@ -1,0 +1,60 @@
+//! Holds the values of the settings for Cosmos.
+
+use quorate_chain::{ChainError, Remote};
+use quorate_cosmos_rules::Payments;
+use quorate_protocol::Rules;
+use quorate_protocol::attempt::Ceilings;
+use quorate_settings::de;
+use serde::{Deserialize, Deserializer};
+
+use crate::networks;
+use crate::node::{Node, read_price};
+
+/// The price of a million gas if nothing says another.
+const USUAL_PRICE: u64 = 5_000;
+
+/// The settings of a node whose cluster pays on a Cosmos SDK chain.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct CosmosSettings {
+    #[serde(skip)]
+    pub(crate) remote: Remote,
+    pub(crate) poll_ms: Option<u64>,
+    /// The operator's own price of a million gas.
+    #[serde(default, deserialize_with = "price")]
+    pub(crate) gas_price: Option<u64>,
+    pub(crate) pad_gas: bool,
+}
+
+fn price<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
+    de::checked(from, |text| {
+        read_price(text)
+            .map(Some)
+            .ok_or("must be the price of one gas in the smallest unit, as in \"0.025\"")
+    })
+}
+
+impl CosmosSettings {
+    pub(crate) fn ceilings(&self, rules: &Rules) -> Result<Ceilings, ChainError> {
+        Ok(self.remote.ceilings(rules, [5_000, 100_000])?)
+    }
+
+    /// The usual price of a million gas, and where it comes from.
+    pub(crate) async fn price(&self, node: &Node, rules: &Rules) -> (u64, &'static str) {
+        if let Some(price) = self.gas_price {
+            return (price, "from chain.gas_price");
+        }
+        let asked = node.price(Payments::of(rules.chain()).denom(None)).await;
+        match (asked, networks::least_price(&rules.chain().chain_id)) {
+            (Some(price), known) if Some(price) > known => (price, "as the endpoint demands"),
+            (_, Some(price)) => (price, "which is usual on this network"),
+            _ => (
+                USUAL_PRICE,
+                "which is a guess: set chain.gas_price if payments are slow to start",
+            ),
+        }
+    }
+
+    pub(crate) async fn connect(&self, rules: &Rules) -> Result<Node, ChainError> {
+        Node::connect(&self.remote, &rules.chain().chain_id).await
+    }
+}

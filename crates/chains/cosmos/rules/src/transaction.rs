@@ -1,0 +1,221 @@
+//! Builds the transaction of an attempt, and encodes it for signing and for sending.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use quorate_protocol::attempt::{Item, Task, Work};
+use quorate_protocol::multisig::{Order, start_number};
+use quorate_protocol::wire::{CosmosAttempt, CosmosCoin};
+use quorate_protocol::{NodeId, Rules};
+use sha2::{Digest as _, Sha256};
+
+use crate::account::Account;
+use crate::payments::{Payments, units_in};
+use crate::sdk::{Fee, MsgSend, One, TxBody, TxRaw, two};
+
+/// Every tag has this bit, which makes it a height that no chain reaches. JavaScript can still hold
+/// such a number exactly.
+const TAGGED: u64 = 1 << 52;
+const CANCELS: u64 = 1 << 51;
+
+/// The sequence of a nonce under the current starting point.
+pub fn sequence_of(work: &Work, nonce: u64) -> Option<u64> {
+    start_number(&work.rules.chain().start)?.checked_add(nonce.checked_sub(work.start_nonce)?)
+}
+
+/// One `MsgSend` from the account.
+#[derive(Clone, PartialEq, Message)]
+pub struct Transaction {
+    /// The recipient.
+    #[prost(string, tag = 1)]
+    pub to: String,
+    /// What it gets, sorted by denomination.
+    #[prost(message, repeated, tag = 2)]
+    pub coins: Vec<CosmosCoin>,
+    /// The memo.
+    #[prost(string, tag = 3)]
+    pub memo: String,
+    /// The `timeout_height`, from [`tag_of`].
+    #[prost(uint64, tag = 4)]
+    pub tag: u64,
+    /// The number that the chain has given the account.
+    #[prost(uint64, tag = 5)]
+    pub account_number: u64,
+    /// The account's sequence.
+    #[prost(uint64, tag = 6)]
+    pub sequence: u64,
+    /// The gas limit.
+    #[prost(uint64, tag = 7)]
+    pub gas: u64,
+    /// The total fee in the native asset.
+    #[prost(uint64, tag = 8)]
+    pub fee: u64,
+}
+
+/// An amount of a denomination.
+pub fn coin(denom: &str, units: u128) -> CosmosCoin {
+    let (denom, amount) = (denom.to_owned(), units.to_string());
+    CosmosCoin { denom, amount }
+}
+
+/// The signed number that tells equal payments apart. A transaction's hash cannot, because anybody
+/// can encode the same signed content in another way.
+pub fn tag_of(payload: &[u8], cancels: bool) -> u64 {
+    let hash = blake3::derive_key("quorate.cosmos.tag.v1", payload);
+    let bits = hash[..8]
+        .iter()
+        .fold(0, |all, it| all << 8 | u64::from(*it));
+    TAGGED | if cancels { CANCELS } else { 0 } | bits & (CANCELS - 1)
+}
+
+/// Whether a tag is that of a cancellation.
+pub fn is_cancellation(tag: u64) -> bool {
+    tag & CANCELS > 0
+}
+
+/// The tag of any transaction in a block.
+pub fn tag_in(raw: &[u8]) -> Option<u64> {
+    let body = TxBody::decode(&*One::decode(raw).ok()?.value);
+    Some(body.ok()?.timeout_height)
+}
+
+fn coins_json(coins: &[CosmosCoin]) -> String {
+    let all = coins
+        .iter()
+        .map(|it| format!(r#"{{"amount":"{}","denom":"{}"}}"#, it.amount, it.denom));
+    Vec::from_iter(all).join(",")
+}
+
+impl Transaction {
+    /// The transaction for a nonce. An error is a human-readable reason.
+    pub fn of(
+        work: &Work,
+        nonce: u64,
+        item: &Item,
+        parameters: CosmosAttempt,
+    ) -> Result<Self, String> {
+        let (chain, cancels) = (work.rules.chain(), item.task == Task::Cancel);
+        let format = Payments::of(chain);
+        let CosmosAttempt {
+            account_number,
+            gas,
+            fee,
+            coins,
+            ..
+        } = parameters;
+        if parameters.cancels != cancels || gas == 0 || fee == 0 {
+            return Err("an attempt needs gas and a fee, and must say whether it cancels".into());
+        }
+        let (to, coins, memo) =
+            match Order::read(&item.payload).ok_or("the payload cannot be read")? {
+                // The chain has no empty transaction, so the account sends itself one unit.
+                _ if cancels && coins.is_empty() => (
+                    chain.account.clone(),
+                    vec![coin(format.denom(None), 1)],
+                    String::new(),
+                ),
+                Order::Pay { value, .. } if coins.is_empty() => {
+                    let it = format.transfer(&value)?;
+                    (
+                        it.payee.to_string(),
+                        vec![coin(format.denom(it.token.as_ref()), it.units)],
+                        it.memo,
+                    )
+                }
+                Order::HandOver { to, assets }
+                    if !cancels
+                        && !coins.is_empty()
+                        && coins.is_sorted_by(|one, next| one.denom < next.denom)
+                        && coins.iter().all(|it| {
+                            assets.contains(&it.denom) && units_in(&it.amount).is_some()
+                        }) =>
+                {
+                    (to, coins, String::new())
+                }
+                _ => {
+                    return Err(
+                        "only a handover names amounts, which must be of its own assets".into(),
+                    );
+                }
+            };
+        let sequence = sequence_of(work, nonce).ok_or("the nonce has no sequence")?;
+        let tag = tag_of(&item.payload, cancels);
+        Ok(Self {
+            to,
+            coins,
+            memo,
+            tag,
+            account_number,
+            sequence,
+            gas,
+            fee,
+        })
+    }
+
+    fn fee_coins(&self, rules: &Rules) -> Vec<CosmosCoin> {
+        vec![coin(
+            Payments::of(rules.chain()).denom(None),
+            self.fee.into(),
+        )]
+    }
+
+    /// The Amino JSON that members sign. Only the memo can have characters that need escaping.
+    pub fn sign_doc(&self, rules: &Rules) -> String {
+        let Self {
+            to,
+            tag,
+            account_number,
+            sequence,
+            gas,
+            ..
+        } = self;
+        let (chain_id, from) = (&rules.chain().chain_id, &rules.chain().account);
+        let (fee, coins) = (coins_json(&self.fee_coins(rules)), coins_json(&self.coins));
+        let escape = |it| match it {
+            '"' | '\\' => format!("\\{it}"),
+            '&' | '<' | '>' => format!("\\u{:04x}", u32::from(it)),
+            _ => it.to_string(),
+        };
+        let memo = String::from_iter(self.memo.chars().map(escape));
+        let send = format!(r#"{{"amount":[{coins}],"from_address":"{from}","to_address":"{to}"}}"#);
+        format!(
+            r#"{{"account_number":"{account_number}","chain_id":"{chain_id}","fee":{{"amount":[{fee}],"gas":"{gas}"}},"memo":"{memo}","msgs":[{{"type":"cosmos-sdk/MsgSend","value":{send}}}],"sequence":"{sequence}","timeout_height":"{tag}"}}"#
+        )
+    }
+
+    /// The hash that a chain key signs.
+    pub fn digest(&self, rules: &Rules) -> [u8; 32] {
+        Sha256::digest(self.sign_doc(rules)).into()
+    }
+
+    /// The bytes to send, if at least t members have signed.
+    pub fn signed(&self, rules: &Rules, signatures: &BTreeMap<NodeId, Vec<u8>>) -> Option<Vec<u8>> {
+        let (signer, signature) = Account::of(rules)?.witness(self.sequence, signatures)?;
+        let send = MsgSend {
+            from: rules.chain().account.clone(),
+            to: self.to.clone(),
+            amount: self.coins.clone(),
+        };
+        let body = TxBody {
+            messages: vec![two("/cosmos.bank.v1beta1.MsgSend", send.encode_to_vec())],
+            memo: self.memo.clone().into(),
+            timeout_height: self.tag,
+        };
+        let fee = Fee {
+            amount: self.fee_coins(rules),
+            gas_limit: self.gas,
+        };
+        let raw = TxRaw {
+            body: body.encode_to_vec(),
+            auth_info: two(signer, fee.encode_to_vec()),
+            signature,
+        };
+        Some(raw.encode_to_vec())
+    }
+
+    /// The bytes for a simulation, which counts the gas for signatures but does not verify them.
+    pub fn unsigned(&self, rules: &Rules) -> Option<Vec<u8>> {
+        let blanks = rules.members().map(|it| (it.node_id.clone(), vec![0; 64]));
+        self.signed(rules, &blanks.collect())
+    }
+}

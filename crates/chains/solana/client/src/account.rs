@@ -1,0 +1,217 @@
+//! Creates the multisig and the marker mint, and verifies what somebody has created.
+
+use quorate_chain::rpc::RpcError;
+use quorate_chain::{ChainError, Finding};
+use quorate_protocol::Rules;
+use quorate_signer::AccountKey;
+use quorate_solana_rules::steps::{self, MINT_BYTES, MULTISIG_BYTES};
+use quorate_solana_rules::{Account, Payment, Pubkey, Stored, TOKEN, WRAPPED_SOL};
+
+use crate::node::{Commitment, Node, key_of};
+
+pub(crate) fn account_of(rules: &Rules) -> Result<&Account, RpcError> {
+    Account::of(rules)
+        .ok_or_else(|| RpcError::Unreachable("the rules name no Solana account".into()))
+}
+
+/// Why the account cannot pay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    Missing,
+    OtherKeys,
+    OtherAuthority,
+    /// Markers exist that the replicated log does not explain.
+    Used,
+}
+
+impl Fault {
+    pub(crate) fn advice(self) -> String {
+        let what = match self {
+            Self::Missing => return "the account does not exist yet, or is not final: one trustee runs `quorate chain create`. Send no money until then".into(),
+            Self::OtherKeys => "the multisig does not have the keys and the threshold of the rules",
+            Self::OtherAuthority => "the multisig does not control the marker mint",
+            Self::Used => "the marker mint has markers that this node's log does not explain",
+        };
+        format!(
+            "{what}: send no money, and follow \"When the account is wrong\" in docs/chains/solana.md"
+        )
+    }
+}
+
+/// Judges the multisig and the marker mint. A handover may have given the mint to the `successor`.
+pub(crate) fn fault_of(
+    account: &Account,
+    [multisig, mint]: [&Stored; 2],
+    successor: Option<Pubkey>,
+    is_new: bool,
+) -> Option<Fault> {
+    Some(match mint.marker_mint() {
+        _ if multisig.data.is_empty() || mint.data.is_empty() => Fault::Missing,
+        _ if !multisig.is_multisig(account) => Fault::OtherKeys,
+        Some((1.., _)) if is_new => Fault::Used,
+        Some((_, authority)) if [Some(account.address), successor].contains(&Some(authority)) => {
+            return None;
+        }
+        _ => Fault::OtherAuthority,
+    })
+}
+
+/// Verifies the final state of an account. Before a handover, the marker mint belongs to the previous one.
+pub(crate) async fn verify(
+    node: &Node,
+    rules: &Rules,
+    is_proposed: bool,
+) -> Result<Finding, ChainError> {
+    let (account, (_, mint), founder) = (
+        account_of(rules)?,
+        Account::marker_mint(rules),
+        Account::founder(rules),
+    );
+    let [multisig, stored] = node
+        .these([account.address, mint], Commitment::Finalized(0))
+        .await?;
+    let holder = rules
+        .previous()
+        .filter(|_| is_proposed)
+        .and_then(|it| Account::of(it));
+    // The token accounts of an earlier multisig have a later one as their delegate, with removed keys.
+    let mut earlier = rules.previous().into_iter().flat_map(Rules::history);
+    if is_proposed && earlier.any(|it| it.chain().account == rules.chain().account) {
+        return Ok(Finding::new(
+            "account",
+            Err("these rules return to the multisig of an earlier epoch".into()),
+        ));
+    }
+    let is_new = is_proposed && founder.epoch() == rules.epoch();
+    if let Some(fault) = fault_of(
+        account,
+        [&multisig, &stored],
+        holder.map(|it| it.address).filter(|_| !is_new),
+        is_new,
+    ) {
+        return Ok(Finding::new("account", Err(fault.advice())));
+    }
+    // Whoever controlled the mint first could have frozen markers. The history of a mint that has
+    // made a thousand payments is too long to read, and was checked when it was new.
+    let (history, is_complete) = node.history(mint).await?;
+    // Anybody can make the history of an unused mint that long.
+    let has_paid = !is_new && matches!(stored.marker_mint(), Some((1.., _)));
+    let (data, mut is_proven) = (
+        steps::mint_data(account_of(founder)?.address),
+        !is_complete && has_paid,
+    );
+    for it in history.iter().take(20) {
+        is_proven = is_proven || node.has_called(&it.signature, (TOKEN, mint), &data).await?;
+    }
+    let why = "the endpoint does not show that the multisig has controlled the marker mint since its \
+               creation. Check with an endpoint that has the full history, and send no money if that fails too";
+    Ok(match (is_proven, stored.marker_mint()) {
+        (true, _) => Finding::new(
+            "account",
+            Ok(format!(
+                "{} has the trustees' keys, and can take deposits",
+                account.address
+            )),
+        ),
+        (false, Some((1.., _))) => Finding::warning(
+            "account",
+            format!("{} has the trustees' keys, but {why}", account.address),
+        ),
+        (false, _) => Finding::new("account", Err(why.into())),
+    })
+}
+
+/// Why the handover to these rules could not move one of its tokens.
+pub(crate) async fn unmovable(node: &Node, rules: &Rules) -> Result<Option<String>, ChainError> {
+    let (old, payee) = (
+        account_of(rules.previous().map_or(rules, |it| it))?.address,
+        account_of(rules)?.address,
+    );
+    let mints = rules
+        .chain()
+        .handover_assets
+        .iter()
+        .filter_map(|it| it.parse().ok());
+    let payments = Vec::from_iter(mints.map(|it| Payment {
+        payee,
+        mint: Some(it),
+        amount: 0,
+    }));
+    let refusal = node
+        .inspect(old, node.rent().await?, &payments)
+        .await?
+        .into_iter()
+        .find_map(Result::err);
+    Ok(refusal.map(|it| {
+        format!(
+            "the handover would fail, because {}: name the other tokens with --move",
+            it.detail
+        )
+    }))
+}
+
+/// Creates whatever is missing of the multisig, the marker mint and the token accounts.
+pub(crate) async fn create(
+    node: &Node,
+    rules: &Rules,
+    wallet: &AccountKey,
+    mints: &[Pubkey],
+) -> Result<Vec<Finding>, ChainError> {
+    let (account, payer, rent) = (account_of(rules)?, key_of(wallet), node.rent().await?);
+    let (seed, mint) = Account::marker_mint(rules);
+    let [multisig, stored] = node
+        .these([account.address, mint], Commitment::Confirmed)
+        .await?;
+    let mut all = Vec::new();
+    if multisig.data.is_empty() {
+        all.extend(steps::create_multisig(
+            payer,
+            rent.of(MULTISIG_BYTES),
+            account,
+        ));
+        all.push(steps::open(payer, account.address, (WRAPPED_SOL, TOKEN)));
+    }
+    if stored.data.is_empty() && Account::founder(rules).chain().account == rules.chain().account {
+        all.extend(steps::create_mint(
+            payer,
+            rent.of(MINT_BYTES),
+            &seed,
+            account.address,
+            TOKEN,
+        ));
+    }
+    let mut found = Vec::new();
+    if !all.is_empty() {
+        found.push(Finding::new(
+            "creation",
+            Ok(format!("transaction {}", node.execute(wallet, &all).await?)),
+        ));
+    }
+    let mut opened = Vec::new();
+    for (address, stored) in mints
+        .iter()
+        .zip(node.accounts(mints, Commitment::Confirmed).await?)
+    {
+        let mint = stored.mint(*address).map_err(ChainError::Settings)?;
+        let own = mint.account(account.address);
+        if node.these([own], Commitment::Finalized(0)).await?[0]
+            .units()
+            .is_none()
+        {
+            opened.push(steps::open(
+                payer,
+                account.address,
+                (*address, mint.program),
+            ));
+        }
+        found.push(Finding::new(
+            "token account",
+            Ok(format!("{own} takes deposits of {address}")),
+        ));
+    }
+    // Each new account takes up to seven of a transaction's 64 instructions.
+    for some in opened.chunks(8) {
+        node.execute(wallet, some).await?;
+    }
+    Ok(found)
+}

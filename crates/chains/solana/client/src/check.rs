@@ -1,0 +1,141 @@
+//! Tests what a payment needs, for `quorate chain check`.
+
+use std::time::{Duration, SystemTime};
+
+use quorate_chain::{ChainError, Finding, Setup};
+use quorate_protocol::words::duration;
+use quorate_solana_rules::steps::{self, MINT_BYTES, Steps, TOKEN_ACCOUNT_BYTES};
+use quorate_solana_rules::{
+    Account, CLOCK, CREATOR, Message, Pubkey, TOKEN, TOKEN_2022, fee_at, sol,
+};
+
+use crate::account::{account_of, verify};
+use crate::node::{Commitment, MOST_UNITS, Node, key_of};
+use crate::settings::SolanaSettings;
+
+/// Slots become final within seconds, and an idle node looks once a minute.
+const STALE: Duration = Duration::from_secs(300);
+
+/// Says so if the last final state is too old.
+pub(crate) fn stale(seconds: u64) -> Option<String> {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    Some(now.saturating_sub(Duration::from_secs(seconds))).filter(|it| *it > STALE).map(|age| {
+        let age = duration(age.as_millis() as u64);
+        format!("the last final slot is {age} old: check whether the network has halted, or use another endpoint")
+    })
+}
+
+pub(crate) async fn check_chain(
+    settings: &SolanaSettings,
+    setup: &Setup<'_>,
+    all: &mut Vec<Finding>,
+) -> Result<(), ChainError> {
+    let rules = setup.rules;
+    let node = Node::new(&settings.remote, &rules.chain().chain_id)?;
+    let (slot, account) = (node.final_slot().await?, account_of(rules)?);
+    all.extend(
+        node.endpoints
+            .left_out()
+            .into_iter()
+            .map(|why| Finding::new("endpoints", Err(why.into()))),
+    );
+    all.push(Finding::new("network", Ok(rules.chain().chain_id.clone())));
+    let payer = setup.wallet.as_ref().map(key_of);
+    let [clock, wallet] = node
+        .these([CLOCK, payer.unwrap_or(CLOCK)], Commitment::Finalized(0))
+        .await?;
+    all.push(Finding::new(
+        "latest block",
+        stale(clock.number(32).unwrap_or(0)).map_or(Ok(format!("slot {slot} is final")), Err),
+    ));
+
+    let (verified, rent) = (verify(&node, rules, false).await?, node.rent().await?);
+    let exists = verified.is.is_ok() || verified.is_warning;
+    all.push(verified);
+    if exists {
+        all.push(Finding::new(
+            "money",
+            Ok(sol(node.balance(account.address, rent, None).await?)),
+        ));
+    }
+    let price = match settings.priority_fee {
+        Some(price) => price,
+        None => node.price(&[Account::marker_mint(rules).1]).await?,
+    };
+    let (ceilings, one) = (
+        settings.ceilings(rules)?,
+        fee_at(price, rules.threshold()) + 2 * rent.of(TOKEN_ACCOUNT_BYTES),
+    );
+    let is = format!(
+        "a payment to a new token account costs {} with its rent, chain.max_fee is {} and chain.max_daily_fees is {}",
+        sol(one),
+        sol(ceilings.max_fee),
+        sol(ceilings.max_daily_fees)
+    );
+    all.push(Finding::new(
+        "fee ceilings",
+        match one <= ceilings.max_fee.min(ceilings.max_daily_fees) {
+            true => Ok(is),
+            false => Err(format!("{is}: raise those settings")),
+        },
+    ));
+
+    let Some(payer) = payer else {
+        let why = "there is none, so other nodes send the payments, and nothing is simulated here";
+        all.push(Finding::warning("gas wallet", why.into()));
+        return Ok(());
+    };
+    let (has, payments) = (
+        format!("{payer} has {}", sol(wallet.lamports)),
+        wallet.lamports.saturating_sub(rent.0) / one,
+    );
+    all.push(Finding::new(
+        "gas wallet",
+        match payments {
+            0..3 => Err(format!(
+                "{has}: send it at least {}",
+                sol(rent.0 + 20 * one)
+            )),
+            _ => Ok(format!("{has}, enough for {payments} such payments")),
+        },
+    ));
+    if !exists || payments < 3 {
+        return Ok(());
+    }
+
+    let signers = Vec::from_iter(account.keys.iter().take(rules.threshold()).map(|it| it.1));
+    let mut payment = Steps {
+        multisig: account.address,
+        signers,
+        payer,
+        all: Vec::new(),
+    };
+    let mut modern = payment.clone();
+    payment.mark((Account::marker_mint(rules).1, TOKEN), Pubkey([1; 32]), 1);
+    payment.pay_sol(payer, Some(0));
+    let seed = &account.seed;
+    modern.all = steps::create_mint(
+        payer,
+        rent.of(MINT_BYTES),
+        seed,
+        account.address,
+        TOKEN_2022,
+    );
+    modern.mark((CREATOR.with_seed(seed, TOKEN_2022), TOKEN_2022), payer, 1);
+    let simulate = async |it: Steps| {
+        let message = Message::new(payer, &it.all, Pubkey::default(), (0, MOST_UNITS))?;
+        node.simulate(&message).await?
+    };
+    all.push(Finding::new("simulation", match simulate(payment).await {
+        Ok(()) => Ok("the network has transactions of version 1, and the token instructions that move SOL".into()),
+        Err(why) => Err(format!(
+            "a payment would fail ({why}). The network and the endpoint need transactions of version 1, and \
+             the token instructions WithdrawExcessLamports and UnwrapLamports"
+        )),
+    }));
+    all.push(match simulate(modern).await {
+        Ok(()) => Finding::new("Token-2022", Ok("it accepts the multisig".into())),
+        Err(why) => Finding::warning("Token-2022", format!("it does not accept the multisig ({why}), so such tokens could never leave the account. It needs version 11")),
+    });
+    Ok(())
+}

@@ -1,0 +1,139 @@
+//! Reads what a payment depends on: the payee, the mint, and the token accounts of both sides.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_chain::Doubt;
+use quorate_chain::rpc::RpcError;
+use quorate_solana_rules::steps::{MULTISIG_BYTES, TOKEN_ACCOUNT_BYTES};
+use quorate_solana_rules::{Mint, Payment, Pubkey, Stored, TOKEN, TOKEN_2022, WRAPPED_SOL, sol};
+
+use crate::node::{Commitment, Node, Rent};
+
+/// A token, with the account's and the payee's accounts for it.
+type Accounts = (Mint, [Pubkey; 2]);
+
+/// A payment that can be made correctly, if the account has the money.
+#[derive(Clone, Debug)]
+pub(crate) struct Payable {
+    pub(crate) mint: Option<Mint>,
+    /// The rent for a token account that the payee does not have yet.
+    pub(crate) rent: u64,
+    /// What the account holds of the asset.
+    pub(crate) balance: u64,
+}
+
+/// The SOL that a multisig can pay, given itself and its wrapped SOL account.
+pub(crate) fn spendable(multisig: &Stored, wrapped: &Stored, rent: Rent) -> u64 {
+    let own = multisig.lamports.saturating_sub(rent.of(MULTISIG_BYTES));
+    own.saturating_add(
+        wrapped
+            .lamports
+            .saturating_sub(rent.of(TOKEN_ACCOUNT_BYTES)),
+    )
+}
+
+impl Node {
+    async fn by_address(
+        &self,
+        addresses: impl Iterator<Item = Pubkey>,
+    ) -> Result<BTreeMap<Pubkey, Stored>, RpcError> {
+        let addresses = Vec::from_iter(BTreeSet::from_iter(addresses));
+        let all = self.accounts(&addresses, Commitment::Confirmed).await?;
+        Ok(addresses.into_iter().zip(all).collect())
+    }
+
+    /// Inspects payments from a multisig, with two requests for every hundred addresses.
+    pub(crate) async fn inspect(
+        &self,
+        multisig: Pubkey,
+        rent: Rent,
+        payments: &[Payment],
+    ) -> Result<Vec<Result<Payable, Doubt>>, RpcError> {
+        let wrapped = multisig.token_account(WRAPPED_SOL, TOKEN);
+        let named = Vec::from_iter(
+            payments
+                .iter()
+                .flat_map(|it| [Some(it.payee), it.mint])
+                .flatten(),
+        );
+        let mut all = self
+            .by_address(named.into_iter().chain([multisig, wrapped]))
+            .await?;
+        let read = |it: &Payment| {
+            let mint = it.mint.map(|mint| all[&mint].mint(mint)).transpose();
+            mint.map(|mint| {
+                mint.map(|mint| (mint, [multisig, it.payee].map(|it| mint.account(it))))
+            })
+        };
+        let tokens = Vec::from_iter(payments.iter().map(read));
+        let accounts = Vec::from_iter(tokens.iter().flatten().flatten().flat_map(|it| it.1));
+        all.extend(self.by_address(accounts.into_iter()).await?);
+
+        let judge = |(it, token): (&Payment, Result<Option<Accounts>, String>)| {
+            let (payee, refuse) = (&all[&it.payee], |why| Doubt::new("UNPAYABLE_PAYEE", why));
+            payee.check_payee(it.payee).map_err(refuse)?;
+            let Some((mint, [source, target])) =
+                token.map_err(|why| Doubt::new("UNPAYABLE_TOKEN", why))?
+            else {
+                if payee.lamports.saturating_add(it.amount) < rent.0 {
+                    return Err(refuse(format!(
+                        "{} is a new address, which cannot receive less than {}",
+                        it.payee,
+                        sol(rent.0)
+                    )));
+                }
+                return Ok(Payable {
+                    mint: None,
+                    rent: 0,
+                    balance: spendable(&all[&multisig], &all[&wrapped], rent),
+                });
+            };
+            let (source, target) = (&all[&source], &all[&target]);
+            if source.is_frozen() {
+                return Err(Doubt::new(
+                    "UNPAYABLE_TOKEN",
+                    format!(
+                        "the issuer of {} has frozen the account's tokens",
+                        mint.address
+                    ),
+                ));
+            }
+            target.check_target(it.payee, &mint).map_err(refuse)?;
+            // A new account of Token-2022 needs the extensions that the account's own has.
+            let bytes = (source.data.len() as u64)
+                .max(TOKEN_ACCOUNT_BYTES + 5 * u64::from(mint.program == TOKEN_2022));
+            let rent = target.units().map_or(rent.of(bytes), |_| 0);
+            Ok(Payable {
+                mint: Some(mint),
+                rent,
+                balance: source.units().unwrap_or(0),
+            })
+        };
+        Ok(payments.iter().zip(tokens).map(judge).collect())
+    }
+
+    /// What a multisig holds of an asset, even if it cannot be paid.
+    pub(crate) async fn balance(
+        &self,
+        multisig: Pubkey,
+        rent: Rent,
+        mint: Option<Pubkey>,
+    ) -> Result<u64, RpcError> {
+        let Some(mint) = mint else {
+            let [own, wrapped] = self
+                .these(
+                    [multisig, multisig.token_account(WRAPPED_SOL, TOKEN)],
+                    Commitment::Confirmed,
+                )
+                .await?;
+            return Ok(spendable(&own, &wrapped, rent));
+        };
+        let both = self
+            .these(
+                [TOKEN, TOKEN_2022].map(|it| multisig.token_account(mint, it)),
+                Commitment::Confirmed,
+            )
+            .await?;
+        Ok(both.iter().find_map(Stored::units).unwrap_or(0))
+    }
+}

@@ -1,0 +1,29 @@
+//! Pays decided ballots on Solana, through the JSON-RPC of a validator or a provider.
+//!
+//! The decisions are made in `quorate-solana-rules`. This crate supplies their inputs.
+//!
+//! | module | job |
+//! |-|-|
+//! | `provider`, `settings` | read the configuration, and open the chain with it |
+//! | `node` | ask the endpoints |
+//! | `inspect` | say whether a payee and a token can be paid, and what that costs |
+//! | `follower` | read the account and the markers, and simulate what is to be signed |
+//! | `chain` | answer the engine and the node |
+//! | `account`, `check` | create and verify the account, and test what a payment needs |
+//! | `recovery` | empty the account without a node |
+#![cfg_attr(
+    not(test),
+    deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)
+)]
+
+mod account;
+mod chain;
+mod check;
+mod follower;
+mod inspect;
+mod node;
+mod provider;
+mod recovery;
+mod settings;
+
+pub use provider::CLIENT;

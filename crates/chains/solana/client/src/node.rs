@@ -1,0 +1,415 @@
+//! Asks the endpoints of a Solana network.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::future::join_all;
+use quorate_chain::rpc::{Endpoints, RpcError, Server};
+use quorate_chain::{ChainError, Remote};
+use quorate_crypto::SigningKey;
+use quorate_protocol::chain_key::ChainKey;
+use quorate_signer::AccountKey;
+use quorate_solana_rules::{CREATOR_SECRET, Instruction, Message, Pubkey, Stored};
+use serde_json::{Value, json};
+
+/// An endpoint may be so many slots behind another.
+const LAG: u64 = 50;
+
+/// Agave's limit for `getMultipleAccounts`.
+const MOST_ACCOUNTS: usize = 100;
+
+/// The lowest priority fee, in lamports for a million compute units.
+const LEAST_PRICE: u64 = 2_000;
+
+/// The compute limit of the transactions that commands send.
+pub(crate) const MOST_UNITS: u32 = 1_400_000;
+
+/// How many seconds a command waits for its transaction to become final.
+const PATIENCE: u32 = 120;
+
+/// Agave's code for a transaction whose simulation has failed.
+pub(crate) const WOULD_FAIL: i64 = -32_002;
+
+/// How certain a state must be.
+#[derive(Clone, Copy)]
+pub(crate) enum Commitment {
+    /// A supermajority has voted for its block.
+    Confirmed,
+    /// It is final, and not older than this slot.
+    Finalized(u64),
+}
+
+/// The rent that exempts an account without data. Rent is falling, so it is never assumed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Rent(pub(crate) u64);
+
+impl Rent {
+    /// The rent is proportional to the data and 128 bytes of overhead.
+    pub(crate) fn of(self, bytes: u64) -> u64 {
+        self.0.saturating_mul(128 + bytes).div_ceil(128)
+    }
+}
+
+/// A successful transaction.
+#[derive(Clone, Debug)]
+pub(crate) struct Landed {
+    pub(crate) signature: String,
+    pub(crate) slot: u64,
+}
+
+pub(crate) struct Node {
+    pub(crate) endpoints: Endpoints,
+    /// The genesis hash. Any network passes if it is empty.
+    genesis: String,
+}
+
+/// The address of a chain key or a wallet.
+pub(crate) fn key_of(key: &AccountKey) -> Pubkey {
+    match key.id() {
+        ChainKey::Ed25519(bytes) => Pubkey(bytes),
+        ChainKey::Secp256k1(_) => Pubkey::default(),
+    }
+}
+
+fn stored(it: &Value) -> Option<Stored> {
+    Some(match it {
+        Value::Null => Stored::default(),
+        _ => Stored {
+            lamports: it["lamports"].as_u64()?,
+            owner: it["owner"].as_str()?.parse().ok()?,
+            is_program: it["executable"].as_bool()?,
+            data: STANDARD.decode(it["data"][0].as_str()?).ok()?,
+        },
+    })
+}
+
+async fn genesis_of(server: &Server) -> Result<String, RpcError> {
+    server
+        .call("getGenesisHash", json!([]), |it| {
+            Some(it.as_str()?.to_owned())
+        })
+        .await
+}
+
+impl Node {
+    pub(crate) fn new(remote: &Remote, genesis: &str) -> Result<Self, ChainError> {
+        Ok(Self {
+            endpoints: Endpoints::new(remote)?,
+            genesis: genesis.into(),
+        })
+    }
+
+    pub(crate) async fn connect(remote: &Remote, genesis: &str) -> Result<Self, ChainError> {
+        let node = Self::new(remote, genesis)?;
+        node.final_slot().await?;
+        Ok(node)
+    }
+
+    /// Checks every endpoint's network and its last final slot.
+    pub(crate) async fn final_slot(&self) -> Result<u64, RpcError> {
+        let chosen = self.endpoints.choose(LAG, |server| async move {
+            if !server.is_usable() && !self.genesis.is_empty() {
+                server.check_network(&genesis_of(server).await?, &self.genesis)?;
+            }
+            Ok((
+                server
+                    .call("getSlot", json!([{ "commitment": "finalized" }]), |it| {
+                        it.as_u64()
+                    })
+                    .await?,
+                (),
+            ))
+        });
+        Ok(chosen.await?.0)
+    }
+
+    pub(crate) async fn genesis(&self) -> Result<String, RpcError> {
+        self.endpoints.first(genesis_of).await
+    }
+
+    async fn ask<T>(
+        &self,
+        method: &'static str,
+        params: Value,
+        read: impl Fn(Value) -> Option<T> + Copy,
+    ) -> Result<T, RpcError> {
+        self.endpoints
+            .first(|server| server.call(method, params.clone(), read))
+            .await
+    }
+
+    /// The accounts at these addresses, in the same order.
+    pub(crate) async fn accounts(
+        &self,
+        addresses: &[Pubkey],
+        commitment: Commitment,
+    ) -> Result<Vec<Stored>, RpcError> {
+        // A payee can be a program of many megabytes.
+        let mut options = json!({ "encoding": "base64", "commitment": "confirmed", "dataSlice": { "offset": 0, "length": 4_096 } });
+        if let Commitment::Finalized(slot) = commitment {
+            (options["commitment"], options["minContextSlot"]) = ("finalized".into(), slot.into());
+        }
+        let mut all = Vec::new();
+        for some in addresses.chunks(MOST_ACCOUNTS) {
+            let read = |it: Value| {
+                let values = it["value"].as_array().filter(|it| it.len() == some.len())?;
+                values.iter().map(stored).collect::<Option<Vec<_>>>()
+            };
+            let names = Vec::from_iter(some.iter().map(Pubkey::to_string));
+            all.extend(
+                self.ask("getMultipleAccounts", json!([names, options]), read)
+                    .await?,
+            );
+        }
+        Ok(all)
+    }
+
+    /// Like [`Self::accounts`], for a fixed number.
+    pub(crate) async fn these<const N: usize>(
+        &self,
+        addresses: [Pubkey; N],
+        commitment: Commitment,
+    ) -> Result<[Stored; N], RpcError> {
+        let mut all = self.accounts(&addresses, commitment).await?.into_iter();
+        Ok(addresses.map(|_| all.next().unwrap_or_default()))
+    }
+
+    pub(crate) async fn rent(&self) -> Result<Rent, RpcError> {
+        self.ask("getMinimumBalanceForRentExemption", json!([0]), |it| {
+            it.as_u64().map(Rent)
+        })
+        .await
+    }
+
+    pub(crate) async fn blockhash(&self) -> Result<Pubkey, RpcError> {
+        let read = |it: Value| it["value"]["blockhash"].as_str()?.parse().ok();
+        self.ask(
+            "getLatestBlockhash",
+            json!([{ "commitment": "confirmed" }]),
+            read,
+        )
+        .await
+    }
+
+    /// A price that was enough in three of four recent blocks, for a transaction that writes these
+    /// accounts.
+    pub(crate) async fn price(&self, written: &[Pubkey]) -> Result<u64, RpcError> {
+        let read = |it: Value| {
+            let mut all = it
+                .as_array()?
+                .iter()
+                .map(|it| it["prioritizationFee"].as_u64())
+                .collect::<Option<Vec<_>>>()?;
+            all.sort_unstable();
+            Some(
+                all.get(all.len() * 3 / 4)
+                    .copied()
+                    .unwrap_or(0)
+                    .max(LEAST_PRICE),
+            )
+        };
+        self.ask(
+            "getRecentPrioritizationFees",
+            json!([Vec::from_iter(written.iter().map(Pubkey::to_string))]),
+            read,
+        )
+        .await
+    }
+
+    /// Simulates a message without signatures. The inner error says why it fails.
+    pub(crate) async fn simulate(&self, message: &Message) -> Result<Result<(), String>, RpcError> {
+        let options = json!({ "encoding": "base64", "commitment": "confirmed", "sigVerify": false, "replaceRecentBlockhash": true });
+        let params = &json!([STANDARD.encode(message.signed(|_| None)), options]);
+        let ask = |server| {
+            Server::call(server, "simulateTransaction", params.clone(), move |it| {
+                let logs = it["value"]["logs"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .filter_map(Value::as_str);
+                let said = logs
+                    .filter_map(|it| it.strip_prefix("Program log: Error: "))
+                    .next_back();
+                Some(match it["value"].get("err")? {
+                    Value::Null => Ok(()),
+                    error => Err(server.quoted(&said.map_or(error.to_string(), str::to_owned))),
+                })
+            })
+        };
+        self.endpoints.first(ask).await
+    }
+
+    /// Sends a transaction to every endpoint. Each simulates it first, so that a failure costs nothing.
+    pub(crate) async fn send(&self, transaction: &[u8]) -> Result<(), RpcError> {
+        let options =
+            json!({ "encoding": "base64", "preflightCommitment": "confirmed", "maxRetries": 0 });
+        let params = json!([STANDARD.encode(transaction), options]);
+        let sent = Vec::from_iter(
+            self.endpoints
+                .usable()
+                .map(|it| it.call("sendTransaction", params.clone(), |_| Some(()))),
+        );
+        let has_landed = |it: &RpcError| it.to_string().contains("already been processed");
+        let answers = join_all(sent)
+            .await
+            .into_iter()
+            .map(|it| it.or_else(|why| if has_landed(&why) { Ok(()) } else { Err(why) }));
+        let best = answers.reduce(Result::or);
+        best.unwrap_or_else(|| Err(RpcError::Unreachable("no endpoint answers".into())))
+    }
+
+    /// The final and successful transactions that name an address, oldest first. The flag says
+    /// whether the list is complete.
+    pub(crate) async fn history(&self, address: Pubkey) -> Result<(Vec<Landed>, bool), RpcError> {
+        let read = |it: Value| {
+            let all = it.as_array()?;
+            let landed = |it: &Value| {
+                Some(Landed {
+                    signature: it["signature"].as_str()?.into(),
+                    slot: it["slot"].as_u64()?,
+                })
+            };
+            Some((
+                all.iter()
+                    .rev()
+                    .filter(|it| it["err"].is_null())
+                    .map(landed)
+                    .collect::<Option<_>>()?,
+                all.len() < 1_000,
+            ))
+        };
+        self.ask(
+            "getSignaturesForAddress",
+            json!([address.to_string(), { "commitment": "finalized" }]),
+            read,
+        )
+        .await
+    }
+
+    /// Whether a transaction itself has called a program with this data and this first account.
+    pub(crate) async fn has_called(
+        &self,
+        signature: &str,
+        (program, account): (Pubkey, Pubkey),
+        data: &[u8],
+    ) -> Result<bool, RpcError> {
+        let wanted = &[
+            program.to_string(),
+            account.to_string(),
+            bs58::encode(data).into_string(),
+        ];
+        let read = |it: Value| {
+            let message = &it["transaction"]["message"];
+            let key = |at: &Value| message["accountKeys"].get(at.as_u64()? as usize)?.as_str();
+            let fits = |it: &Value| {
+                [
+                    key(&it["programIdIndex"]),
+                    key(&it["accounts"][0]),
+                    it["data"].as_str(),
+                ] == wanted.each_ref().map(|it| Some(&**it))
+            };
+            Some(message["instructions"].as_array()?.iter().any(fits))
+        };
+        let options = json!({ "encoding": "json", "commitment": "finalized", "maxSupportedTransactionVersion": 1 });
+        self.ask("getTransaction", json!([signature, options]), read)
+            .await
+    }
+
+    pub(crate) async fn block_time_ms(&self, slot: u64) -> Result<u64, RpcError> {
+        self.ask("getBlockTime", json!([slot]), |it| {
+            it.as_u64()?.checked_mul(1_000)
+        })
+        .await
+    }
+
+    /// Whether a transaction has succeeded and whether that is final, if it is in a block.
+    pub(crate) async fn status(&self, signature: &str) -> Result<Option<(bool, bool)>, RpcError> {
+        let read = |it: Value| {
+            let it = it["value"].get(0)?;
+            Some(
+                (!it.is_null())
+                    .then(|| (it["err"].is_null(), it["confirmationStatus"] == "finalized")),
+            )
+        };
+        let ask = |searches: bool| {
+            self.ask(
+                "getSignatureStatuses",
+                json!([[signature], { "searchTransactionHistory": searches }]),
+                read,
+            )
+        };
+        match ask(true).await {
+            // An endpoint without history still knows recent transactions.
+            Err(RpcError::Refused(..)) => ask(false).await,
+            answer => answer,
+        }
+    }
+
+    /// Sends a signed transaction until it is final, and returns its signature.
+    pub(crate) async fn finish(&self, transaction: &[u8]) -> Result<String, RpcError> {
+        let signature = signature_of(transaction);
+        match self.send(transaction).await {
+            // An endpoint can be a slot behind the blockhash.
+            Err(why) if !why.to_string().contains("Blockhash not found") => return Err(why),
+            _ => {}
+        }
+        for _ in 0..2 * PATIENCE {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            // A result that is not final may be on a fork, and a failed question may work next time.
+            match self.status(&signature).await {
+                Ok(Some((true, true))) => return Ok(signature),
+                Ok(Some((false, true))) => {
+                    return Err(RpcError::Refused(
+                        WOULD_FAIL,
+                        format!("transaction {signature} has failed"),
+                    ));
+                }
+                Ok(None) => _ = self.send(transaction).await,
+                Ok(Some(_)) | Err(_) => {}
+            }
+        }
+        Err(RpcError::Unreachable(format!(
+            "transaction {signature} is not final after {PATIENCE} s"
+        )))
+    }
+
+    /// Executes instructions that only the wallet and the public creator sign.
+    pub(crate) async fn execute(
+        &self,
+        wallet: &AccountKey,
+        steps: &[Instruction],
+    ) -> Result<String, ChainError> {
+        let (payer, priority_fee) = (
+            key_of(wallet),
+            self.price(&[]).await?.min(1_000_000) * u64::from(MOST_UNITS) / 1_000_000,
+        );
+        let message = Message::new(
+            payer,
+            steps,
+            self.blockhash().await?,
+            (priority_fee, MOST_UNITS),
+        )
+        .map_err(ChainError::Settings)?;
+        if let Err(why) = self.simulate(&message).await? {
+            let why = format!(
+                "the transaction would fail ({why}): check that the gas wallet {payer} has SOL for fees and rent"
+            );
+            return Err(ChainError::Settings(why));
+        }
+        let own = wallet
+            .sign_ed25519(&message.0)
+            .await
+            .map_err(|it| ChainError::Key(it.to_string()))?;
+        let creator = SigningKey::from_seed(CREATOR_SECRET).sign_tagged(&message.0);
+        Ok(self
+            .finish(&message.signed(|key| Some(if key == payer { &own } else { &creator })))
+            .await?)
+    }
+}
+
+/// A transaction's id, which is its first signature.
+pub(crate) fn signature_of(transaction: &[u8]) -> String {
+    let first = Message::split(transaction).and_then(|it| it.1.get(..64));
+    bs58::encode(first.unwrap_or_default()).into_string()
+}

@@ -1,0 +1,317 @@
+//! Empties the multisig of one epoch with one transaction that its members sign outside the cluster.
+//! A blockhash would expire before people can sign, so the plan uses a durable nonce.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use quorate_chain::ChainError;
+use quorate_chain::recovery::{
+    LeftOut, Plan, Recovery, RecoveryError, Signatures, Unsigned, Wish, check_recipient,
+};
+use quorate_chain::rpc::RpcError;
+use quorate_protocol::Rules;
+use quorate_protocol::payment::Token;
+use quorate_protocol::rules::Member;
+use quorate_signer::{AccountKey, SignError};
+use quorate_solana_rules::steps::{self, NONCE_BYTES, Steps};
+use quorate_solana_rules::{Account, Message, Mint, Payment, Pubkey, SYSTEM};
+
+use crate::account::account_of;
+use crate::node::{Commitment, MOST_UNITS, WOULD_FAIL, key_of, signature_of};
+use crate::settings::{SolanaSettings, random};
+
+/// The most tokens of a plan. Each may need a new account, and a transaction has 64 instructions.
+const MOST_TOKENS: usize = 6;
+
+/// Where a nonce account has its value.
+const NONCE_AT: usize = 40;
+
+/// The recovery of a multisig.
+pub(crate) struct NonceRecovery<'a>(pub(crate) &'a SolanaSettings);
+
+fn invalid(why: impl ToString) -> RecoveryError {
+    RecoveryError::Invalid(why.to_string())
+}
+
+fn mint_of(token: &Token) -> Result<Option<Pubkey>, RecoveryError> {
+    token
+        .as_ref()
+        .map(|it| it.as_str().parse().map_err(invalid))
+        .transpose()
+}
+
+/// Each token's program and decimals are parameters. The transaction fails unless they are true.
+fn message(plan: &Plan) -> Result<Message, RecoveryError> {
+    check_recipient(&plan.rules, &plan.to)?;
+    let (account, to) = (
+        account_of(&plan.rules)?,
+        plan.to.as_str().parse().map_err(invalid)?,
+    );
+    let names = Vec::from_iter(
+        plan.parameter::<String>("signers")?
+            .split(',')
+            .map(str::to_owned),
+    );
+    let signers = account.signers(&names).ok_or_else(|| {
+        invalid(format!(
+            "it must name {} different members as its signers",
+            account.threshold
+        ))
+    })?;
+    let payer: Pubkey = plan.parameter("wallet")?;
+    if account.keys.iter().any(|it| it.1 == payer) {
+        return Err(invalid("its wallet is a chain key"));
+    }
+    let all = vec![steps::advance_nonce(
+        payer,
+        plan.parameter("nonce_account")?,
+    )];
+    let mut steps = Steps {
+        multisig: account.address,
+        signers,
+        payer,
+        all,
+    };
+    for (token, units) in &plan.amounts {
+        let amount = (*units).try_into().map_err(invalid)?;
+        match mint_of(token)? {
+            None => steps.pay_sol(to, Some(amount)),
+            Some(address) => {
+                let (program, decimals) = (
+                    plan.parameter(&format!("program_{address}"))?,
+                    plan.parameter(&format!("decimals_{address}"))?,
+                );
+                steps.pay_token(
+                    to,
+                    &Mint {
+                        address,
+                        program,
+                        decimals,
+                        starts_frozen: false,
+                    }
+                    .token(amount),
+                );
+            }
+        }
+    }
+    Message::new(
+        payer,
+        &steps.all,
+        plan.parameter("nonce")?,
+        (plan.parameter("priority_fee")?, MOST_UNITS),
+    )
+    .map_err(invalid)
+}
+
+#[async_trait(?Send)]
+impl Recovery for NonceRecovery<'_> {
+    /// A multisig never changes.
+    async fn check_owners(&self, _: &Arc<Rules>) -> Result<(), RecoveryError> {
+        Ok(())
+    }
+
+    fn names_signers(&self) -> bool {
+        true
+    }
+
+    async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, LeftOut), RecoveryError> {
+        let Wish {
+            rules,
+            to,
+            tokens,
+            signers,
+            wallet,
+        } = wish;
+        let (wallet, node) = (
+            wallet.ok_or(RecoveryError::NoWallet)?,
+            self.0.connect(rules).await?,
+        );
+        let (payer, payee, rent) = (
+            key_of(&wallet),
+            to.as_str().parse().map_err(invalid)?,
+            node.rent().await?,
+        );
+        let seed = format!("recovery-{}", random()?);
+        let nonce_account = payer.with_seed(&seed, SYSTEM);
+        let mut signers = Vec::from_iter(signers.iter().map(|it| it.as_str()));
+        signers.sort_unstable();
+        let parameters = [
+            ("signers", signers.join(",")),
+            ("wallet", payer.to_string()),
+            ("nonce_account", nonce_account.to_string()),
+            ("nonce", Pubkey::default().to_string()),
+            (
+                "priority_fee",
+                node.price(&[])
+                    .await?
+                    .saturating_mul(2)
+                    .min(self.0.ceilings(rules)?.max_fee / 2)
+                    .to_string(),
+            ),
+        ];
+        let parameters = BTreeMap::from(parameters.map(|(name, it)| (name.to_owned(), it)));
+        let mut plan = Plan {
+            rules: rules.clone(),
+            to: to.clone(),
+            amounts: BTreeMap::new(),
+            parameters,
+        };
+
+        let assets = Vec::from_iter([None].into_iter().chain(tokens.iter().cloned().map(Some)));
+        let payments = assets.iter().map(|it| {
+            Ok(Payment {
+                payee,
+                mint: mint_of(it)?,
+                amount: rent.0,
+            })
+        });
+        let payments = payments.collect::<Result<Vec<_>, RecoveryError>>()?;
+        let mut left_out = LeftOut::new();
+        for (token, found) in assets.into_iter().zip(
+            node.inspect(account_of(rules)?.address, rent, &payments)
+                .await?,
+        ) {
+            match found {
+                Err(refusal) if token.is_none() => return Err(invalid(refusal.detail)),
+                Err(refusal) => left_out.push((token, refusal.detail)),
+                Ok(it) if it.balance == 0 => {}
+                Ok(it) if it.mint.is_none() && it.balance < rent.0 => {
+                    left_out.push((token, "it is less than a new address can receive".into()))
+                }
+                Ok(_) if plan.amounts.keys().flatten().count() >= MOST_TOKENS => {
+                    left_out.push((token, format!("a plan moves at most {MOST_TOKENS} tokens")))
+                }
+                Ok(it) => {
+                    plan.amounts.insert(token, it.balance.into());
+                    for Mint {
+                        address,
+                        program,
+                        decimals,
+                        ..
+                    } in it.mint.iter()
+                    {
+                        plan.parameters
+                            .insert(format!("program_{address}"), program.to_string());
+                        plan.parameters
+                            .insert(format!("decimals_{address}"), decimals.to_string());
+                    }
+                }
+            }
+        }
+        // The nonce costs rent, so it is created last.
+        message(&plan)?;
+        if !plan.amounts.is_empty() {
+            node.execute(
+                &wallet,
+                &steps::create_nonce(payer, rent.of(NONCE_BYTES), &seed),
+            )
+            .await?;
+            let [stored] = node.these([nonce_account], Commitment::Confirmed).await?;
+            let nonce = stored.key(NONCE_AT).ok_or_else(|| {
+                ChainError::Unavailable("the endpoint does not show the new nonce".into())
+            })?;
+            plan.parameters.insert("nonce".into(), nonce.to_string());
+        }
+        Ok((plan, left_out))
+    }
+
+    fn build(&self, plan: &Plan) -> Result<Vec<Unsigned>, RecoveryError> {
+        let (Message(bytes), signers) = (message(plan)?, plan.parameter::<String>("signers")?);
+        Ok(vec![Unsigned {
+            hash: Pubkey(blake3::hash(&bytes).into()).to_string(),
+            summary: format!(
+                "the signatures of exactly {}, and the wallet {}, which pays the fee",
+                signers.replace(',', ", "),
+                plan.parameter::<Pubkey>("wallet")?
+            ),
+            messages: vec![bytes],
+        }])
+    }
+
+    async fn sign(&self, key: &AccountKey, message: &[u8]) -> Result<Vec<u8>, SignError> {
+        if Message(message.into())
+            .signers()
+            .all(|it| it != key_of(key))
+        {
+            return Err(SignError::WrongKey(
+                "the plan names other signers: write a new plan with --signers".into(),
+            ));
+        }
+        key.sign_ed25519(message).await
+    }
+
+    fn verifies(&self, rules: &Rules, member: &Member, message: &[u8], signature: &[u8]) -> bool {
+        let key = Account::of(rules).and_then(|it| it.key(&member.node_id));
+        key.is_some_and(|key| Message(message.into()).verifies(key, signature))
+    }
+
+    async fn send(
+        &self,
+        plan: &Plan,
+        signatures: &Signatures,
+        wallet: Option<AccountKey>,
+    ) -> Result<Vec<String>, RecoveryError> {
+        let (message, wallet, payer) = (
+            message(plan)?,
+            wallet.ok_or(RecoveryError::NoWallet)?,
+            plan.parameter::<Pubkey>("wallet")?,
+        );
+        if key_of(&wallet) != payer {
+            return Err(ChainError::Settings(format!(
+                "only the wallet {payer} can send this plan: name it with --wallet-key"
+            ))
+            .into());
+        }
+        // The signers do not pay the fee, so it is the sender who must agree to it.
+        if plan.parameter::<u64>("priority_fee")? > self.0.ceilings(&plan.rules)?.max_fee {
+            return Err(invalid("its priority fee is above chain.max_fee"));
+        }
+        let (account, own) = (
+            account_of(&plan.rules)?,
+            wallet
+                .sign_ed25519(&message.0)
+                .await
+                .map_err(|it| ChainError::Key(it.to_string()))?,
+        );
+        let signed = message.signed(|key| match account.keys.iter().find(|it| it.1 == key) {
+            Some((member, _)) => Some(signatures.get(member)?.first()?),
+            None => Some(&own),
+        });
+        let node = self.0.connect(&plan.rules).await?;
+        let [stored] = node
+            .these([plan.parameter("nonce_account")?], Commitment::Confirmed)
+            .await?;
+        if stored.key(NONCE_AT) != Some(plan.parameter("nonce")?) {
+            return match node.status(&signature_of(&signed)).await? {
+                Some((true, true)) => Ok(Vec::new()),
+                Some((_, false)) => Err(RecoveryError::NotSent(
+                    "the plan's transaction is in a block that is not final yet".into(),
+                )),
+                Some(_) => Err(RecoveryError::Outdated("its transaction has failed".into())),
+                None => Err(RecoveryError::NotSent(
+                    "the plan's nonce is used, but the endpoint does not show by which transaction"
+                        .into(),
+                )),
+            };
+        }
+        match node.finish(&signed).await {
+            Ok(signature) => Ok(vec![signature]),
+            Err(RpcError::Refused(WOULD_FAIL, why)) => Err(RecoveryError::WouldFail(why)),
+            Err(why) => Err(RecoveryError::NotSent(why.into())),
+        }
+    }
+
+    async fn balance(&self, plan: &Plan, token: &Token) -> Result<Option<u128>, RecoveryError> {
+        let node = self.0.connect(&plan.rules).await?;
+        Ok(Some(
+            node.balance(
+                account_of(&plan.rules)?.address,
+                node.rent().await?,
+                mint_of(token)?,
+            )
+            .await?
+            .into(),
+        ))
+    }
+}

@@ -1,0 +1,284 @@
+//! Reads Solana's part of the rules, and builds the transaction of an attempt.
+
+use std::sync::{Arc, OnceLock};
+
+use prost::Message as _;
+use quorate_protocol::attempt::{Attempt, AttemptRules, Built, Draft, Exclusion, Item, Task, Work};
+use quorate_protocol::chain_key::Curve;
+use quorate_protocol::multisig::{Attempted, Multisig, Order, read_single};
+use quorate_protocol::payment::PaymentFormat;
+use quorate_protocol::rules::{RulesError, wrong};
+use quorate_protocol::wire::{
+    ChainKind, ChainTarget, PayloadEncoding, RulesDocument, SolanaAttempt,
+};
+use quorate_protocol::{ChainRules, NodeId, Rules, Settlement, Value};
+
+use crate::account::{Account, MAX_KEYS};
+use crate::address::{Pubkey, TOKEN};
+use crate::message::Message;
+use crate::payments::{Payment, Payments, SOL};
+use crate::steps::Steps;
+
+/// The most tokens that one handover moves. Their accounts at the new multisig must exist.
+pub const MAX_TOKENS: usize = 12;
+
+/// The compute limits of a payment and of a handover. They are not parameters, because nothing is
+/// charged for them.
+pub(crate) const PAYMENT_UNITS: u32 = 300_000;
+const HANDOVER_UNITS: u32 = 1_400_000;
+
+/// The fee for each signature, in lamports.
+pub(crate) const SIGNATURE_FEE: u64 = 5_000;
+
+/// Solana and its test networks.
+#[derive(Debug)]
+pub struct SolanaRules;
+
+impl ChainRules for SolanaRules {
+    fn kind(&self) -> ChainKind {
+        ChainKind::Solana
+    }
+
+    fn chain_keys(&self) -> Option<Curve> {
+        Some(Curve::Ed25519)
+    }
+
+    fn needs_majority(&self) -> bool {
+        false
+    }
+
+    fn own_fields(&self) -> &'static [&'static str] {
+        &["chain.start", "chain.handover_assets"]
+    }
+
+    fn most_members(&self) -> usize {
+        MAX_KEYS
+    }
+
+    fn read(&self, chain: &ChainTarget) -> Result<Arc<dyn Settlement>, RulesError> {
+        if chain.chain_id.parse::<Pubkey>().is_err() {
+            return wrong("chain.chain_id", "must be a genesis hash in Base58");
+        }
+        let (payments, assets) = (Payments(chain.chain_id.clone()), &chain.handover_assets);
+        let is_mint = |it: &&String| payments.token(it).is_ok_and(|mint| mint.as_str() == *it);
+        let mints = assets.iter().filter(is_mint).count();
+        if !assets.is_empty()
+            && (mints > MAX_TOKENS || mints + 1 != assets.len() || !assets.contains(&SOL.into()))
+        {
+            return wrong(
+                "chain.handover_assets",
+                format!("must be SOL and at most {MAX_TOKENS} mints"),
+            );
+        }
+        let own = Solana {
+            payments,
+            account: OnceLock::new(),
+        };
+        Attempted::read(chain, PayloadEncoding::SolanaPayment, own)
+    }
+
+    fn derived_account(&self, document: &RulesDocument) -> Option<String> {
+        Some(Account::derive(document)?.address.to_string())
+    }
+
+    fn words(&self, encoding: PayloadEncoding, value: &Value) -> Option<String> {
+        (encoding == PayloadEncoding::SolanaPayment).then(|| Payment::words(value))?
+    }
+}
+
+#[derive(Debug)]
+struct Solana {
+    payments: Payments,
+    account: OnceLock<Option<Account>>,
+}
+
+impl Account {
+    /// The account of an epoch, or `None` on another chain.
+    pub fn of(rules: &Rules) -> Option<&Self> {
+        let derive = || Self::derive(&RulesDocument::decode(rules.document()).ok()?);
+        Attempted::<Solana>::of(rules)?
+            .account
+            .get_or_init(derive)
+            .as_ref()
+    }
+}
+
+impl Multisig for Solana {
+    fn place(&self) -> &'static str {
+        "on Solana"
+    }
+
+    /// The address is left out, because money that arrives before the multisig exists can be stolen.
+    fn summary(&self, rules: &Rules) -> Vec<(&'static str, String)> {
+        let (t, n) = (rules.threshold(), rules.total());
+        vec![
+            (
+                "chain",
+                format!(
+                    "Solana (experimental), with the genesis hash {}",
+                    self.payments.0
+                ),
+            ),
+            (
+                "account",
+                format!(
+                    "a multisig of {t} of {n} trustees. `quorate chain check` verifies it and shows its address"
+                ),
+            ),
+            (
+                "markers",
+                format!("the mint {}", Account::marker_mint(rules).1),
+            ),
+        ]
+    }
+
+    fn payments(&self) -> Arc<dyn PaymentFormat> {
+        Arc::new(self.payments.clone())
+    }
+
+    fn check(&self, value: &Value) -> Result<(), String> {
+        self.payments.payment(value).map(drop)
+    }
+
+    fn words(&self, value: &Value) -> Option<String> {
+        Payment::words(value)
+    }
+}
+
+pub(crate) fn units_of(task: Task) -> u32 {
+    if task == Task::HandOver {
+        HANDOVER_UNITS
+    } else {
+        PAYMENT_UNITS
+    }
+}
+
+/// The message that does an item's task with these parameters.
+///
+/// # Errors
+/// A human-readable reason why the parameters are not valid.
+pub fn message_of(
+    rules: &Rules,
+    nonce: u64,
+    item: &Item,
+    parameters: &SolanaAttempt,
+) -> Result<Message, String> {
+    let account = Account::of(rules).ok_or("the rules name no Solana account")?;
+    let signers = account
+        .signers(&parameters.signers)
+        .ok_or("an attempt must name t members in order")?;
+    // A chain key that signs as the payer would lose its own lamports.
+    let payer =
+        Pubkey::read(&parameters.payer).filter(|it| account.keys.iter().all(|key| key.1 != *it));
+    let payer = payer.ok_or("the payer must be an address, and cannot be a chain key")?;
+    let blockhash =
+        Pubkey::read(&parameters.blockhash).ok_or("the blockhash must have 32 bytes")?;
+    let (tokens, cancels) = (&*parameters.tokens, item.task == Task::Cancel);
+    if parameters.cancels != cancels || tokens.iter().any(|it| it.decimals > 255) {
+        return Err("an attempt must say whether it cancels, and name valid decimals".into());
+    }
+    let (mut steps, mint) = (
+        Steps {
+            multisig: account.address,
+            signers,
+            payer,
+            all: Vec::new(),
+        },
+        Account::marker_mint(rules).1,
+    );
+    let amount = if cancels { 0 } else { nonce.saturating_add(1) };
+    steps.mark(
+        (mint, TOKEN),
+        Account::marker_owner(rules, &item.payload),
+        amount,
+    );
+    let wrong = "the tokens of an attempt must be those of its payment or its handover";
+    match Order::read(&item.payload).ok_or("the payload cannot be read")? {
+        _ if cancels => tokens.is_empty().then_some(()).ok_or(wrong)?,
+        Order::Pay { value, .. } => match (
+            Payments(rules.chain().chain_id.clone()).payment(&value)?,
+            tokens,
+        ) {
+            (
+                Payment {
+                    payee,
+                    mint: None,
+                    amount,
+                },
+                [],
+            ) => steps.pay_sol(payee, Some(amount)),
+            (
+                Payment {
+                    payee,
+                    mint: Some(mint),
+                    amount,
+                },
+                [it],
+            ) if it.mint == mint.0 && it.amount == amount => steps.pay_token(payee, it),
+            _ => return Err(wrong.into()),
+        },
+        Order::HandOver { to, assets } => {
+            let is_listed =
+                |mint: &[u8]| Pubkey::read(mint).is_some_and(|it| assets.contains(&it.to_string()));
+            if !tokens.is_sorted_by(|one, next| one.mint < next.mint)
+                || !tokens.iter().all(|it| is_listed(&it.mint))
+            {
+                return Err(wrong.into());
+            }
+            steps.hand_over(mint, to.parse()?, tokens);
+        }
+    }
+    Message::new(
+        payer,
+        &steps.all,
+        blockhash,
+        (parameters.priority_fee, units_of(item.task)),
+    )
+}
+
+impl AttemptRules for Solana {
+    fn exclusion(&self) -> Exclusion {
+        Exclusion::Marker
+    }
+
+    fn proposer_pays(&self) -> bool {
+        true
+    }
+
+    /// Only a few payments would fit, and one failure would undo all.
+    fn most_nonces(&self) -> u64 {
+        1
+    }
+
+    fn build(&self, draft: &Draft, work: &Work) -> Result<Built, String> {
+        let (item, parameters) = read_single::<SolanaAttempt>(draft, work)?;
+        let Message(transaction) = message_of(&work.rules, draft.nonces.start, item, &parameters)?;
+        let signatures = SIGNATURE_FEE * (parameters.signers.len() as u64 + 1);
+        Ok(Built {
+            id: blake3::hash(&transaction).into(),
+            parent: None,
+            fee: signatures
+                .saturating_add(parameters.priority_fee)
+                .saturating_add(parameters.rent),
+            transaction,
+        })
+    }
+
+    fn verifies(&self, attempt: &Attempt, by: &NodeId, signature: &[u8]) -> bool {
+        let key = Account::of(&attempt.rules).and_then(|it| it.key(by));
+        key.is_some_and(|key| Message(attempt.built.transaction.clone()).verifies(key, signature))
+    }
+
+    /// The payer's signature is left blank for the proposer's client.
+    fn assemble(&self, attempt: &Attempt) -> Option<Vec<u8>> {
+        let account = Account::of(&attempt.rules).filter(|_| attempt.is_complete())?;
+        let signature = |key| {
+            Some(
+                &attempt
+                    .signatures
+                    .get(&account.keys.iter().find(|it| it.1 == key)?.0)?[..],
+            )
+        };
+        Some(Message(attempt.built.transaction.clone()).signed(signature))
+    }
+}

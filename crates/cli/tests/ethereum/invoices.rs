@@ -1,0 +1,129 @@
+//! Ethereum as the [`Network`] of the end-to-end test.
+
+use std::cell::Cell;
+use std::ops::Range;
+
+use quorate_ethereum_rules::ChainAddress;
+use quorate_testkit::servers::{Anvil, AnvilOptions, Misbehaving, Sending};
+use serde_json::Value;
+
+use crate::common::invoices::{NAMES, Network, RULES, pay_through_faults};
+use crate::common::trustee::{CONFIG, Trustee, finish};
+use crate::common::until;
+
+const GWEI: u128 = 1_000_000_000;
+
+fn payee(invoice: u32) -> ChainAddress {
+    format!("0x{:040x}", 0x100_0000 + invoice)
+        .parse()
+        .expect("an address")
+}
+
+/// A chain, the trustees' endpoint, and how many transactions that had before the last hold.
+struct Net<'a>(&'a Anvil, Misbehaving, Cell<usize>);
+
+impl Network for Net<'_> {
+    fn ceilings(&self) -> (&str, [&str; 2]) {
+        ("chain.max_fee_gwei", ["100", "5000"])
+    }
+
+    fn row(&self, invoice: u32) -> String {
+        format!("{},0.{:09},ETH", payee(invoice), 1 + invoice)
+    }
+
+    fn join_flags(&self) -> String {
+        format!("--rpc-url {}", self.1.endpoint())
+    }
+
+    fn welcome(&self, accepted: &Value) {
+        let wallet = accepted["gas_wallet"].as_str().expect("text");
+        self.0
+            .set_balance(wallet.parse().expect("an address"), 1_000 * GWEI * GWEI);
+    }
+
+    fn hold(&self) {
+        self.1.set(|it| it.sendings = Sending::Swallow);
+        self.2.set(self.1.sent().len());
+    }
+
+    /// Wallets take turns by blocks, so this makes one too.
+    fn pending(&self) -> Option<String> {
+        self.0.mine(1);
+        Some(hex::encode(self.1.sent().get(self.2.get())?.hash))
+    }
+
+    fn advance(&self) {
+        self.1.set(|it| it.sendings = Sending::Take);
+        self.0.mine(1);
+    }
+
+    fn set_spike(&self, is_on: bool) {
+        self.0
+            .set_next_base_fee(if is_on { 500 * GWEI } else { GWEI });
+        self.0.mine(1);
+    }
+
+    /// Only a wallet whose turn has come finds the fee too high.
+    fn see_ceiling(&self, all: &[Trustee], status: &str) {
+        until("a wait for the ceiling", || {
+            self.set_spike(true);
+            all.iter()
+                .any(|it| it.try_run(status).stdout.contains(self.ceilings().0))
+                .then_some(())
+        });
+    }
+
+    fn reorganise(&self, _: &Trustee) {
+        self.advance();
+        self.0.reorg(1);
+    }
+
+    fn assert_paid_once(&self, invoices: Range<u32>) {
+        for it in invoices {
+            assert_eq!(
+                self.0.balance(payee(it)),
+                u128::from(1 + it) * GWEI,
+                "invoice {it}"
+            );
+        }
+    }
+}
+
+fn pay(invoices: u32, awaits_quarantine: bool) {
+    let anvil = Anvil::start(&AnvilOptions {
+        slots_in_an_epoch: 1,
+        ..AnvilOptions::default()
+    });
+    let net = Net(&anvil, Misbehaving::before(&anvil), Cell::new(0));
+    let (mut all, rpc) = (NAMES.map(Trustee::new), net.join_flags());
+    all[0].run(&format!("setup invite --cluster club --trustees {} --protocol latest --chain-id 31337 {rpc} {RULES}", NAMES.join(",")));
+    all.iter().for_each(|it| drop(it.join(&all[0], &rpc)));
+    for accepted in finish(&all) {
+        net.welcome(&accepted);
+        anvil.set_balance(
+            accepted["account"]
+                .as_str()
+                .expect("text")
+                .parse()
+                .expect("an address"),
+            GWEI * GWEI,
+        );
+    }
+    all[0].run(&format!("safe create --config {CONFIG}"));
+    anvil.mine(3);
+    let mut nodes = all.each_ref().map(|it| Some(it.start()));
+    all.iter()
+        .for_each(|it| drop(it.until_ready_says(r#""ready":true"#)));
+    pay_through_faults(&net, &mut all, &mut nodes, invoices, awaits_quarantine);
+}
+
+#[test]
+fn five_trustees_pay_ten_invoices_once() {
+    pay(10, false);
+}
+
+#[test]
+#[ignore = "takes several minutes: make test-full"]
+fn five_trustees_pay_two_hundred_invoices_once_at_full_size() {
+    pay(200, true);
+}

@@ -1,0 +1,59 @@
+//! `make bench-chains` measures the rate of payments, a node's memory, and an idle node's requests.
+
+use std::time::{Duration, Instant};
+
+use quorate_testkit::devnet::Devnet;
+use quorate_testkit::servers::DevnetNode;
+
+use super::faults::Net;
+use super::{Club, facts};
+use crate::common::invoices::{NAMES, Network as _, approve};
+use crate::common::{peak_mb, until};
+
+const PAYMENTS: u32 = 1_000;
+
+/// This covers three polls of an idle node.
+const IDLE: Duration = Duration::from_secs(185);
+
+fn measure(kind: fn(u16) -> Devnet) {
+    let node = DevnetNode::start(kind, 1_000, "");
+    let club = Club::found(node.chain, &NAMES, "--threshold 4");
+    let net = Net {
+        chain: club.chain,
+        relays: &club.relays,
+        sent: Default::default(),
+        holds: false,
+    };
+    let confirmed = || club.trustees[4].metric(r#"quorate_ballots{state="CONFIRMED"}"#);
+    let began = Instant::now();
+    approve(&net, &club.trustees[..4], 0..PAYMENTS);
+    for part in 1..=10 {
+        until("a tenth of the payments", || {
+            confirmed().filter(|it| *it >= f64::from(part * PAYMENTS / 10))
+        });
+    }
+    let rate = f64::from(PAYMENTS) * 60.0 / began.elapsed().as_secs_f64();
+    net.assert_paid_once(0..PAYMENTS);
+    let (memory, name) = (peak_mb(&club.nodes), facts(club.chain).0);
+    println!(
+        "{name}: {rate:.0} payments a minute from the request to CONFIRMED, and at most {memory} MB in a node"
+    );
+
+    let (before, began) = (club.relays[0].calls(), Instant::now());
+    std::thread::sleep(IDLE);
+    let daily = (club.relays[0].calls() - before) as f64 * 86_400.0 / began.elapsed().as_secs_f64();
+    println!("{name}: an idle node makes {daily:.0} requests a day");
+    assert!(rate >= 500.0 && memory < 200 && daily <= 10_000.0);
+}
+
+#[test]
+#[ignore = "takes five minutes: make bench-chains"]
+fn cosmos_is_fast_and_frugal() {
+    measure(Devnet::Cosmos);
+}
+
+#[test]
+#[ignore = "takes five minutes: make bench-chains"]
+fn solana_is_fast_and_frugal() {
+    measure(Devnet::Solana);
+}
