@@ -19,7 +19,7 @@ SLOW := gossip_network:: two_hundred_members
 #: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate vectors descriptor
 #: For changes to pages, monitoring and packaging: browser trace scrape deploy-test
 #: For maintainers who make a release: nightly test-full upgrade-test deny sbom release
-#: To measure performance: bench bench-against bench-sizes bench-peers bench-keys bench-chain bench-bitcoin bench-chains bench-idle bench-requests bench-policy bench-signals bench-sdk
+#: To measure performance: bench bench-against bench-sizes bench-peers bench-keys bench-chain bench-bitcoin bench-chains bench-accounts bench-idle bench-requests bench-policy bench-signals bench-sdk
 .PHONY: help
 help: ## List all targets
 	@awk -F ':.*## |: ' ' \
@@ -52,8 +52,8 @@ dev: build ## Build, then run five trustees with sample invoices until Ctrl-C
 	$(QUORATE) dev $(if $(wildcard $(or $(XDG_DATA_HOME),$(HOME)/.local/share)/quorate/dev/genesis.rules),,--payments)
 
 .PHONY: bridge
-bridge: build ## Build, then pay a deposit from one local chain on another, with no human step
-	@tools/setup chain
+bridge: build ## Build, then pay deposits between two local chains in both directions, with no human step
+	@tools/setup geth
 	examples/bridge/run.py --quorate $(QUORATE)
 
 .PHONY: cluster
@@ -320,6 +320,11 @@ bench-bitcoin: ## Measure the size of 500 payments in bitcoin, and a node's memo
 bench-chains: ## Measure the payments a minute, the memory and the idle requests on Cosmos and Solana (10 minutes)
 	@tools/setup cosmos solana
 	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 multisig::bench
+
+.PHONY: bench-accounts
+bench-accounts: ## Measure the inbox of four accounts with 10,000 open requests, and the memory of an idle account
+	@tools/setup chain bitcoin cosmos solana
+	cargo test --workspace --locked --test cli -- --ignored --nocapture accounts::bench
 
 .PHONY: bench-idle
 bench-idle: ## Count the requests of an idle node on each network profile, in real time (20 minutes)

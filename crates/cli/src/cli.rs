@@ -158,7 +158,7 @@ impl Cli {
             Command::Cluster(args) => cluster::run(args, out).await,
             Command::Certs(args) => certs::run(args, out).await,
             Command::Safe(args) => safe::run(args, chain::configured, out).await,
-            Command::Chain(args) => chain::run(args, out).await,
+            Command::Chain(args) => Box::pin(chain::run(args, out)).await,
             Command::Keygen(args) => keygen::run(args, out).await,
             Command::Config(args) => config::run(args, out),
             Command::Completions(args) => completions::run(args, Self::command(), out),

@@ -6,6 +6,7 @@
 // The doc comments of arguments are the help text that clap prints, so <FILE> is not HTML there.
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 
+mod account_files;
 mod archive;
 mod chains;
 mod cli;
@@ -21,8 +22,8 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser};
 use quorate_console::{
-    args, attempts, client, config_file, contexts, failure, files, keys, operator, output, prompt,
-    remote, rounds, signals, waiting,
+    accounts, args, attempts, client, config_file, contexts, failure, files, keys, operator,
+    output, prompt, remote, rounds, signals, waiting,
 };
 
 use crate::failure::{Exit, Failure};

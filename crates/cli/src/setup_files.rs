@@ -11,6 +11,7 @@ use quorate_chains::genesis::GenesisParams;
 use quorate_crypto::Ed25519Verifier;
 use quorate_engine::PROTOCOL_VERSION;
 use quorate_ethereum_commands::init::{network_name, target};
+use quorate_protocol::ids::check_cluster_name;
 use quorate_protocol::rules::{FIRST_PROTOCOL, LEAST_NAMED_PROTOCOL, Member, open_member};
 use quorate_protocol::wire::{
     ChainKind, ChainTarget, DissentPolicy, SignedMemberRecord, SilencePolicy,
@@ -76,6 +77,45 @@ pub(crate) struct Invitation {
     pub(crate) bitcoin: Option<BitcoinTerms>,
     /// The network of Cosmos or Solana that the cluster pays on, if any.
     pub(crate) network: Option<chains::Network>,
+    /// Present if the cluster is a further account of trustees who are set up already.
+    pub(crate) account: Option<AccountNames>,
+}
+
+/// The name of an added account, and the name that the trustees' first account gets.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AccountNames {
+    pub(crate) name: String,
+    pub(crate) first: String,
+}
+
+/// Checks the name of an account, which becomes part of paths and URLs.
+pub(crate) fn account_name(text: &str) -> Result<String, String> {
+    match check_cluster_name(text) {
+        Ok(()) => Ok(text.to_owned()),
+        Err(_) => Err(format!(
+            "{text:?} is not a valid name for an account: use 1 to 63 characters from a-z 0-9 -"
+        )),
+    }
+}
+
+/// The name of a set-up file. That of an added account has the account in its middle.
+pub(crate) fn file_name(stem: &str, account: Option<&String>, ending: &str) -> String {
+    Vec::from_iter(
+        [stem]
+            .into_iter()
+            .chain(account.map(|it| &**it))
+            .chain([ending]),
+    )
+    .join(".")
+}
+
+/// Whether two member records have a key in common.
+pub(crate) fn share_a_key(one: &Member, other: &Member) -> bool {
+    [&one.vote_key, &one.node_key]
+        .iter()
+        .any(|it| [&other.vote_key, &other.node_key].contains(it))
+        || one.chain_key.is_some() && one.chain_key == other.chain_key
 }
 
 /// What a genesis will say, other than its members.
@@ -198,6 +238,11 @@ impl Invitation {
         self.terms.as_ref()?.first_protocol
     }
 
+    /// The name of the account, unless it is the trustees' first.
+    pub(crate) fn account(&self) -> Option<&String> {
+        self.account.as_ref().map(|it| &it.name)
+    }
+
     /// The invited trustees, for a message.
     pub(crate) fn names(&self) -> String {
         Vec::from_iter(self.trustees.iter().map(|it| it.escape_debug().to_string())).join(", ")
@@ -210,6 +255,12 @@ impl Invitation {
             (None, Some(bitcoin), _) => format!("pays on {bitcoin}"),
             (None, None, Some(network)) => format!("pays on {network}"),
             (None, None, None) => "issues decision certificates and pays on no chain".into(),
+        };
+        let pays = match &self.account {
+            Some(AccountNames { name, first }) => {
+                format!("has the account {name} beside {first}, and {name} {pays}")
+            }
+            None => pays,
         };
         let (cluster, names) = (&self.cluster, self.names());
         match &self.terms {
@@ -240,9 +291,25 @@ pub(crate) struct Enrolment {
     pub(crate) member: Vec<u8>,
     /// The request for the node's TLS certificate, in PEM.
     pub(crate) csr: String,
+    /// The account that the keys are for, unless it is the first. Its `csr` is then empty.
+    pub(crate) account: Option<String>,
 }
 
 impl Enrolment {
+    /// Checks that the keys are for this added account, or for the first account.
+    pub(crate) fn check_account(&self, account: Option<&String>, path: &Path) -> Outcome {
+        if self.account.as_ref() == account {
+            return Ok(());
+        }
+        let [is, wanted] = [self.account.as_ref(), account].map(|it| {
+            it.map_or("the first account".into(), |it| {
+                format!("the account {it:?}")
+            })
+        });
+        Err(Failure::usage(format!("{} is for {is}, not for {wanted}", path.display()))
+            .hint("each account has its own enrolments. Those of an added account are named TRUSTEE.ACCOUNT.enrolment"))
+    }
+
     /// Verifies the member record. Errors name the file `path`.
     pub(crate) fn open(&self, cluster: &str, path: &Path) -> Outcome<(SignedMemberRecord, Member)> {
         let record = SignedMemberRecord::decode(&*self.member).unwrap_or_default();
@@ -266,6 +333,8 @@ pub(crate) struct ClusterFile {
     pub(crate) rules: Vec<u8>,
     /// The cluster CA's revocation list, in PEM.
     pub(crate) crl: String,
+    /// The account, unless it is the first. The file then has no TLS certificates.
+    pub(crate) account: Option<String>,
     pub(crate) nodes: BTreeMap<String, ClusterNode>,
 }
 

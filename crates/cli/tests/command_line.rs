@@ -81,6 +81,7 @@ const COMMANDS: &[&[&str]] = &[
     &["rules", "accept"],
     &["rules", "show"],
     &["rules", "propose"],
+    &["rules", "change"],
     &["rules", "diff"],
     &["rules", "vote"],
     &["rules", "export"],

@@ -476,6 +476,9 @@ fn with_rules_and_pages(seen: &mut Seen) {
     seen.run(home, "rules propose", &["--threshold", "2"]);
     seen.run(home, "rules diff", &[]);
     seen.run(home, "rules vote", &["--wait", "confirmed"]);
+    for threshold in ["2", "1"] {
+        seen.run(home, "rules change", &["--threshold", threshold, "--yes"]);
+    }
     seen.run(home, "rules export", &["-o", "cluster.rules"]);
     seen.run(home, "rules show", &["cluster.rules", "--history"]);
     // As Windows saves it.

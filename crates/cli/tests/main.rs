@@ -1,6 +1,7 @@
 //! Combines all integration tests of this crate into one program, so that they are linked only once
 //! and tests that wait can run in parallel.
 
+mod accounts;
 mod audit;
 mod benchmark;
 mod bitcoin;

@@ -9,8 +9,9 @@ use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
 use quorate_grpc::v1::request_service_client::RequestServiceClient;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
-use quorate_protocol::wire;
+use quorate_protocol::{ClusterId, wire};
 use tonic::client::Grpc;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -28,6 +29,7 @@ const MAX_ANSWER_LEN: usize = 64 << 20;
 pub struct Client {
     channel: Channel,
     timeout: Duration,
+    cluster: Option<AsciiMetadataValue>,
 }
 
 /// An open stream of events.
@@ -48,7 +50,27 @@ macro_rules! stub {
 impl Client {
     /// Creates a client whose calls may each take `timeout`. Streams have no deadline.
     pub fn new(channel: Channel, timeout: Duration) -> Self {
-        Self { channel, timeout }
+        Self {
+            channel,
+            timeout,
+            cluster: None,
+        }
+    }
+
+    /// Makes every call name this cluster, so that a node of another cluster refuses it.
+    #[must_use]
+    pub fn expecting(mut self, cluster_id: Option<ClusterId>) -> Self {
+        self.cluster = cluster_id.and_then(|it| it.to_string().parse().ok());
+        self
+    }
+
+    /// The same client with another limit for each call.
+    #[must_use]
+    pub fn within(&self, timeout: Duration) -> Self {
+        Self {
+            timeout,
+            ..self.clone()
+        }
     }
 
     /// How long one call may take.
@@ -62,12 +84,14 @@ impl Client {
         votes: impl Stream<Item = wire::SubmitStreamRequest> + Send + 'static,
     ) -> Result<Streaming<wire::SubmitStreamResponse>, Status> {
         let mut stub = stub!(VoteServiceClient, self);
-        Ok(stub.submit_stream(votes).await?.into_inner())
+        Ok(stub.submit_stream(self.named(votes)).await?.into_inner())
     }
 
     /// Opens a stream of the events of the replicated log.
     pub async fn watch(&self, request: wire::WatchRequest) -> Result<Watch, Status> {
-        let answer = stub!(VoteServiceClient, self).watch(request).await?;
+        let answer = stub!(VoteServiceClient, self)
+            .watch(self.named(request))
+            .await?;
         let first = answer.metadata().get("quorate-from-revision");
         Ok(Watch {
             from_revision: first.and_then(|value| value.to_str().ok()?.parse().ok()),
@@ -91,8 +115,18 @@ impl Client {
     /// The deadline is sent to the node, because the node's own timeout error is more informative
     /// than a local one.
     fn request<Q>(&self, message: Q) -> Request<Q> {
-        let mut request = Request::new(message);
+        let mut request = self.named(message);
         request.set_timeout(self.timeout);
+        request
+    }
+
+    fn named<Q>(&self, message: Q) -> Request<Q> {
+        let mut request = Request::new(message);
+        if let Some(id) = &self.cluster {
+            request
+                .metadata_mut()
+                .insert(quorate_grpc::CLUSTER_HEADER, id.clone());
+        }
         request
     }
 

@@ -20,6 +20,7 @@ use tonic::{Code, Status, Streaming};
 
 use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::output::Out;
 use crate::remote::Target;
 
 /// A client of one node. The calls of `OperatorService` need an operator certificate.
@@ -27,6 +28,9 @@ use crate::remote::Target;
 pub struct Client {
     endpoint: String,
     inner: quorate_client::Client,
+    /// The name of the node's account, and clients of the others, if the trustee runs several.
+    account: Option<String>,
+    others: Vec<(String, quorate_client::Client)>,
 }
 
 impl Client {
@@ -35,11 +39,35 @@ impl Client {
     /// # Errors
     /// Fails if a certificate or key file cannot be read or is not valid.
     pub fn connect(target: &Target) -> Outcome<Self> {
-        let channel = channel(&target.context)?;
+        let context = &target.context;
+        let other = |name: &String| Ok((name.clone(), open(&context.on(name)?, target.timeout)?));
         Ok(Self {
-            endpoint: target.context.endpoint.clone(),
-            inner: quorate_client::Client::new(channel, target.timeout),
+            endpoint: context.endpoint.clone(),
+            inner: open(context, target.timeout)?,
+            account: context
+                .account
+                .clone()
+                .filter(|_| !context.accounts.is_empty()),
+            others: context.accounts.keys().map(other).collect::<Outcome<_>>()?,
         })
+    }
+
+    /// The name of the node's account, if the trustee runs several.
+    pub fn account(&self) -> Option<&str> {
+        self.account.as_deref()
+    }
+
+    /// Prints the account and its network, if the trustee runs several accounts.
+    pub async fn announce(&self, out: Out) -> Outcome {
+        if let Some(account) = self.account() {
+            let network = quorate_chains::network(&self.rules().await?);
+            out.line(format!(
+                "account {}, {}",
+                out.bold(account),
+                network.unwrap_or("on an unknown network".into())
+            ));
+        }
+        Ok(())
     }
 
     /// Opens a stream of votes. Each request must carry [`Self::timeout`].
@@ -115,6 +143,7 @@ impl Client {
     pub fn session<'a>(&'a self, progress: &'a (dyn Fn(usize, usize) + Sync)) -> Session<'a> {
         Session {
             client: &self.inner,
+            others: &self.others,
             progress,
         }
     }
@@ -130,7 +159,19 @@ impl Client {
     }
 
     fn explained<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
-        explained(&self.endpoint, answer)
+        explained(&self.endpoint, answer).map_err(|it| {
+            match self.account().filter(|_| it.exit() == Exit::NotFound) {
+                Some(own) => {
+                    let others = Vec::from_iter(self.others.iter().map(|it| &*it.0)).join(", ");
+                    let message = format!(
+                        "{} on the account {own}. It may be on another account: {others}",
+                        it.message()
+                    );
+                    it.reworded(message)
+                }
+                None => it,
+            }
+        })
     }
 
     /// Explains the answer of a service that older nodes lack.
@@ -219,6 +260,23 @@ pub fn explained<A>(endpoint: &str, answer: Result<A, Error>) -> Outcome<A> {
         )
         .hint("repeat the command, or wait longer with --timeout")),
     }
+}
+
+/// Creates a client whose calls name the context's cluster.
+///
+/// # Errors
+/// As [`channel`], and if the context's cluster id is not valid.
+pub fn open(context: &Context, timeout: Duration) -> Outcome<quorate_client::Client> {
+    let id = context
+        .cluster_id
+        .as_ref()
+        .map(|it| it.parse::<ClusterId>())
+        .transpose();
+    let id = id.map_err(|why| {
+        Failure::usage(format!("the cluster id of the context or of QUORATE_CLUSTER_ID is not valid: {why}"))
+            .hint("give the 64 hexadecimal digits, as in `quorate config set-context NAME --cluster-id HEX`")
+    })?;
+    Ok(quorate_client::Client::new(channel(context)?, timeout).expecting(id))
 }
 
 /// Creates a channel that connects when it is first used. If the context has several endpoints, the

@@ -11,7 +11,7 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::files::{self, write_atomically};
 
 /// The address of one node, and the certificates that a client uses for it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Context {
     /// host:port of the node; several with commas are tried one after the other.
@@ -32,10 +32,30 @@ pub struct Context {
     /// must not be stored here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rpc_url: Option<String>,
-    /// The cluster id in hexadecimal. It groups contexts by cluster, and `doctor` compares it with
-    /// the node's.
+    /// The cluster id in hexadecimal. It groups contexts by cluster, and every call names it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
+    /// The name of the account at `endpoint`, if the trustee runs several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    /// The trustee's other accounts, whose nodes take the same TLS certificates.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub accounts: BTreeMap<String, Account>,
+    /// The name of the trustee's first account, once [`Context::on`] has chosen another.
+    #[serde(skip)]
+    pub first: Option<String>,
+}
+
+/// Where a context reaches another account of its trustee.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Account {
+    /// See [`Context::endpoint`].
+    pub endpoint: String,
+    /// See [`Context::cluster_id`].
+    pub cluster_id: Option<String>,
+    /// See [`Context::rpc_url`].
+    pub rpc_url: Option<String>,
 }
 
 /// The whole file.
@@ -51,6 +71,75 @@ pub struct Contexts {
 }
 
 impl Context {
+    /// The names of all accounts, with the trustee's first account first. A context with only one
+    /// account may have no name for it.
+    pub fn account_names(&self) -> Vec<String> {
+        let mut all = Vec::from_iter(self.account.iter().chain(self.accounts.keys()).cloned());
+        let first = self.first.as_ref().or(self.account.as_ref());
+        all.sort_by_key(|it| (Some(it) != first, it.clone()));
+        all
+    }
+
+    /// The name of the account, unless it is the trustee's first.
+    pub fn added_account(&self) -> Option<&String> {
+        self.account
+            .as_ref()
+            .filter(|it| self.first.as_ref().is_some_and(|first| first != *it))
+    }
+
+    /// The same context for another account.
+    ///
+    /// # Errors
+    /// Fails if it has no such account. The advice lists the existing ones.
+    pub fn on(&self, name: &str) -> Outcome<Self> {
+        let (mut next, name) = (self.clone(), &*name.to_lowercase());
+        match (self.account.clone(), next.accounts.remove(name)) {
+            (Some(own), _) if own == name => {}
+            (Some(own), Some(other)) => {
+                next.first.get_or_insert(own.clone());
+                next.accounts.insert(own, self.as_account());
+                (next.endpoint, next.cluster_id, next.rpc_url) =
+                    (other.endpoint, other.cluster_id, other.rpc_url);
+                next.account = Some(name.to_owned());
+            }
+            (own, _) => {
+                let hint = match own {
+                    Some(_) => format!("its accounts are {}", self.account_names().join(", ")),
+                    None => "it names no accounts, so leave out --account and QUORATE_ACCOUNT. \
+                             docs/accounts.md says how to add one"
+                        .into(),
+                };
+                return Err(Failure::named(
+                    "UNKNOWN_ACCOUNT",
+                    format!("the context has no account named {name:?}"),
+                )
+                .hint(hint));
+            }
+        }
+        Ok(next)
+    }
+
+    /// One context for each account, in the order of [`Self::account_names`].
+    pub fn each_account(&self) -> Vec<Self> {
+        match self.accounts.is_empty() {
+            true => vec![self.clone()],
+            false => self
+                .account_names()
+                .iter()
+                .flat_map(|it| self.on(it))
+                .collect(),
+        }
+    }
+
+    /// What distinguishes this account from the trustee's other accounts.
+    pub fn as_account(&self) -> Account {
+        Account {
+            endpoint: self.endpoint.clone(),
+            cluster_id: self.cluster_id.clone(),
+            rpc_url: self.rpc_url.clone(),
+        }
+    }
+
     /// Whether all endpoints are on this machine, as those of a local cluster are.
     fn is_local(&self) -> bool {
         let is_local = |endpoint: &str| {
@@ -148,6 +237,18 @@ impl Contexts {
     /// # Errors
     /// Fails if there is no such context. The advice lists the existing ones.
     pub fn named(&self, name: &str) -> Outcome<&Context> {
+        if self
+            .contexts
+            .get(name)
+            .is_some_and(|it| it.account.is_none() && !it.accounts.is_empty())
+        {
+            return Err(Failure::usage(format!(
+                "the context {name:?} has several accounts, but no name for its first"
+            ))
+            .hint(format!(
+                "run `quorate config set-context {name} --account NAME`"
+            )));
+        }
         self.contexts.get(name).ok_or_else(|| {
             let known: Vec<_> = self.contexts.keys().map(String::as_str).collect();
             let hint = match known.as_slice() {
@@ -179,8 +280,8 @@ mod tests {
             key: "/x/client.key".into(),
             operator_cert: Some("/x/operator.crt".into()),
             operator_key: Some("/x/operator.key".into()),
-            rpc_url: None,
             cluster_id: Some("00".repeat(32)),
+            ..Context::default()
         }
     }
 

@@ -103,6 +103,15 @@ impl Failure {
         self
     }
 
+    /// Names the account on which the failure has occurred, if the trustee runs several.
+    pub fn on_account(mut self, account: Option<&str>) -> Self {
+        if let Some(account) = account {
+            self.0.message = format!("account {account}: {}", self.0.message);
+            self.0.metadata.insert("account".into(), account.into());
+        }
+        self
+    }
+
     /// Adds what to try next.
     pub fn hint(mut self, hint: impl fmt::Display) -> Self {
         self.0.hint = Some(hint.to_string());
@@ -311,6 +320,14 @@ fn hint_of(code: Code, reason: Option<&str>) -> Option<String> {
             "check the ballot with `quorate status`. If it is SUBMITTED or CONFIRMED, the \
              payment has been made or may still be made, so never vote for it again. Otherwise \
              that command says how the payment may be repeated"
+        }
+        (Code::FailedPrecondition, Some("WRONG_CLUSTER")) => {
+            "see the context's ports with `quorate config get-contexts`, and compare the cluster ids \
+             with the other trustees before you change one"
+        }
+        (_, Some("OTHER_ACCOUNT")) => {
+            "check on which account the invoice is to be paid. If other trustees have voted on it \
+             here, abstain with `quorate vote ID --abstain`, so that you are not marked silent"
         }
         (_, Some("TOO_FEW_TRUSTEES")) => {
             "see who is banned with `quorate reputation`. After a ban has been lifted, repeat \

@@ -136,19 +136,22 @@ pub fn settings_of(prefix: &str, source: &KeySource) -> Vec<Setting> {
 }
 
 impl KeyArgs {
-    /// Decides where each key is. `curve` is that of the chain key, if there is one. Nothing is created or contacted.
+    /// Decides where each key is. `curve` is that of the chain key, if there is one. An added
+    /// `account` is part of the labels in a token. Nothing is created or contacted.
     pub fn locate<'a>(
         &'a self,
         dir: &Path,
         trustee: (&'a str, &'a NodeId),
+        account: Option<&str>,
         curve: Option<Curve>,
     ) -> Outcome<TrusteeKeys<'a>> {
         let ((cluster, node_id), has_chain_key) = (trustee, curve.is_some());
+        let account = account.map(|it| format!(".{it}")).unwrap_or_default();
         let in_token = |role: &str| {
             let named = |token: &String| {
                 token
                     .parse::<TokenUri>()?
-                    .with_object(&format!("{cluster}-{node_id}-{role}"))
+                    .with_object(&format!("{cluster}{account}-{node_id}-{role}"))
             };
             match self.pkcs11.as_ref().map(named).transpose() {
                 Ok(uri) => Ok(uri.map(|uri| KeySource::Uri(KeyUri::Token(uri.into())))),

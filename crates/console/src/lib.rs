@@ -5,6 +5,7 @@
 // The doc comments of arguments are the help text that clap prints, so <FILE> is not HTML there.
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 
+pub mod accounts;
 pub mod args;
 pub mod attempts;
 pub mod client;

@@ -27,13 +27,19 @@ impl OperatorArgs {
     /// # Errors
     /// When there is none, or one has no operator's certificate.
     pub fn targets(&self) -> Outcome<Vec<Target>> {
+        self.nodes()?
+            .into_iter()
+            .map(|it| self.remote.choose(it))
+            .collect()
+    }
+
+    /// The same before an account is chosen.
+    ///
+    /// # Errors
+    /// As [`Self::targets`].
+    pub fn nodes(&self) -> Outcome<Vec<Target>> {
         if !self.all {
-            return self
-                .remote
-                .targets()?
-                .into_iter()
-                .map(as_operator)
-                .collect();
+            return self.remote.named()?.into_iter().map(as_operator).collect();
         }
         let contexts = Contexts::load(&Contexts::path()?)?;
         let timeout = Duration::from_secs(self.remote.timeout);
@@ -123,8 +129,8 @@ mod tests {
             key: "client.key".into(),
             operator_cert: file("operator.crt"),
             operator_key: file("operator.key"),
-            rpc_url: None,
             cluster_id: Some(cluster.into()),
+            ..Context::default()
         }
     }
 

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Command};
+use quorate_protocol::ClusterId;
 
 use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, Outcome};
@@ -28,6 +29,15 @@ pub struct RemoteArgs {
     /// The context that supplies the address and the files that other options do not give
     #[arg(long, value_name = "NAME", env = "QUORATE_CONTEXT")]
     pub context: Option<String>,
+
+    /// The account to use, if the trustee runs several [env: QUORATE_ACCOUNT]
+    #[arg(long, value_name = "NAME")]
+    pub account: Option<String>,
+
+    /// The cluster that the node must serve [default: the context's, or QUORATE_CLUSTER_ID with
+    /// --endpoint]
+    #[arg(long, value_name = "HEX")]
+    pub cluster_id: Option<ClusterId>,
 
     /// The certificate of the cluster CA, which issued the node's TLS certificate
     #[arg(long, value_name = "FILE", env = "QUORATE_CACERT")]
@@ -104,12 +114,99 @@ pub struct Target {
     pub timeout: Duration,
 }
 
+impl Target {
+    /// The same trustee's node of another account.
+    ///
+    /// # Errors
+    /// Fails if the context has no such account.
+    pub fn on(&self, account: &str) -> Outcome<Self> {
+        Ok(self.with(self.context.on(account)?))
+    }
+
+    /// The trustee's node of each account.
+    pub fn each_account(&self) -> Vec<Self> {
+        self.context
+            .each_account()
+            .into_iter()
+            .map(|it| self.with(it))
+            .collect()
+    }
+
+    fn with(&self, context: Context) -> Self {
+        let name = match context
+            .account
+            .as_ref()
+            .filter(|_| !context.accounts.is_empty())
+        {
+            Some(account) => format!(
+                "{} ({account})",
+                self.name.split(" (").next().unwrap_or_default()
+            ),
+            None => self.name.clone(),
+        };
+        Self {
+            name,
+            context,
+            timeout: self.timeout,
+        }
+    }
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|it| !it.is_empty())
+}
+
 impl RemoteArgs {
     /// The nodes that the flags, the environment or the current context name.
     ///
     /// # Errors
-    /// When they name none.
+    /// When they name none, or when there are several accounts and none is named.
     pub fn targets(&self) -> Outcome<Vec<Target>> {
+        self.named()?
+            .into_iter()
+            .map(|it| self.choose(it))
+            .collect()
+    }
+
+    /// Turns a trustee into its node of the account that the flag or the environment names.
+    ///
+    /// # Errors
+    /// When there are several accounts and none is named, because a guess could pay on the wrong chain.
+    pub fn choose(&self, trustee: Target) -> Outcome<Target> {
+        let mut target = match self.account.clone().or_else(|| variable("QUORATE_ACCOUNT")) {
+            Some(name) => trustee.on(&name)?,
+            None if trustee.context.accounts.is_empty() => trustee,
+            None => {
+                let (name, all) = (&trustee.name, trustee.context.account_names().join(", "));
+                return Err(Failure::named("ACCOUNT_REQUIRED", format!("{name} has several accounts: {all}"))
+                    .hint("name one with --account or QUORATE_ACCOUNT. Some commands, such as `inbox` and `resume`, also take --all-accounts"));
+            }
+        };
+        target.context.cluster_id = self
+            .cluster_id
+            .map(|it| it.to_string())
+            .or(target.context.cluster_id);
+        Ok(target)
+    }
+
+    /// The nodes of all accounts of these trustees, unless --account names one. QUORATE_ACCOUNT does
+    /// not count, so that a forgotten variable cannot leave an account out.
+    ///
+    /// # Errors
+    /// When --account names no account.
+    pub fn on_every_account(&self, trustees: Vec<Target>) -> Outcome<Vec<Target>> {
+        match self.account.is_some() || self.cluster_id.is_some() {
+            true => trustees.into_iter().map(|it| self.choose(it)).collect(),
+            false => Ok(trustees.iter().flat_map(Target::each_account).collect()),
+        }
+    }
+
+    /// The trustees that the flags, the environment or the current context name, before an account
+    /// is chosen.
+    ///
+    /// # Errors
+    /// When they name none.
+    pub fn named(&self) -> Outcome<Vec<Target>> {
         // The endpoint often comes from the environment as a default, so --node overrides it.
         if let Some(endpoint) = self.endpoint.as_ref().filter(|_| self.nodes.is_empty()) {
             let context = self.by_flags(endpoint)?;
@@ -157,7 +254,7 @@ impl RemoteArgs {
         if !self.nodes.is_empty() || self.endpoint.is_some() {
             return self.targets();
         }
-        let own = self.target()?.context;
+        let own = self.trustee()?.context;
         let mut targets: Vec<Target> = Vec::new();
         for (name, context) in Contexts::load(&Contexts::path()?)?.contexts {
             let is_known = |other: &Target| other.context.endpoint == context.endpoint;
@@ -165,7 +262,7 @@ impl RemoteArgs {
                 targets.push(self.target_at(name, context));
             }
         }
-        Ok(targets)
+        targets.into_iter().map(|it| self.choose(it)).collect()
     }
 
     /// The one node that a command with a single answer asks.
@@ -173,7 +270,15 @@ impl RemoteArgs {
     /// # Errors
     /// When there is none, or more than one.
     pub fn target(&self) -> Outcome<Target> {
-        let mut targets = self.targets()?;
+        self.choose(self.trustee()?)
+    }
+
+    /// The same before an account is chosen.
+    ///
+    /// # Errors
+    /// When there is none, or more than one.
+    pub fn trustee(&self) -> Outcome<Target> {
+        let mut targets = self.named()?;
         match (targets.pop(), targets.is_empty()) {
             (Some(target), true) => Ok(target),
             _ => Err(Failure::usage(
@@ -185,9 +290,17 @@ impl RemoteArgs {
     fn by_flags(&self, endpoint: &str) -> Outcome<Context> {
         let context = match &self.context {
             None => None,
-            Some(name) => Some(Contexts::load(&Contexts::path()?)?.named(name)?.clone()),
+            Some(name) => {
+                let known = Contexts::load(&Contexts::path()?)?.named(name)?.clone();
+                // An address is that of one account.
+                Some(self.choose(self.target_at(name.clone(), known))?.context)
+            }
         };
-        self.with_flags(endpoint, context.as_ref())
+        let mut context = self.with_flags(endpoint, context.as_ref())?;
+        context.cluster_id = context
+            .cluster_id
+            .or_else(|| variable("QUORATE_CLUSTER_ID"));
+        Ok(context)
     }
 
     fn with_flags(&self, endpoint: &str, known: Option<&Context>) -> Outcome<Context> {
@@ -214,8 +327,7 @@ impl RemoteArgs {
             key,
             operator_cert,
             operator_key,
-            rpc_url: known.and_then(|c| c.rpc_url.clone()),
-            cluster_id: known.and_then(|c| c.cluster_id.clone()),
+            ..known.cloned().unwrap_or_default()
         })
     }
 }

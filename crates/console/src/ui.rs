@@ -3,12 +3,13 @@
 use std::net::Ipv4Addr;
 
 use clap::Args;
-use quorate_gateway::{Access, Gateway, Node, new_token};
+use quorate_gateway::{Access, Caller, DEADLINE, Gateway, new_token};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use crate::client::{Client, channel};
+use crate::client::{Client, open};
+use crate::contexts::Context;
 use crate::failure::{Failure, Outcome};
 use crate::operator::as_operator;
 use crate::remote::Target;
@@ -26,6 +27,15 @@ fn web_address(text: &str) -> Result<String, &'static str> {
         true => Ok(text.trim_end_matches('/').to_owned()),
         false => Err("the URL must begin with http:// or https://"),
     }
+}
+
+/// The name and a client of each account of a context, for the gateway. A single account needs no name.
+///
+/// # Errors
+/// As [`open`].
+pub fn accounts(context: &Context) -> Outcome<Vec<(String, quorate_client::Client)>> {
+    let named = |it: Context| Ok((it.account.clone().unwrap_or_default(), open(&it, DEADLINE)?));
+    context.each_account().into_iter().map(named).collect()
 }
 
 /// Pages that are served until this is dropped.
@@ -59,7 +69,7 @@ impl Ui {
             Ok(operator) => (operator, true),
             Err(_) => (target, false),
         };
-        let node = Node::new(target.name, channel(&target.context)?, is_operator);
+        let node = Caller::new(target.name, accounts(&target.context)?, is_operator);
         let (link, token) = (
             new_token().map_err(Failure::failed)?,
             new_token().map_err(Failure::failed)?,

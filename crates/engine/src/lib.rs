@@ -15,4 +15,6 @@ pub mod signals;
 pub use crate::gossip::Counts as MeshCounts;
 pub use api::*;
 pub use engine::replacements;
-pub use engine::{Claims, Config, Engine, Holding, Load, PROTOCOL_MIN, PROTOCOL_VERSION};
+pub use engine::{
+    ClaimedIds, Claims, Config, Engine, Holder, Holding, Load, PROTOCOL_MIN, PROTOCOL_VERSION,
+};

@@ -7,16 +7,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::Form;
 use axum::extract::{Query, Request, State};
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use blake3::{Hash, hash};
+use quorate_protocol::ids::check_cluster_name;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde::Deserialize;
 
 use crate::error::Problem;
-use crate::node::Node;
+use crate::node::Caller;
 
 /// The minimum length of a token. It is long because nothing limits how often one can guess.
 pub const LEAST_TOKEN_LEN: usize = 32;
@@ -38,8 +39,8 @@ pub(crate) struct Shown(pub(crate) Option<Hash>);
 /// Who may call. Secrets are looked up by their digests, so timing tells nothing of them.
 #[derive(Default)]
 pub struct Access {
-    tokens: HashMap<Hash, Arc<Node>>,
-    certificates: HashMap<Hash, Arc<Node>>,
+    tokens: HashMap<Hash, Arc<Caller>>,
+    certificates: HashMap<Hash, Arc<Caller>>,
     /// The token of a link that was not used yet, and the one that it is exchanged for.
     link: Mutex<Option<(Hash, String)>>,
 }
@@ -49,7 +50,7 @@ impl Access {
     ///
     /// # Errors
     /// When it is too short, does not fit into a header, or is another caller's.
-    pub fn allow_token(&mut self, token: &str, node: Arc<Node>) -> Result<(), String> {
+    pub fn allow_token(&mut self, token: &str, node: Arc<Caller>) -> Result<(), String> {
         let fits = |c: char| c.is_ascii_alphanumeric() || "-._~+/=".contains(c);
         if token.len() < LEAST_TOKEN_LEN || !token.chars().all(fits) {
             return Err(format!(
@@ -63,7 +64,7 @@ impl Access {
     ///
     /// # Errors
     /// When there is none, or it is another caller's.
-    pub fn allow_certificate(&mut self, pem: &str, node: Arc<Node>) -> Result<(), String> {
+    pub fn allow_certificate(&mut self, pem: &str, node: Arc<Caller>) -> Result<(), String> {
         let der = CertificateDer::from_pem_slice(pem.as_bytes());
         let der =
             der.map_err(|error| format!("the file holds no valid TLS certificate: {error}"))?;
@@ -80,16 +81,16 @@ impl Access {
         self.link.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn by_token(&self, token: &str) -> Option<&Arc<Node>> {
+    fn by_token(&self, token: &str) -> Option<&Arc<Caller>> {
         self.tokens.get(&hash(token.as_bytes()))
     }
 }
 
-fn only_once(before: Option<Arc<Node>>) -> Result<(), String> {
+fn only_once(before: Option<Arc<Caller>>) -> Result<(), String> {
     before.map_or(Ok(()), |node| {
         Err(format!(
             "the caller {} has the same token or certificate",
-            node.caller
+            node.name
         ))
     })
 }
@@ -130,7 +131,7 @@ fn check_origin(site: &Site, headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-fn caller(site: &Site, request: &Request) -> Result<Arc<Node>, Problem> {
+fn caller(site: &Site, request: &Request) -> Result<Arc<Caller>, Problem> {
     let (access, headers) = (&site.access, request.headers());
     // A proxy may use this header for a login of its own, so an unknown value does not hide
     // a valid cookie.
@@ -160,19 +161,62 @@ fn caller(site: &Site, request: &Request) -> Result<Arc<Node>, Problem> {
     })
 }
 
-/// Gives a request its caller's [`Node`], or refuses it.
+/// The account that a request's path has named, and that whole path.
+#[derive(Clone)]
+pub(crate) struct Named {
+    account: String,
+    pub(crate) uri: Uri,
+}
+
+/// Takes `/accounts/NAME` off a path before it is routed, so that every route serves every account.
+pub(crate) async fn find_account(mut request: Request, next: Next) -> Response {
+    let uri = request.uri().clone();
+    if let Some(rest) = uri
+        .path_and_query()
+        .and_then(|it| it.as_str().strip_prefix("/accounts/"))
+    {
+        let (account, rest) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        match rest.parse() {
+            Ok(inner) if rest.starts_with('/') => *request.uri_mut() = inner,
+            // The links of a page are relative to its directory.
+            _ if check_cluster_name(account).is_ok() => {
+                return Redirect::to(&format!("./{account}/")).into_response();
+            }
+            _ => {}
+        }
+        let account = account.to_owned();
+        request.extensions_mut().insert(Named { account, uri });
+    }
+    next.run(request).await
+}
+
+/// Gives a request its caller and the node of its account, or refuses it.
 pub(crate) async fn admit(
     State(site): State<Arc<Site>>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    let node = caller(&site, &request)?;
-    let acts = (request.method() == Method::POST).then(|| request.uri().clone());
-    request.extensions_mut().insert(node.clone());
+    let caller = caller(&site, &request)?;
+    let named = request.extensions().get::<Named>();
+    let node = caller
+        .nodes
+        .iter()
+        .find(|it| named.is_none_or(|named| named.account == it.account));
+    let node = node.cloned().ok_or_else(|| {
+        let message = format!(
+            "this caller has no account named {:?}",
+            named.map_or("", |it| &it.account)
+        );
+        Problem::new(StatusCode::NOT_FOUND, "UNKNOWN_ACCOUNT", message)
+    })?;
+    let acts = (request.method() == Method::POST)
+        .then(|| named.map_or(request.uri(), |it| &it.uri).clone());
+    request.extensions_mut().insert(node);
+    request.extensions_mut().insert(caller.clone());
     let response = next.run(request).await;
     if let Some(uri) = acts {
         // Several callers may stand for one certificate: the node cannot tell them apart.
-        tracing::info!(caller = node.caller, %uri, status = response.status().as_u16(), "gateway.called");
+        tracing::info!(caller = caller.name, %uri, status = response.status().as_u16(), "gateway.called");
     }
     Ok(response)
 }

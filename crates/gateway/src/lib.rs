@@ -2,7 +2,7 @@
 //!
 //! The gateway calls the node as any other client does, with a TLS certificate that stands for
 //! the caller, so the node enforces roles and limits. [`Gateway`] accepts connections, [`Access`]
-//! says who may call, and [`Node`] makes the gRPC calls. The module `api` serves `/v1`, and
+//! says who may call, and a [`Caller`] has the nodes that it calls. The module `api` serves `/v1`, and
 //! `pages` serves everything else.
 
 mod access;
@@ -13,5 +13,5 @@ mod pages;
 mod server;
 
 pub use access::{Access, LEAST_TOKEN_LEN, new_token};
-pub use node::Node;
+pub use node::{Caller, DEADLINE};
 pub use server::{Gateway, Tls};

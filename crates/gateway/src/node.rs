@@ -10,12 +10,11 @@ use prost::Message;
 use quorate_client::{Client, Error};
 use quorate_review::Session;
 use tokio::sync::{OnceCell, Semaphore};
-use tonic::transport::Channel;
 
 use crate::error::Problem;
 
 /// How long a call may take, a vote that waits for its ballot's end too.
-const DEADLINE: Duration = Duration::from_secs(30);
+pub const DEADLINE: Duration = Duration::from_secs(30);
 
 /// How long a page waits for an answer before it says that there is none.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -40,32 +39,60 @@ struct Shared {
     answer: Arc<OnceCell<Result<Bytes, Problem>>>,
 }
 
+/// Somebody who may call the gateway, with a node for each account of its trustee.
+pub struct Caller {
+    pub(crate) name: String,
+    /// The node of the trustee's first account comes first.
+    pub(crate) nodes: Vec<Arc<Node>>,
+}
+
+impl Caller {
+    /// `name` is for the log output. `is_operator` only says what pages offer, because the node
+    /// decides by the clients' certificate.
+    pub fn new(name: String, accounts: Vec<(String, Client)>, is_operator: bool) -> Arc<Self> {
+        let node = |(account, client): &(String, Client)| {
+            Arc::new(Node {
+                account: account.clone(),
+                is_operator,
+                client: client.clone(),
+                others: accounts
+                    .iter()
+                    .filter(|it| it.0 != *account)
+                    .cloned()
+                    .collect(),
+                streams: Arc::new(Semaphore::new(MOST_STREAMS)),
+                shared: Mutex::default(),
+            })
+        };
+        Arc::new(Self {
+            name,
+            nodes: accounts.iter().map(node).collect(),
+        })
+    }
+
+    /// The names of the accounts, if there are several.
+    pub(crate) fn accounts(&self) -> Vec<String> {
+        let several = self.nodes.iter().filter(|_| self.nodes.len() > 1);
+        several.map(|it| it.account.clone()).collect()
+    }
+}
+
 /// A node, as one certificate reaches it.
-pub struct Node {
-    pub(crate) caller: String,
+pub(crate) struct Node {
+    pub(crate) account: String,
     pub(crate) is_operator: bool,
     pub(crate) client: Client,
+    others: Vec<(String, Client)>,
     pub(crate) streams: Arc<Semaphore>,
     shared: Mutex<HashMap<Question, Shared>>,
 }
 
 impl Node {
-    /// `caller` is a name for the log. `is_operator` only says what pages offer: the node
-    /// decides by the channel's certificate.
-    pub fn new(caller: String, channel: Channel, is_operator: bool) -> Arc<Self> {
-        Arc::new(Self {
-            caller,
-            is_operator,
-            client: Client::new(channel, DEADLINE),
-            streams: Arc::new(Semaphore::new(MOST_STREAMS)),
-            shared: Mutex::default(),
-        })
-    }
-
     /// The calls for a list of requests.
     pub(crate) fn session(&self) -> Session<'_> {
         Session {
             client: &self.client,
+            others: &self.others,
             progress: &|_, _| (),
         }
     }
@@ -141,8 +168,14 @@ mod tests {
     async fn the_node_does_not_feel_how_many_pages_are_open() {
         // 200 pages, each once a second for 100 s: all alike, and all different.
         for (different, most) in [(1, 100), (200, 100 * CALLS_PER_SEC as usize)] {
-            let channel = Channel::from_static("http://127.0.0.1:1").connect_lazy();
-            let (node, began) = (Node::new(String::new(), channel, false), Instant::now());
+            let channel =
+                tonic::transport::Channel::from_static("http://127.0.0.1:1").connect_lazy();
+            let caller = Caller::new(
+                String::new(),
+                vec![(String::new(), Client::new(channel, DEADLINE))],
+                false,
+            );
+            let (node, began) = (&caller.nodes[0], Instant::now());
             let calls = (0..20_000).filter(|turn| {
                 let now = began + Duration::from_millis(5 * turn);
                 node.share(("", vec![(turn % different) as u8]), false, now)

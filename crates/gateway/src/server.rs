@@ -28,7 +28,7 @@ use tokio_rustls::TlsAcceptor;
 use tower::Layer as _;
 
 use self::stall::Impatient;
-use crate::access::{self, Access, Shown, Site};
+use crate::access::{self, Access, Named, Shown, Site};
 use crate::error::Problem;
 use crate::{api, pages};
 
@@ -152,6 +152,9 @@ impl Gateway {
             )
             .layer(from_fn(frame))
             .with_state(site);
+        let router = Router::new()
+            .fallback_service(router)
+            .layer(from_fn(access::find_account));
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {
@@ -236,6 +239,11 @@ async fn frame(request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let is_api = path.starts_with("/v1/");
     let is_safe = request.method().is_safe();
+    let whole_path = request
+        .extensions()
+        .get::<Named>()
+        .map_or(&*path, |it| it.uri.path())
+        .to_owned();
     let mut response = match BULK_PATHS.contains(&path.as_str()) {
         true => next.run(request).await,
         false => whole(request, next, MAX_BODY_LEN, SLOWEST).await,
@@ -257,7 +265,7 @@ async fn frame(request: Request, next: Next) -> Response {
         .into_response();
     }
     if !is_api && let Some(problem) = response.extensions().get::<Problem>() {
-        response = pages::problem(problem, is_safe, &path);
+        response = pages::problem(problem, is_safe, &whole_path);
     }
     for (name, value) in HEADERS {
         response

@@ -12,3 +12,6 @@ pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "
 
 /// The same without comments and source positions, which would take most of the time to decode.
 pub const BARE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/bare.binpb"));
+
+/// The metadata key under which a call names the cluster that it expects, in hexadecimal.
+pub const CLUSTER_HEADER: &str = "quorate-cluster-id";

@@ -8,7 +8,8 @@ use quorate_protocol::wire::{ItemError, Payment, Warning};
 use crate::{id, listed};
 
 /// The reasons that could change a decision, in the order in which a review shows them.
-const DECISIVE: [&str; 24] = [
+const DECISIVE: [&str; 26] = [
+    "OTHER_ACCOUNT",
     "REPLACEMENT",
     "ACCOUNT_BLOCKED",
     "UNPAYABLE_PAYEE",
@@ -33,6 +34,7 @@ const DECISIVE: [&str; 24] = [
     "LIKELY_DUPLICATE",
     "AMBIGUOUS_AMOUNT",
     "EARLIER_ID",
+    "ACCOUNT_UNCHECKED",
 ];
 
 /// The reasons that ordinary files have, often in every row.

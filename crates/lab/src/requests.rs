@@ -12,7 +12,7 @@ use quorate_wire::v1::{
 
 use super::local::{Cluster, Software};
 use super::waiting::PATIENCE;
-use crate::client::{channel, explained};
+use crate::client::{explained, open};
 use crate::failure::{Exit, Failure, Outcome};
 
 /// The id of the first example request.
@@ -41,7 +41,7 @@ impl Requester {
         let connect = |node_id: &NodeId| {
             let context = cluster.context(node_id);
             Ok(Self {
-                inner: Client::new(channel(&context)?, PATIENCE),
+                inner: open(&context, PATIENCE)?,
                 endpoint: context.endpoint,
             })
         };
@@ -121,8 +121,14 @@ pub(crate) async fn make_examples(cluster: &Cluster) -> Outcome {
     let Some(requester) = trustees.get(1).or(trustees.first()) else {
         return Ok(());
     };
+    // An id must not be requested on two accounts.
+    let prefix = cluster
+        .layout()
+        .added_name()
+        .map(|it| format!("{it}-"))
+        .unwrap_or_default();
     let items = EXAMPLES.map(|(tx_id, memo, payee, coins, number)| {
-        let mut item = number_item(tx_id, number, memo);
+        let mut item = number_item(&format!("{prefix}{tx_id}"), number, memo);
         if let Some(software) = Software::of(cluster.rules()) {
             let [.., stranger] = software.payees();
             let payee = if payee == STRANGER { stranger } else { payee };
@@ -145,7 +151,7 @@ pub(crate) async fn make_examples(cluster: &Cluster) -> Outcome {
         item
     });
     requester.create(items.into()).await?;
-    if cluster.rules().threshold() > 2 {
+    if cluster.rules().threshold() > 2 && prefix.is_empty() {
         requester.answer(EXAMPLE, RequestAct::Approve, "").await?;
     }
     Ok(())

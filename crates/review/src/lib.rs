@@ -5,6 +5,7 @@
 //! [`Plan`] says what an act would do with each row, [`Group`] orders the warnings, and [`Session`]
 //! makes the calls to the node.
 
+mod accounts;
 mod earlier;
 mod notices;
 mod plan;

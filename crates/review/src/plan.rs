@@ -5,9 +5,9 @@ use quorate_invoice::warning::{compare, is_doubt, rank};
 use quorate_protocol::wire::{ItemError, ItemReview, Payment, RequestAct, RequestItem, Total};
 use quorate_sheet::{Note, Sheet};
 
-use crate::earlier;
 use crate::notices::Notice;
 use crate::session::{Session, Skipped, exact, is_open, is_paid, refusal};
+use crate::{accounts, earlier};
 
 /// Where the items come from.
 #[derive(Clone, Copy)]
@@ -127,6 +127,11 @@ impl Plan {
                 .iter()
                 .map(|it| Notice::new(&it.reason, &it.message)),
         );
+        if matches!(act, RequestAct::Request | RequestAct::Approve) {
+            let payments = Vec::from_iter(plan.entries.iter_mut().map(|it| &mut it.payment));
+            plan.notices
+                .extend(accounts::compare(session, payments).await);
+        }
         plan.collect_notices(sheet);
         Ok(plan)
     }

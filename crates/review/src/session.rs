@@ -107,6 +107,8 @@ pub struct Interrupted {
 pub struct Session<'a> {
     /// The node.
     pub client: &'a Client,
+    /// The trustee's other accounts, by their names.
+    pub others: &'a [(String, Client)],
     /// Is told before each call how many items are done, and how many there are.
     pub progress: &'a (dyn Fn(usize, usize) + Sync),
 }

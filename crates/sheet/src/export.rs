@@ -19,9 +19,10 @@ pub const EXPORT_COLUMNS: [&str; 12] = [
 ];
 
 /// The first line of the export. It starts with a byte-order mark, without which Excel does not
-/// read the file as UTF-8.
-pub fn export_header() -> Vec<u8> {
-    format!("\u{feff}{}\r\n", EXPORT_COLUMNS.join(",")).into()
+/// read the file as UTF-8. An export of several accounts has the further column `account`.
+pub fn export_header(has_accounts: bool) -> Vec<u8> {
+    let last = if has_accounts { ",account" } else { "" };
+    format!("\u{feff}{}{last}\r\n", EXPORT_COLUMNS.join(",")).into()
 }
 
 /// The payments of a page, and then a note for each payment that the chain has undone. A note has
@@ -38,8 +39,12 @@ pub fn export_entries(page: ListPaymentsResponse) -> impl Iterator<Item = Paymen
 }
 
 /// The line of one payment. No cell of it can become a spreadsheet formula.
-pub fn export_row(payment: &Payment) -> Vec<u8> {
-    (export_cells(payment).map(|it| cell(&it)).join(",") + "\r\n").into_bytes()
+pub fn export_row(payment: &Payment, account: Option<&str>) -> Vec<u8> {
+    let cells = export_cells(payment)
+        .map(|it| cell(&it))
+        .into_iter()
+        .chain(account.map(cell));
+    (Vec::from_iter(cells).join(",") + "\r\n").into_bytes()
 }
 
 /// The cells of one payment, in the order of [`EXPORT_COLUMNS`].

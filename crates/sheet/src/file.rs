@@ -9,7 +9,7 @@ use crate::header::{Columns, Layout, Options};
 use crate::note::Note;
 use crate::rows::{self, Row};
 use crate::unread::Unread;
-use crate::{csv, workbook};
+use crate::{accounts, csv, workbook};
 
 /// The payments of a spreadsheet.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,6 +22,62 @@ pub struct Sheet {
 }
 
 impl Sheet {
+    /// The rows of each account, if the file has a column for it. The first part has the warnings.
+    pub fn by_account(&self) -> Vec<(String, Self)> {
+        let mut parts = Vec::<(String, Self)>::new();
+        for (row, account) in self
+            .rows
+            .iter()
+            .filter_map(|it| Some((it, it.account.as_ref()?)))
+        {
+            let at = parts
+                .iter()
+                .position(|it| it.0 == *account)
+                .unwrap_or_else(|| {
+                    let warnings = if parts.is_empty() {
+                        self.warnings.clone()
+                    } else {
+                        Vec::new()
+                    };
+                    parts.push((
+                        account.clone(),
+                        Self {
+                            rows: Vec::new(),
+                            warnings,
+                            columns: self.columns.clone(),
+                        },
+                    ));
+                    parts.len() - 1
+                });
+            parts[at].1.rows.push(row.clone());
+        }
+        parts
+    }
+
+    /// Leaves out the rows of other accounts, with a warning.
+    ///
+    /// # Errors
+    /// Fails if no row is left.
+    pub fn only(mut self, account: &str) -> Result<Self, Vec<Note>> {
+        let others = self.by_account().into_iter().filter(|it| it.0 != account);
+        let others =
+            Vec::from_iter(others.map(|(name, it)| format!("{} for {name}", it.rows.len())))
+                .join(", ");
+        self.rows
+            .retain(|it| it.account.as_ref().is_none_or(|it| it == account));
+        if self.rows.is_empty() {
+            return Err(vec![Note::of_file(format!(
+                "the file has no row for the account {account}. It has {others}"
+            ))]);
+        } else if !others.is_empty() {
+            let note = Note::of_file(format!(
+                "only the rows for the account {account} are used. The file also has {others}"
+            ));
+            self.warnings.push(("OTHER_ROWS", note));
+        }
+        Ok(self)
+    }
+
     /// Adds the column to the node's error about the row with this number.
     pub fn locate(&self, line: usize, error: &ItemError) -> Note {
         let name = match error.field.as_str() {
@@ -57,11 +113,15 @@ pub fn read(bytes: &[u8], options: &Options) -> Result<Sheet, Vec<Note>> {
     let (unread, mut warnings) = (Unread::of(&layout), Vec::new());
     unread.warnings(&others, &mut warnings);
     match rows::read(&layout, &unread, &mut warnings) {
-        Ok(rows) => Ok(Sheet {
-            rows,
-            warnings,
-            columns,
-        }),
+        Ok(rows) => {
+            accounts::check_is_read(&layout).map_err(|it| vec![it])?;
+            accounts::compare_ids(&rows, &mut warnings);
+            Ok(Sheet {
+                rows,
+                warnings,
+                columns,
+            })
+        }
         Err(mut errors) => {
             errors.extend(
                 warnings

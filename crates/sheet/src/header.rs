@@ -9,7 +9,7 @@ use crate::grid::{Cell, HEADER_WITHIN, Line, Table};
 use crate::note::{Note, letter};
 
 /// The columns that are read.
-pub const COLUMNS: [&str; 8] = [
+pub const COLUMNS: [&str; 9] = [
     "id",
     "invoice",
     "payee",
@@ -18,6 +18,7 @@ pub const COLUMNS: [&str; 8] = [
     "value",
     "memo",
     "chain_memo",
+    "account",
 ];
 
 /// The headings of Safe's CSV Airdrop, which has called the amount both `amount` and `value`.
@@ -44,6 +45,9 @@ pub struct Options {
     pub id_prefix: Option<String>,
     /// The decimal mark of amounts that are text.
     pub decimal_mark: Option<Mark>,
+    /// The trustee's accounts, if it runs several. Otherwise a column named `account` is not read,
+    /// because many files have one for bookkeeping.
+    pub accounts: Vec<String>,
 }
 
 /// Compares headings without regard to letter case and line breaks.
@@ -87,6 +91,7 @@ impl Options {
         let usual = usual.filter(|(_, name)| match *name {
             "id" | "invoice" => !self.maps("id") && !self.maps("invoice"),
             "value" => !self.maps("value") && !self.maps("amount"),
+            "account" => !self.maps("account") && !self.accounts.is_empty(),
             name => !self.maps(name),
         });
         let own = self
@@ -108,11 +113,12 @@ impl Options {
         names
     }
 
-    /// A header has two known names. `invoice` does not count, because it is common in titles.
+    /// A header has two known names. `invoice` and `account` do not count, because they are common
+    /// in titles.
     pub(crate) fn is_header(&self, line: &Line) -> bool {
         self.names(line)
             .iter()
-            .filter(|(name, _)| *name != "invoice")
+            .filter(|(name, _)| !["invoice", "account"].contains(name))
             .count()
             >= 2
     }

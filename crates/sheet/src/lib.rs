@@ -7,6 +7,7 @@
 //! `csv` and `workbook` turn bytes into the cells of `grid`. `header` finds the columns, `rows`
 //! reads the payments with the help of `amounts` and `totals`, and `unread` names everything else.
 
+mod accounts;
 mod amounts;
 mod contacts;
 mod csv;

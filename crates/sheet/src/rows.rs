@@ -29,6 +29,8 @@ pub struct Row {
     /// What the id's cell stores, if that is another valid id. Releases before protocol 9 read that
     /// id, so the row may have been paid under it.
     pub stored_id: Option<String>,
+    /// The account to pay from, if the file has a column for it.
+    pub account: Option<String>,
 }
 
 struct Reader<'a> {
@@ -238,6 +240,29 @@ impl Reader<'_> {
                 memo,
             },
             stored_id,
+            account: columns
+                .has("account")
+                .then(|| self.account(line))
+                .transpose()?,
+        })
+    }
+
+    fn account(&self, line: &Line) -> Result<String, Note> {
+        let (text, all) = (self.text(line, "account")?, &self.layout.options.accounts);
+        let found = all.iter().find(|it| it.eq_ignore_ascii_case(text.trim()));
+        found.cloned().ok_or_else(|| {
+            let advice = match all.is_empty() {
+                true => "You have only one account, so leave out --column account".to_owned(),
+                false => format!(
+                    "Write one of {}. If the column means something else, rename it",
+                    all.join(", ")
+                ),
+            };
+            self.layout.columns.note(
+                line.number,
+                "account",
+                format!("{} is not one of your accounts. {advice}", quoted(&text)),
+            )
         })
     }
 

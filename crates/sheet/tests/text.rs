@@ -94,10 +94,10 @@ fn no_exported_cell_is_a_formula() {
         ..Payment::default()
     };
     assert_eq!(
-        String::from_utf8(export_row(&payment)).unwrap(),
+        String::from_utf8(export_row(&payment, None)).unwrap(),
         "'-1,, '@x,,,,\"'=A(\"\"b\"\",1);'+2\",a b,,,2023-11-14T22:13:20Z,\r\n"
     );
-    assert_eq!(export_header().split(|byte| *byte == b',').count(), 12);
+    assert_eq!(export_header(false).split(|byte| *byte == b',').count(), 12);
 }
 
 #[track_caller]

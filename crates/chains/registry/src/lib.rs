@@ -10,21 +10,20 @@ pub mod genesis;
 
 use std::sync::Arc;
 
+use prost::Message as _;
 use quorate_bitcoin_rules::BitcoinRules;
 #[cfg(feature = "clients")]
 pub use quorate_chain_ledger::ChainKey as LedgerKey;
 use quorate_cosmos_rules::CosmosRules;
-use quorate_ethereum_rules::{EthereumRules, EvmPayments};
+use quorate_ethereum_rules::{EthereumRules, EvmPayments, network::network_name};
 use quorate_ledger_rules::LedgerRules;
 use quorate_protocol::payment::PaymentFormat;
-use quorate_protocol::wire::PayloadEncoding;
+use quorate_protocol::rules::chain_of;
+use quorate_protocol::wire::{ChainKind, GetRulesResponse, PayloadEncoding, RulesDocument};
 use quorate_protocol::{Chains, Rules, Value};
 use quorate_solana_rules::SolanaRules;
 #[cfg(feature = "clients")]
-use {
-    quorate_chain::ChainClient, quorate_chain::contracts::Contracts,
-    quorate_protocol::wire::ChainKind,
-};
+use {quorate_chain::ChainClient, quorate_chain::contracts::Contracts};
 
 macro_rules! register {
     ($($rules:expr => $client:expr,)*) => {
@@ -58,6 +57,24 @@ pub const CONTRACTS: &dyn Contracts = &quorate_chain_ethereum::Solidity;
 pub fn payment_format(rules: Option<&Rules>) -> Arc<dyn PaymentFormat> {
     let own = rules.and_then(|it| it.settlement().payments());
     own.unwrap_or_else(|| Arc::new(EvmPayments { chain_id: None }))
+}
+
+/// Where the cluster of a node's answer pays, such as "on Base (chain 8453)".
+pub fn network(rules: &GetRulesResponse) -> Option<String> {
+    let genesis = &rules.rules.as_ref()?.links.first()?.document;
+    let target = RulesDocument::decode(&**genesis).ok()?.chain?;
+    let (place, id) = (
+        chain_of(&target, CHAINS)?.read(&target).ok()?.place(),
+        &target.chain_id,
+    );
+    Some(match target.kind() {
+        ChainKind::Ethereum => format!("on {}", network_name(id.parse().ok()?)),
+        ChainKind::Ledger | ChainKind::None => place.to_owned(),
+        _ => {
+            let known = quorate_solana_rules::NETWORKS.iter().find(|it| it.1 == id);
+            format!("{place} ({})", known.map_or(&**id, |it| it.0))
+        }
+    })
 }
 
 /// Describes a payment or a call for a client that knows only its encoding.

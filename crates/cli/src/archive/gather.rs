@@ -205,10 +205,11 @@ impl Search {
         all.contexts.retain(|_, it| {
             own.is_some()
                 && trustee(&it.cert) == own
-                && it
-                    .cluster_id
-                    .as_ref()
-                    .is_none_or(|id| *id == self.manifest.cluster_id)
+                && it.each_account().iter().any(|it| {
+                    it.cluster_id
+                        .as_ref()
+                        .is_none_or(|id| *id == self.manifest.cluster_id)
+                })
         });
         all.current.take_if(|it| !all.contexts.contains_key(it));
         if all.contexts.is_empty() {
@@ -244,9 +245,15 @@ impl Search {
             let Some(facts) = entry.metadata().ok().filter(|_| !is_passing) else {
                 continue;
             };
-            if facts.is_dir() && is_deep && !path.join("journal.db").exists() {
+            if path == self.manifest.config.with_file_name("accounts") {
+                // With only its keys and its configuration, an account would start without its policy.
+                self.leave_out(
+                    path,
+                    "each further account has a backup of its own, which must be restored too",
+                );
+            } else if facts.is_dir() && is_deep && !path.join("journal.db").exists() {
                 self.directory(&path, true);
-            } else if name == "audit.db" {
+            } else if ["audit.db", "claims.db"].contains(&name) {
                 self.leave_out(path, "the node rebuilds it from the replicated log");
             } else if extension == "db" {
                 self.leave_out(path, "it is a store, which needs a backup of its own");

@@ -1,6 +1,7 @@
 //! `quorate backup` copies a trustee's files in a form that is safe to restore.
 
 use std::fs::{self, File};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
@@ -8,8 +9,10 @@ use clap::Args;
 use quorate_crypto::file;
 use quorate_node::config::Explained;
 use quorate_node::offline::backup::{Backup, DATABASES, back_up};
-use serde_json::json;
+use serde_json::{Value, json};
 
+use crate::account_files;
+use crate::accounts::Results;
 use crate::archive::gather::gather;
 use crate::archive::{MANIFEST, Manifest, age, digest_of};
 use crate::failure::{Failure, Outcome};
@@ -20,6 +23,7 @@ const EXAMPLES: &str = "\
 Examples:
   quorate backup --config /etc/quorate/config.toml --encrypt-to age1… /backups/monday.age
   quorate backup --config /etc/quorate/config.toml /backups/monday
+  quorate backup --config /etc/quorate/config.toml --all-accounts --encrypt-to age1… /backups/monday
 
 The node may keep running. The backup has the journal, the configuration, TLS certificates, your
 contexts, the policy, the address book and all cursors. It has private keys and other secrets only
@@ -29,7 +33,7 @@ with --encrypt-to. The command lists what it leaves out, such as the audit store
 about votes cast since, so the node could vote twice and be banned.";
 
 /// Back up a trustee: its node's data, its configuration and, if encrypted, its keys
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct BackupArgs {
     /// The directory to create, or with --encrypt-to the file. It must not exist yet
@@ -48,6 +52,11 @@ pub(crate) struct BackupArgs {
     /// Also back up this file or directory, such as the founder's. The flag can be repeated
     #[arg(long, value_name = "PATH", requires = "encrypt_to")]
     include: Vec<PathBuf>,
+
+    /// Back up every account of the trustee, given the first account's configuration. PATH becomes a
+    /// directory with one backup for each account
+    #[arg(long)]
+    all_accounts: bool,
 }
 
 pub(crate) fn run(args: &BackupArgs, out: Out) -> Outcome {
@@ -59,6 +68,47 @@ pub(crate) fn run(args: &BackupArgs, out: Out) -> Outcome {
         return Err(Failure::usage("--encrypt-to was given a private key")
             .hint("give the public key, which `age-keygen -y FILE` prints"));
     }
+    let mut results = Results::new(args.all_accounts);
+    if args.all_accounts {
+        let configs = account_files::configs(&args.config)?;
+        fs::DirBuilder::new()
+            .mode(0o700)
+            .create(&args.dir)
+            .map_err(|why| {
+                Failure::failed(format!("cannot create {}: {why}", args.dir.display()))
+                    .hint("give a path that does not exist yet")
+            })?;
+        for (name, config) in configs {
+            let ending = if args.encrypt_to.is_empty() {
+                ""
+            } else {
+                ".age"
+            };
+            let dir = args
+                .dir
+                .join(format!("{}{ending}", name.as_deref().unwrap_or("account")));
+            results.add(
+                name.as_deref(),
+                one(
+                    &BackupArgs {
+                        dir,
+                        config,
+                        ..args.clone()
+                    },
+                    out,
+                ),
+            );
+        }
+    } else {
+        results.add(None, one(args, out));
+        if account_files::names(&args.config).len() > 1 {
+            out.note("warning: this trustee has further accounts, which only --all-accounts backs up too");
+        }
+    }
+    results.end(out)
+}
+
+fn one(args: &BackupArgs, out: Out) -> Outcome<Value> {
     let explained = Explained::load(Some(&args.config), &[]).map_err(Failure::bad_config)?;
     let to = args.dir.display();
     out.line(format!(
@@ -71,11 +121,11 @@ pub(crate) fn run(args: &BackupArgs, out: Out) -> Outcome {
              who can read the trustee's files. The node must have run at least once",
         )
     })?;
-    out.json_pretty(&json!({
+    let json = json!({
         "dir": to.to_string(), "segments": segments, "bytes": bytes,
         "encrypted": !args.encrypt_to.is_empty(),
         "files": Vec::from_iter(manifest.files.keys()), "left_out": manifest.lacks(),
-    }));
+    });
     for line in manifest.lacks() {
         out.line(format!("left out  {line}"));
     }
@@ -84,7 +134,7 @@ pub(crate) fn run(args: &BackupArgs, out: Out) -> Outcome {
         bytes as f64 / 1e6,
         manifest.files.len()
     ));
-    Ok(())
+    Ok(json)
 }
 
 /// The backup gets its name only when it is complete.

@@ -73,7 +73,7 @@ pub(crate) async fn run(args: ChainArgs, out: Out) -> Outcome {
     let config = match args.command {
         ChainCommand::Check { config } => config,
         ChainCommand::Create { config, token } => return create(&config, &token, out).await,
-        ChainCommand::Repair(args) => return repair::run(args, out).await,
+        ChainCommand::Repair(args) => return Box::pin(repair::run(args, out)).await,
         ChainCommand::Recover(args) => return Box::pin(recover::run(*args, out)).await,
     };
     let (config, rules) = configured(&config)?;

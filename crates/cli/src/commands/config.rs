@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::config_check::{self, CheckArgs};
-use crate::contexts::{Context, Contexts};
+use crate::contexts::{Account, Context, Contexts};
 use crate::failure::{Failure, Outcome};
 use crate::files::absolute;
 use crate::output::{Out, Tone};
@@ -61,7 +61,10 @@ const SET_EXAMPLES: &str = "\
 Examples:
   quorate config set-context prod --endpoint node1.example.org:9000 \\
     --cacert ca.crt --cert app.crt --key app.key --use
-  quorate config set-context prod --endpoint a.example.org:9000,b.example.org:9000";
+  quorate config set-context prod --endpoint a.example.org:9000,b.example.org:9000
+For a trustee with several accounts, name the first, and then add each other one:
+  quorate config set-context prod --account ethereum
+  quorate config set-context prod --account bitcoin --endpoint a.example.org:9100 --cluster-id HEX";
 
 /// Create a context, or change the given settings of an existing one
 #[derive(Debug, Args)]
@@ -94,9 +97,14 @@ struct SetContextArgs {
     #[arg(long, value_name = "FILE")]
     operator_key: Option<PathBuf>,
 
-    /// The cluster id, as 64 hexadecimal digits. `quorate doctor` compares it with the node's
+    /// The cluster id, as 64 hexadecimal digits. A node of another cluster refuses the calls
     #[arg(long, value_name = "HEX")]
     cluster_id: Option<String>,
+
+    /// The account that --endpoint and --cluster-id are for. The first name that a context gets is
+    /// that of the account which it already has
+    #[arg(long, value_name = "NAME", value_parser = crate::setup_files::account_name)]
+    account: Option<String>,
 
     /// Also make this the current context
     #[arg(long = "use")]
@@ -133,7 +141,40 @@ pub(crate) fn run(args: ConfigArgs, out: Out) -> Outcome {
 }
 
 /// Creates a context, or changes the given settings of an existing one.
-fn set(contexts: &mut Contexts, args: SetContextArgs) -> Outcome {
+fn set(contexts: &mut Contexts, mut args: SetContextArgs) -> Outcome {
+    if let Some((old, name)) = contexts
+        .contexts
+        .get_mut(&args.name)
+        .zip(args.account.clone())
+    {
+        if old.account.as_ref().is_some_and(|it| *it != name) {
+            let known = old.accounts.get(&name);
+            let endpoint = args
+                .endpoint
+                .take()
+                .or_else(|| Some(known?.endpoint.clone()));
+            let cluster_id = args.cluster_id.take().or_else(|| known?.cluster_id.clone());
+            let endpoint = endpoint.filter(|_| cluster_id.is_some());
+            let endpoint = endpoint
+                .ok_or_else(|| Failure::usage("a new account needs --endpoint and --cluster-id"))?;
+            old.accounts.insert(
+                name,
+                Account {
+                    endpoint,
+                    cluster_id,
+                    rpc_url: None,
+                },
+            );
+        } else if old.account.is_none() && (args.endpoint.is_some() || args.cluster_id.is_some()) {
+            return Err(Failure::usage(
+                "the account that this context already has needs a name first",
+            )
+            .hint(format!(
+                "run `quorate config set-context {} --account NAME` with that account's name",
+                args.name
+            )));
+        }
+    }
     let old = contexts.contexts.get(&args.name);
     let missing = |flag: &str| {
         Failure::usage(format!("a new context needs --{flag}")).hint(
@@ -157,6 +198,8 @@ fn set(contexts: &mut Contexts, args: SetContextArgs) -> Outcome {
         operator_key: file(args.operator_key, old.and_then(|c| c.operator_key.as_ref())),
         rpc_url: None,
         cluster_id: args.cluster_id.or_else(|| old?.cluster_id.clone()),
+        account: old.and_then(|it| it.account.clone()).or(args.account),
+        ..old.cloned().unwrap_or_default()
     };
     if context.operator_cert.is_some() != context.operator_key.is_some() {
         return Err(Failure::usage(
@@ -188,7 +231,7 @@ fn print(out: Out, path: &std::path::Path, contexts: &Contexts) {
             let current = contexts.current.as_deref() == Some(name);
             json!({ "name": name, "current": current, "endpoint": context.endpoint,
                     "cacert": context.cacert, "cert": context.cert, "key": context.key,
-                    "cluster_id": context.cluster_id })
+                    "cluster_id": context.cluster_id, "accounts": context.account_names() })
         })
         .collect();
     out.json_pretty(&json!({ "file": path, "current": contexts.current, "contexts": all }));
@@ -203,10 +246,16 @@ fn print(out: Out, path: &std::path::Path, contexts: &Contexts) {
     let mut table = out.table(&["", "name", "endpoint", "client certificate"]);
     for (name, context) in &contexts.contexts {
         let current = contexts.current.as_deref() == Some(name);
+        let named = |it: Context| {
+            it.endpoint + &it.account.map(|it| format!(" ({it})")).unwrap_or_default()
+        };
         table.add_row([
             out.cell(Tone::Good, if current { "*" } else { "" }),
             out.cell(Tone::Plain, name),
-            out.cell(Tone::Plain, &context.endpoint),
+            out.cell(
+                Tone::Plain,
+                Vec::from_iter(context.each_account().into_iter().map(named)).join("\n"),
+            ),
             out.cell(Tone::Faint, context.cert.display()),
         ]);
     }

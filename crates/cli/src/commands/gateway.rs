@@ -7,15 +7,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use quorate_console::ui::JaegerArg;
+use quorate_console::ui::{JaegerArg, accounts};
 use quorate_crypto::file::read_secret_text;
-use quorate_gateway::{Access, Gateway, Node, Tls};
+use quorate_gateway::{Access, Gateway, Tls};
 use quorate_telemetry::LogSettings;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use crate::client::channel;
 use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files::read_text;
@@ -89,10 +88,10 @@ impl Config {
             if caller.operator {
                 target = as_operator(target)?;
             }
-            let channel = channels
+            let nodes = channels
                 .entry((target.name, caller.operator))
-                .or_insert(channel(&target.context)?);
-            let node = Node::new(name.clone(), channel.clone(), caller.operator);
+                .or_insert(accounts(&target.context)?);
+            let node = quorate_gateway::Caller::new(name.clone(), nodes.clone(), caller.operator);
             let allowed = match (&caller.token_path, &caller.cert_path, &self.clients_ca_path) {
                 (Some(path), None, _) => access.allow_token(
                     read_secret_text(&dir.join(path))

@@ -22,7 +22,8 @@ Examples:
   quorate pause --reason \"Ann's laptop was stolen\"
 
 The node withdraws its trustee's approvals. It then signs no approval, no vote for a value and no
-decision until an operator runs `quorate resume`, even after a restart. Any approver may pause.
+decision until an operator runs `quorate resume`, even after a restart. Any approver may pause. If the
+trustee runs several accounts, all are paused, unless --account names one.
 
 The cluster stops only when N - t + 1 trustees have paused. A payment that already has t chain keys'
 signatures can still be sent by anybody.";
@@ -65,6 +66,10 @@ pub(crate) struct ResumeArgs {
     #[arg(long, requires = "config")]
     policy_checked: bool,
 
+    /// Resume on all of the trustee's accounts
+    #[arg(long, conflicts_with_all = ["account", "config"])]
+    all_accounts: bool,
+
     #[command(flatten)]
     operator: OperatorArgs,
 }
@@ -83,7 +88,7 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
         }
         Ok(answer)
     };
-    let round = each(args.remote.targets()?, act).await;
+    let round = each(args.remote.on_every_account(args.remote.named()?)?, act).await;
     out.json_pretty(&json!({ "nodes": round.json("PauseResponse") }));
     round.shown(out, |_| {
         let needed = needed.get().map_or("enough", String::as_str);
@@ -109,7 +114,19 @@ pub(crate) async fn resume(args: ResumeArgs, out: Out) -> Outcome {
         confirm_restore(config)?;
     }
     let act = async |target: &Target| Client::connect(target)?.resume(ResumeRequest {}).await;
-    let round = each(args.operator.targets()?, act).await;
+    let targets = match args.all_accounts {
+        true => args
+            .operator
+            .remote
+            .on_every_account(args.operator.nodes()?)?,
+        false => args.operator.targets()?,
+    };
+    if !args.all_accounts && targets.iter().any(|it| !it.context.accounts.is_empty()) {
+        out.note(
+            "note: this resumes one account. If you have paused all of them, use --all-accounts",
+        );
+    }
+    let round = each(targets, act).await;
     out.json_pretty(&json!({ "nodes": round.json("ResumeResponse") }));
     round.shown(out, |answer| {
         if answer.was_paused {

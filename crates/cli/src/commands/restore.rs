@@ -222,7 +222,8 @@ impl Staged {
     fn begin(args: &RestoreArgs, manifest: Option<Manifest>) -> Result<Self> {
         ensure!(
             manifest.is_some() || args.config.is_some(),
-            "it has no {MANIFEST}. If an earlier release made it, restore the keys, TLS \
+            "it has no {MANIFEST}. If --all-accounts made it, name each backup in it, beginning with the first \
+             account's. If an earlier release made it, restore the keys, TLS \
              certificates, policy and configuration from your own copies, and add --config FILE"
         );
         let mut manifest = manifest.unwrap_or_default();

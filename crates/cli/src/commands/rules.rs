@@ -4,6 +4,7 @@
 mod change;
 mod history;
 pub(super) mod init;
+mod members;
 mod review;
 mod start;
 
@@ -35,7 +36,8 @@ Examples:
   quorate rules show genesis.rules         show the rules in a file
   quorate rules propose --add node6.member --threshold 5
   quorate rules diff                       show the proposed changes
-  quorate rules vote rules:2:1";
+  quorate rules vote rules:2:1
+  quorate rules change --remove node2      propose and vote on all of your accounts";
 
 /// Create, accept, show and change the rules, which say who may vote and how ballots are decided
 #[derive(Debug, Args)]
@@ -51,6 +53,7 @@ enum RulesCommand {
     Accept(AcceptArgs),
     Show(ShowArgs),
     Propose(Box<change::ProposeArgs>),
+    Change(members::ChangeArgs),
     Diff(change::DiffArgs),
     Vote(change::VoteArgs),
     Export(history::ExportArgs),
@@ -103,6 +106,7 @@ pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
         RulesCommand::Init(args) => init::init(*args, out).await,
         RulesCommand::Accept(args) => accept(args, out),
         RulesCommand::Propose(args) => change::propose(*args, out).await,
+        RulesCommand::Change(args) => members::run(args, out).await,
         RulesCommand::Diff(args) => change::diff(args, out).await,
         RulesCommand::Vote(args) => change::vote(args, out).await,
         RulesCommand::Export(args) => history::export(args, out).await,

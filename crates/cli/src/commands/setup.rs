@@ -11,6 +11,7 @@
 //! and its own keys, and that all trustees have the same cluster id.
 
 mod accept;
+mod account;
 mod finish;
 mod home;
 mod invite;
@@ -28,10 +29,13 @@ Examples, in the order in which you set up a cluster:
   quorate setup finish *.enrolment              the founder
   quorate setup accept treasury.cluster         each trustee
 
+To add an account on another chain, the founder begins again with:
+  quorate setup invite --account bitcoin
+
 In a terminal, each command asks for what its flags do not say. Each command is safe to repeat.
 The files that you send to each other contain no secrets.";
 
-/// Set up a cluster of independent trustees, or add a trustee to it
+/// Set up a cluster of independent trustees, or add a trustee or an account to it
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct SetupArgs {

@@ -41,7 +41,11 @@ pub(crate) struct UiArgs {
 
 pub(crate) async fn run(args: UiArgs, out: Out) -> Outcome {
     let told_to_stop = signals::until_told_to_stop();
-    let ui = Ui::start(args.remote.target()?, args.port, args.jaeger.jaeger_url).await?;
+    let mut target = args.remote.trustee()?;
+    if args.remote.account.is_some() || args.remote.cluster_id.is_some() {
+        target = args.remote.choose(target)?;
+    }
+    let ui = Ui::start(target, args.port, args.jaeger.jaeger_url).await?;
     out.json(&ui.json());
     out.line(format!("open (once)  {}", out.bold(&ui.link)));
     out.line(format!(

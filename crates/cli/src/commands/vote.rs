@@ -174,6 +174,10 @@ async fn wanted(args: &VoteArgs, out: Out) -> Outcome<(Option<TxId>, Vote, Vec<T
     if !call.is_given() {
         return Ok((tx_id, args.choice.vote()?, args.remote.targets()?));
     }
+    let several = args.remote.targets().unwrap_or_default();
+    if let Some(target) = several.iter().find(|it| !it.context.accounts.is_empty()) {
+        Client::connect(target)?.announce(out).await?;
+    }
     if let (Some(tx_id), Some(payee), Some(amount)) = (&tx_id, &args.pay, &call.amount) {
         let targets = args.remote.targets()?;
         let (client, rules) = first_rules(&targets).await?;

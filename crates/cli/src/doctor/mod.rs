@@ -1,7 +1,9 @@
 //! The checks behind `quorate doctor`, and the findings that they produce. `machine` checks one
 //! node's files, keys, ports and stores on its own machine. `nodes` asks running nodes about their
 //! health and compares their answers. `watchers` compares a policy with its source chains.
+//! `accounts` compares the accounts of one trustee.
 
+pub(crate) mod accounts;
 pub(crate) mod machine;
 pub(crate) mod nodes;
 mod payments;

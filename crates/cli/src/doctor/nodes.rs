@@ -81,7 +81,12 @@ pub(crate) async fn examine(targets: Vec<Target>, findings: &mut Findings) {
 
 fn unreachable_node(name: &str, failure: &Failure, findings: &mut Findings) {
     let advice = failure.advice().unwrap_or("check the node's log output");
-    findings.bad("node", (name, failure), advice);
+    let check = if failure.reason() == Some("WRONG_CLUSTER") {
+        "cluster"
+    } else {
+        "node"
+    };
+    findings.bad(check, (name, failure), advice);
 }
 
 async fn ask(target: &Target) -> Outcome<Seen> {
@@ -129,9 +134,11 @@ fn one(node: &Seen, findings: &mut Findings) {
     }
     for warning in &info.warnings {
         let level = match warning.cause.as_str() {
-            "revocations_ignored" | "trustee_banned" | "policy_invalid" | "automation_stopped" => {
-                Level::Bad
-            }
+            "revocations_ignored"
+            | "ids_unchecked"
+            | "trustee_banned"
+            | "policy_invalid"
+            | "automation_stopped" => Level::Bad,
             "transactions_unrecorded"
             | "vote_requests_unrecorded"
             | "payment_stuck"
@@ -154,6 +161,7 @@ fn one(node: &Seen, findings: &mut Findings) {
             "automation_stopped" | "watcher_doubtful" if found.contains("watcher:") => "bridge",
             "paused" | "policy_invalid" | "automation_stopped" => "policy",
             "signer_slow" => "keys",
+            "ids_unchecked" => "accounts",
             "webhook_failing" => "notifications",
             "address_book_invalid" | "waits_for_money" => "approvals",
             _ => "operations",

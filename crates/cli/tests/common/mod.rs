@@ -150,6 +150,15 @@ impl Home {
     }
 }
 
+/// Asserts that a text contains all of these parts.
+#[track_caller]
+pub(crate) fn has(text: &str, parts: &[&str]) {
+    assert!(
+        parts.iter().all(|it| text.contains(it)),
+        "{parts:?} in {text}"
+    );
+}
+
 /// Runs a command whose words have no spaces, and returns its JSON.
 #[track_caller]
 pub(crate) fn run(home: &Home, words: &str) -> Value {

@@ -91,13 +91,19 @@ impl Trustee {
 
     /// Starts the node. Dropping the result kills it with SIGKILL.
     pub(crate) fn start(&self) -> Running {
+        self.start_at(CONFIG, &self.health)
+    }
+
+    /// The same with another configuration and another address for health.
+    pub(crate) fn start_at(&self, config: &str, health: &str) -> Running {
         let log = std::fs::File::options()
             .create(true)
             .append(true)
             .open(self.home.path().join("log"));
         let mut command = self.home.command();
         command
-            .args(["run", "--config", CONFIG])
+            .args(["run", "--config", config])
+            .env("QUORATE_NODE_HEALTH_ADDR", health)
             .stdout(Stdio::null())
             .stderr(log.expect("a file"));
         Running(command.spawn().expect("the binary runs"))

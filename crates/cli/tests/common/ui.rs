@@ -71,6 +71,16 @@ impl Ui {
         (stream, head)
     }
 
+    /// Returns the body of a page.
+    pub(crate) fn page(&self, path: &str) -> String {
+        let mut text = String::new();
+        self.get(path, &self.bearer())
+            .0
+            .read_to_string(&mut text)
+            .expect("a page");
+        text
+    }
+
     /// Posts a body of a content type, and returns the body of the answer.
     pub(crate) fn post(&self, path: &str, kind: &str, body: impl AsRef<[u8]>) -> String {
         let (headers, mut text) = (

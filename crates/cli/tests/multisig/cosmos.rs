@@ -132,13 +132,13 @@ impl People {
         for shown in [
             self.says("status a"),
             self.says("export"),
-            self.page("/payment?tx_id=a"),
+            self.ui.page("/payment?tx_id=a"),
         ] {
             has(&shown, &[text(&hash), "0104729"]);
         }
-        has(&self.page("/history"), &["0104729"]);
-        has(&self.page("/new"), &["chain_memo"]);
-        has(&self.page("/balances"), &["ATOM", "USDC"]);
+        has(&self.ui.page("/history"), &["0104729"]);
+        has(&self.ui.page("/new"), &["chain_memo"]);
+        has(&self.ui.page("/balances"), &["ATOM", "USDC"]);
     }
 
     fn a_policy_approves_no_memo(&self) {

@@ -6,7 +6,7 @@ mod faults;
 mod setup;
 mod solana;
 
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use quorate_testkit::devnet::Devnet;
@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::common::trustee::{CONFIG, Trustee, finish};
 use crate::common::ui::Ui;
-use crate::common::{Dev, Home, Running, until, until_status};
+use crate::common::{Dev, Home, Running, has, until, until_status};
 
 /// Starts a chain with short blocks.
 fn start(kind: fn(u16) -> Devnet) -> DevnetNode {
@@ -41,14 +41,6 @@ fn text(value: &Value) -> &str {
     value
         .as_str()
         .unwrap_or_else(|| panic!("{value} is no text"))
-}
-
-#[track_caller]
-fn has(text: &str, parts: &[&str]) {
-    assert!(
-        parts.iter().all(|it| text.contains(it)),
-        "{parts:?} in {text}"
-    );
 }
 
 /// Runs a script in `tools`, which answers each line with a line of JSON.
@@ -217,12 +209,6 @@ impl People {
 
     fn write_book(&self, text: &str) {
         self.write("cluster/node1/data/address-book.toml", text);
-    }
-
-    fn page(&self, path: &str) -> String {
-        let (mut body, mut text) = (self.ui.get(path, &self.ui.bearer()).0, String::new());
-        body.read_to_string(&mut text).expect("a page");
-        text
     }
 
     /// A payment that the account cannot afford waits visibly, is given up, and is replaced after a

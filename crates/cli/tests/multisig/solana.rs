@@ -161,11 +161,11 @@ fn people_pay_sol_and_tokens_and_see_the_rent() {
     for shown in [
         it.says("status a"),
         it.says("export"),
-        it.page("/payment?tx_id=a"),
+        it.ui.page("/payment?tx_id=a"),
     ] {
         has(&shown, &[text(&hash), "1.5"]);
     }
-    for shown in [it.says("info"), it.page("/health")] {
+    for shown in [it.says("info"), it.ui.page("/health")] {
         has(&shown, &["998.", "SOL", "wallet"]);
     }
     it.chain

@@ -10,7 +10,7 @@ use quorate_protocol::words::violation_word;
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
 
 use super::local::{Journal, Local};
-use super::{Engine, Pending, Signing, Waiting};
+use super::{Engine, Holder, Pending, Signing, Waiting};
 use crate::api::{Answer, Effect, Handed, Now, Record, Reject, RequestId, Submit, Wait};
 
 /// When a client should try again, in milliseconds.
@@ -262,12 +262,7 @@ impl Engine {
         }
         self.may_start(now, tx_id, handed.as_ref())?;
         choice.value().and(self.shut()).map_or(Ok(()), Err)?;
-        if let Some(vote) = handed {
-            self.guard(tx_id, choice, vote.signed.statement.clone());
-            self.say_own_vote(now, tx_id, vote.signed);
-            return Ok(());
-        }
-        if !self.config.signs_votes {
+        if handed.is_none() && !self.config.signs_votes {
             return Err(Reject::Invalid {
                 field: "vote",
                 detail:
@@ -275,6 +270,14 @@ impl Engine {
                      signed with that key"
                         .into(),
             });
+        }
+        if let Some(value) = choice.value() {
+            self.claim(now, Holder::Ballot(tx_id), value)?;
+        }
+        if let Some(vote) = handed {
+            self.guard(tx_id, choice, vote.signed.statement.clone());
+            self.say_own_vote(now, tx_id, vote.signed);
+            return Ok(());
         }
         let body = VoteBody {
             tx_id: tx_id.clone(),

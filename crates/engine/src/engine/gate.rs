@@ -30,6 +30,8 @@ const RETRY_MS: u64 = 1_000;
 pub(super) struct Gate {
     pub(super) dates: super::dates::Dates,
     mandate: Mandate,
+    /// It is `None` if the trustee has only one account.
+    pub(super) claimed: Option<Arc<dyn super::ClaimedIds>>,
     pub(super) trust: Trust,
     pub(super) kept: PolicyRecords,
     /// The use of the limits. It is `None` until the payments have been counted.

@@ -21,6 +21,7 @@
 //! has one [`Local`] with this node's own state. After every event the affected transactions are
 //! evaluated again from the log's state, so a lost reply or a restart needs no special handling.
 
+mod accounts;
 mod accusations;
 mod addresses;
 mod attempts;
@@ -66,6 +67,7 @@ use quorate_protocol::statement::{self, Body, KeyRole, OperatorActBody, Signed};
 use quorate_protocol::{Choice, NodeId, Rules, TxId, Verifier};
 
 use crate::api::{Alert, Answer, Durable, Effect, Event, Now, Record, Reject, RequestId, Ticket};
+pub use accounts::{ClaimedIds, Holder};
 use duplicates::Duplicates;
 pub use funds::Claims;
 pub use load::Load;

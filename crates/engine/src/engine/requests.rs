@@ -13,7 +13,7 @@ use quorate_protocol::wire::{RequestAct, RequestChange, RequestChanged, SignedSt
 use quorate_protocol::{Choice, TxId};
 
 use super::local::Journal;
-use super::{Engine, LONGEST_NAP_MS, Pending, Signing, Timer};
+use super::{Engine, Holder, LONGEST_NAP_MS, Pending, Signing, Timer};
 use crate::api::{Approval, Consents, Funding, Now, Record, Reject};
 
 /// The most votes for requests that are under way at once. Thousands of requests can be released
@@ -166,6 +166,7 @@ impl Engine {
                 }
                 // In a quarantine the node could not cast the vote that the approval promises.
                 self.not_signing(now).map_or(Ok(()), Err)?;
+                self.claim(now, Holder::Approval(&tx_id), &said.value)?;
                 self.keep_approval(&tx_id, Some(approval));
             } else if kept.is_some_and(|it| it.digest == approval.digest) {
                 self.keep_approval(&tx_id, None);

@@ -59,7 +59,7 @@ pub(super) async fn serve(
         tracing::warn!(error = problem.message, "gateway.export_failed");
         io::Error::other(problem.message)
     });
-    let first = [quorate_sheet::export_header(), first].concat();
+    let first = [quorate_sheet::export_header(false), first].concat();
     let headers = [
         (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
         (
@@ -87,7 +87,8 @@ async fn page(
         }
     };
     request.page_token.clone_from(&list.next_page_token);
-    let rows = quorate_sheet::export_entries(list).flat_map(|it| quorate_sheet::export_row(&it));
+    let rows =
+        quorate_sheet::export_entries(list).flat_map(|it| quorate_sheet::export_row(&it, None));
     let next = Some(request).filter(|it| !it.page_token.is_empty());
     Ok((rows.collect(), next))
 }

@@ -1,21 +1,24 @@
 //! The page with the account's balances and the trustee's address book.
 
-use maud::html;
+use maud::{Markup, html};
 use quorate_protocol::wire::{GetAddressBookRequest, GetAddressBookResponse};
 
 use super::words::{copyable, moment, table};
 use super::{Page, View};
+use crate::error::Problem;
 
-pub(super) async fn page(view: View) -> Page {
+async fn book(view: &View) -> Result<GetAddressBookResponse, Problem> {
     // Balances come from the chain, so an automatic refresh does not ask for them.
-    let book: GetAddressBookResponse = match view.fresh {
-        true => {
-            let request = GetAddressBookRequest { balances: true };
-            let method = "RequestService/GetAddressBook";
-            view.node.ask(method, request).await?
-        }
-        false => GetAddressBookResponse::default(),
-    };
+    if !view.fresh {
+        return Ok(GetAddressBookResponse::default());
+    }
+    let request = GetAddressBookRequest { balances: true };
+    view.node
+        .ask("RequestService/GetAddressBook", request)
+        .await
+}
+
+fn assets(book: &GetAddressBookResponse) -> Markup {
     let assets = book.assets.iter().map(|it| {
         let cells = [
             html! { (it.symbol) },
@@ -24,6 +27,20 @@ pub(super) async fn page(view: View) -> Page {
         ];
         ("", cells)
     });
+    table(["Asset", "Balance", "Token address"], assets)
+}
+
+/// One account's part of the balances of all accounts.
+pub(super) async fn part(view: &View) -> Result<Markup, Problem> {
+    let book = book(view).await?;
+    Ok(html! {
+        @for warning in &book.warnings { p .notice.bad { "Warning: " (warning) } }
+        @if book.assets.is_empty() { p .faint { "This account has no assets." } } @else { div .bare { (assets(&book)) } }
+    })
+}
+
+pub(super) async fn page(view: View) -> Page {
+    let book = book(&view).await?;
     let payees = book.payees.iter().map(|it| {
         let query = serde_urlencoded::to_string([("payee", &it.name)]).unwrap_or_default();
         let name = html! { a href={ "./history?" (query) } { (it.name) } };
@@ -35,7 +52,7 @@ pub(super) async fn page(view: View) -> Page {
             p .notice { "This cluster does not vote on payments, so it has no balances and no address book." }
         } @else {
             p .faint { "The balances were read at " (moment(view.rules.server_time_ms)) ". " a href="./balances" { "Read them again" } }
-            div #assets .bare { (table(["Asset", "Balance", "Token address"], assets)) }
+            div #assets .bare { (assets(&book)) }
             h2 { "Payees" }
             @if book.payees.is_empty() { p { "Your address book has no payees." } }
             @else { div .bare { (table(["Name", "Address"], payees)) } }

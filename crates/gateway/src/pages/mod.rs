@@ -5,6 +5,7 @@
 //! All pages are in one directory and all links are relative, so that a reverse proxy can serve
 //! them under any path prefix.
 
+mod accounts;
 mod act;
 mod balances;
 mod ballot;
@@ -42,10 +43,10 @@ use quorate_protocol::wire::{
     StatusResponse,
 };
 
-use crate::access::Site;
+use crate::access::{Named, Site};
 use crate::api::Pairs;
 use crate::error::Problem;
-use crate::node::Node;
+use crate::node::{Caller, Node};
 
 /// The link and the name of each entry in the navigation.
 const SECTIONS: [(&str, &str); 10] = [
@@ -68,7 +69,7 @@ type Page = Result<Html<String>, Problem>;
 
 pub(crate) fn routes() -> Router<Arc<Site>> {
     Router::new()
-        .route("/", get(payments::home))
+        .route("/", get(accounts::inbox))
         .route("/requests", get(payments::open))
         .route("/history", get(payments::history))
         .route("/payment", get(payment::page))
@@ -76,7 +77,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route("/upload", post(upload::submit))
         .route("/review", post(review::ticked))
         .route("/confirm", post(confirm::submit))
-        .route("/balances", get(balances::page))
+        .route("/balances", get(accounts::balances))
         .route("/policy", get(policy::page))
         .route("/ballots", get(list::page))
         // The tx_id is in the query, because a browser would resolve the tx_id ".." in a path.
@@ -123,6 +124,11 @@ fn settlement_of(rules: &GetRulesResponse) -> Option<Arc<dyn Settlement>> {
 /// The data that every page needs, gathered while one page is rendered.
 struct View {
     node: Arc<Node>,
+    /// The names of the caller's accounts, if it has several.
+    accounts: Vec<String>,
+    /// The way from this page to the pages of all accounts, and to those of its own account.
+    root: &'static str,
+    base: String,
     /// True if a person asked for the page, and false for an automatic refresh.
     fresh: bool,
     /// The age of the oldest answer that the page uses.
@@ -144,12 +150,29 @@ impl<S: Sync> FromRequestParts<S> for View {
         let node = parts.extensions.get::<Arc<Node>>().cloned();
         let node =
             node.ok_or_else(|| Problem::internal("the request has no authenticated caller"))?;
+        let mut view = Self::of(node, parts).await?;
+        if view.node.is_operator {
+            view.info = Some(view.look("OperatorService/Info", InfoRequest {}).await?);
+        }
+        Ok(view)
+    }
+}
+
+impl View {
+    async fn of(node: Arc<Node>, parts: &Parts) -> Result<Self, Problem> {
         let fresh = !parts.headers.contains_key("x-refresh");
         let (rules, age) = node
             .look("VoteService/GetRules", GetRulesRequest {}, fresh)
             .await?;
         let mut view = Self {
             node,
+            accounts: parts
+                .extensions
+                .get::<Arc<Caller>>()
+                .map(|it| it.accounts())
+                .unwrap_or_default(),
+            root: parts.extensions.get::<Named>().map_or("./", |_| "../../"),
+            base: "./".into(),
             fresh,
             age,
             path: format!(".{}", parts.uri.path()),
@@ -167,14 +190,18 @@ impl<S: Sync> FromRequestParts<S> for View {
             Err(problem) if problem.status == StatusCode::NOT_IMPLEMENTED => {}
             policy => view.policy = policy?,
         }
-        if view.node.is_operator {
-            view.info = Some(view.look("OperatorService/Info", InfoRequest {}).await?);
-        }
         Ok(view)
     }
-}
 
-impl View {
+    /// Turns a link between the pages of one account into a link from this page.
+    fn link(&self, url: &str) -> String {
+        url.replacen("./", &self.base, 1)
+    }
+
+    fn network(&self) -> String {
+        quorate_chains::network(&self.rules).unwrap_or("on an unknown network".into())
+    }
+
     async fn look<A: Message + Default>(
         &mut self,
         method: &'static str,
@@ -226,6 +253,7 @@ impl View {
     fn show(&self, title: &str, main: &Markup) -> Page {
         let rules = self.summary();
         let bar = html! {
+            (accounts::switch(&self.accounts, self.root, Some(&self.node.account)))
             nav aria-label="Sections" {
                 @for (path, name) in SECTIONS {
                     @if path != "./balances" || self.pays() {
@@ -243,7 +271,11 @@ impl View {
                 }
             }
         };
-        let main = &html! { (policy::banner(&self.policy)) (main) };
+        let main = &html! {
+            @if !self.accounts.is_empty() { p #account { "Account " strong { (self.node.account) } ", " (self.network()) } }
+            div #banner data-live { (policy::banner(self)) }
+            (main)
+        };
         Ok(document(title, &bar, main, self.is_live, "./"))
     }
 }

@@ -19,6 +19,9 @@ use crate::error::Problem;
 
 const PAGE_SIZE: u32 = 200;
 
+/// How many entries of each account the inbox of all accounts shows.
+const JOINT_SIZE: u32 = 25;
+
 const DAY_MS: u64 = 86_400_000;
 
 /// The value of `sort` in a query, and its label. A minus sign means descending.
@@ -132,18 +135,43 @@ pub(super) async fn history(view: View, Query(filter): Query<Filter>) -> Page {
     page(view, filter, PaymentScope::History).await
 }
 
-async fn page(mut view: View, filter: Filter, scope: PaymentScope) -> Page {
-    let request = filter.request(scope)?;
-    let export = export_url(&request);
-    let mut list: ListPaymentsResponse = view.look("RequestService/ListPayments", request).await?;
-    let (title, nothing) = match scope {
-        PaymentScope::Inbox => ("Needs your approval", "No request waits for your approval."),
-        PaymentScope::Open => ("Open requests", "No request is open."),
-        _ => ("History", "No ballot has been opened yet."),
+/// The oldest entries of one account's inbox, as a part of the inbox of all accounts.
+pub(super) async fn oldest(view: &mut View) -> Result<Markup, Problem> {
+    let (filter, scope) = (Filter::default(), PaymentScope::Inbox);
+    let request = ListPaymentsRequest {
+        page_size: JOINT_SIZE,
+        ..filter.request(scope)?
     };
-    let is_history = scope == PaymentScope::History;
-    let proposals = (scope == PaymentScope::Inbox).then(|| rules::waiting(&view));
-    if proposals.is_some() {
+    let list = list(view, request).await?;
+    Ok(html! {
+        (rules::waiting(view))
+        @if list.payments.is_empty() {
+            p .faint { "No request waits for your approval." }
+        } @else {
+            form .plain method="post" action=(view.link("./review")) {
+                (table(view, &filter, &list.payments, scope))
+                p .actions {
+                    span .faint { (list.payments.len()) " of " (list.total) " shown. Memos are unverified." }
+                    @if !list.next_page_token.is_empty() { a href=(view.base) { "Show all of " (view.node.account) } }
+                }
+                @if list.payments.iter().any(is_open) {
+                    div .actions.bar {
+                        button name="act" value="approve" { "Approve on " (view.node.account) "…" }
+                        button .quiet name="act" value="decline" { "Decline…" }
+                    }
+                }
+            }
+        }
+    })
+}
+
+async fn list(
+    view: &mut View,
+    request: ListPaymentsRequest,
+) -> Result<ListPaymentsResponse, Problem> {
+    let is_inbox = request.scope() == PaymentScope::Inbox;
+    let mut list: ListPaymentsResponse = view.look("RequestService/ListPayments", request).await?;
+    if is_inbox {
         // A proposal has its own notice, because it can exist before its ballot does.
         let all = &view.rules.proposals;
         let before = list.payments.len();
@@ -153,6 +181,20 @@ async fn page(mut view: View, filter: Filter, scope: PaymentScope) -> Page {
             .total
             .saturating_sub((before - list.payments.len()) as u32);
     }
+    Ok(list)
+}
+
+async fn page(mut view: View, filter: Filter, scope: PaymentScope) -> Page {
+    let request = filter.request(scope)?;
+    let export = export_url(&request);
+    let list = list(&mut view, request).await?;
+    let (title, nothing) = match scope {
+        PaymentScope::Inbox => ("Needs your approval", "No request waits for your approval."),
+        PaymentScope::Open => ("Open requests", "No request is open."),
+        _ => ("History", "No ballot has been opened yet."),
+    };
+    let is_history = scope == PaymentScope::History;
+    let proposals = (scope == PaymentScope::Inbox).then(|| rules::waiting(&view));
     let has_more = !list.next_page_token.is_empty();
     let main = html! {
         (filters(&view, &filter, is_history))
@@ -291,7 +333,7 @@ fn row(view: &View, payment: &Payment, scope: PaymentScope) -> Markup {
                     }
                 }
             }
-            th .id scope="row" { a href=(url) title=(tx_id) { (tx_id) } }
+            th .id scope="row" { a href=(view.link(&url)) title=(tx_id) { (tx_id) } }
             @if payment.payee.is_empty() {
                 @let what = view.describe(payment);
                 td .what colspan="2" title=(what) { (what) }

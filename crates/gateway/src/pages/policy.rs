@@ -1,7 +1,7 @@
 //! The page of the trustee's policy, and what other pages show of the policy and the pause.
 
 use maud::{Markup, html};
-use quorate_protocol::wire::{GetPolicyResponse, Payment};
+use quorate_protocol::wire::Payment;
 use quorate_protocol::words::policy_mode;
 
 use super::words::{amount, badge, moment, span, table};
@@ -57,17 +57,16 @@ pub(super) async fn page(view: View) -> Page {
 }
 
 /// What every page says while the trustee is paused or its policy file is not in force.
-pub(super) fn banner(policy: &GetPolicyResponse) -> Markup {
+pub(super) fn banner(view: &View) -> Markup {
+    let (policy, url) = (&view.policy, view.link("./policy"));
     html! {
-        div #banner data-live {
-            @if let Some(paused) = &policy.paused {
-                p .notice.bad {
-                    a href="./policy" { "This trustee is paused" } " since " (moment(paused.since_ms)) ", by " (paused.client) ". " (paused.reason)
-                }
+        @if let Some(paused) = &policy.paused {
+            p .notice.bad {
+                a href=(url) { "This trustee is paused" } " since " (moment(paused.since_ms)) ", by " (paused.client) ". " (paused.reason)
             }
-            @if !policy.error.is_empty() {
-                p .notice.bad { a href="./policy" { "The policy file is not in force" } ": " (policy.error) }
-            }
+        }
+        @if !policy.error.is_empty() {
+            p .notice.bad { a href=(url) { "The policy file is not in force" } ": " (policy.error) }
         }
     }
 }

@@ -102,7 +102,7 @@ pub(super) fn proposal(view: &View, proposal: &RulesProposal) -> Markup {
                 Some(next) => {
                     (describe(view, next))
                     @if waits(view, proposal) {
-                        a .button href={ "./act?do=vote&tx_id=" (proposal.tx_id) "&kind=hex&value=" (hex::encode(next.digest().0)) } { "Vote for this change…" }
+                        a .button href={ (view.link("./act")) "?do=vote&tx_id=" (proposal.tx_id) "&kind=hex&value=" (hex::encode(next.digest().0)) } { "Vote for this change…" }
                     }
                 }
                 None => { " The proposal is not valid. " code { "quorate rules diff" } " says why." }

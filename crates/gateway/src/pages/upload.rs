@@ -46,7 +46,7 @@ pub(super) fn form(view: &View, typed: Typed<'_>) -> Markup {
                             }
                         }
                     }
-                    @for name in COLUMNS.into_iter().filter(|it| ["id", "memo"].contains(it) || view.pays() != (*it == "value") && (*it != "chain_memo" || view.has_chain_memos())) {
+                    @for name in COLUMNS.into_iter().filter(|it| has_column(view, it)) {
                         label { "Your heading for " (name) " (--column)" input name={ "column_" (name) } value=(typed(&format!("column_{name}"))) placeholder=(name); }
                     }
                 }
@@ -56,6 +56,16 @@ pub(super) fn form(view: &View, typed: Typed<'_>) -> Markup {
                 button .quiet name="act" value="approve" { "Approve what matches…" }
             }
         }
+    }
+}
+
+fn has_column(view: &View, name: &str) -> bool {
+    match name {
+        "id" | "memo" => true,
+        "value" => !view.pays(),
+        "chain_memo" => view.has_chain_memos(),
+        "account" => !view.accounts.is_empty(),
+        _ => view.pays(),
     }
 }
 
@@ -78,6 +88,7 @@ pub(super) async fn submit(view: View, headers: HeaderMap, body: Bytes) -> Page 
     let given = |name: &str| Some(text(name)).filter(|it| !it.is_empty());
     let heading = |name| Some((name, given(&format!("column_{name}"))?));
     let options = Options {
+        accounts: view.accounts.clone(),
         worksheet: given("sheet"),
         headings: COLUMNS.into_iter().filter_map(heading).collect(),
         id_prefix: given("id_prefix"),
@@ -90,7 +101,11 @@ pub(super) async fn submit(view: View, headers: HeaderMap, body: Bytes) -> Page 
         return Err(Problem::invalid("the batch name may have 110 characters"));
     }
     let sheet = tokio::task::spawn_blocking(move || quorate_sheet::read(&file, &options));
-    let sheet = match sheet.await.map_err(Problem::internal)? {
+    let sheet = match sheet
+        .await
+        .map_err(Problem::internal)?
+        .and_then(|it| it.only(&view.node.account))
+    {
         Ok(sheet) => sheet,
         Err(errors) => return refuse(&view, &errors, &text),
     };

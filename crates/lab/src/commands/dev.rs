@@ -1,20 +1,23 @@
 //! `quorate dev` runs a cluster on this machine for development and experiments.
 
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::try_join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_chains::CHAINS;
 use quorate_telemetry::LogSettings;
 use serde_json::json;
 
+use super::accounts::{self, Accounts};
 use super::dev_act::{self, DevAct};
 use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files::absolute;
 use crate::local::{
-    Cluster, Fork, Layout, LocalChain, LocalEtcd, Mode, Plan, Software, THIEF, check_not_running,
-    clean,
+    Cluster, Fork, LocalEtcd, Mode, Plan, Software, THIEF, check_not_running, clean,
 };
 use crate::output::{Out, Tone, clock, clock_ms};
 use crate::playground::{Act, Control, Playground};
@@ -35,6 +38,7 @@ Examples:
   quorate dev --chain geth --fork osaka               the same with geth
   quorate dev --chain bitcoin                         pay on a local Bitcoin chain
   quorate dev --chain cosmos                          the same on Cosmos, or on solana
+  quorate dev --chain anvil,bitcoin                   two accounts, named after their chains
   quorate dev status                                  in another terminal, while the cluster runs
   quorate dev lie node5 double-vote
 
@@ -59,6 +63,10 @@ pub struct DevArgs {
     /// Directory for the cluster's files
     #[arg(long, value_name = "DIR", env = "QUORATE_DEV_DIR", global = true)]
     data_dir: Option<PathBuf>,
+
+    /// With a subcommand, the account whose nodes it acts on [default: the first]
+    #[arg(long, value_name = "NAME", global = true)]
+    account: Option<String>,
 
     #[command(flatten)]
     start: StartArgs,
@@ -99,9 +107,10 @@ struct StartArgs {
     etcd: Option<Vec<String>>,
 
     /// Pay on a local chain instead of the embedded ledger. The chain is
-    /// started and stopped with the cluster
-    #[arg(long, value_enum, value_name = "CHAIN")]
-    chain: Option<Software>,
+    /// started and stopped with the cluster. Several chains, separated by commas, give the trustees an
+    /// account on each
+    #[arg(long, value_enum, value_name = "CHAIN", value_delimiter = ',')]
+    chain: Vec<Software>,
 
     /// Give a new cluster USD and EUR on the embedded ledger, address books, policies and a sample
     /// spreadsheet of invoices
@@ -163,7 +172,7 @@ impl StartArgs {
             ("--settle-window", self.settle_window.is_some()),
             ("--ready-file", self.ready_file.is_some()),
             ("--etcd", self.etcd.is_some()),
-            ("--chain", self.chain.is_some()),
+            ("--chain", !self.chain.is_empty()),
             ("--payments", self.payments),
             ("--processes", self.processes),
             ("--clean", self.clean),
@@ -180,8 +189,17 @@ pub(crate) async fn run(args: DevArgs, out: Out) -> Outcome {
         None => default_dir()?,
     });
     match (args.act, args.start.given()) {
+        (None, _) if args.account.is_some() => Err(Failure::usage("--account needs a subcommand")
+            .hint("name the accounts of a cluster with --chain")),
         (None, _) => start(args.start, dir, out).await,
-        (Some(act), None) => dev_act::run(act, &Layout::new(dir), out).await,
+        (Some(act), None) => {
+            dev_act::run(
+                act,
+                &accounts::layout_of(dir, args.account.as_deref())?,
+                out,
+            )
+            .await
+        }
         (Some(_), Some(flag)) => Err(Failure::usage(format!(
             "{flag} applies only when starting a cluster, and cannot be used with a \
              subcommand"
@@ -213,19 +231,34 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
         log_level,
         etcd: args.etcd.clone(),
         rpc_url: None,
-        software: args.chain,
+        software: None,
+        accounts: if args.chain.len() > 1 {
+            args.chain.clone()
+        } else {
+            Vec::new()
+        },
         payments: args.payments,
     };
-    if args.fork.is_some() && args.chain != Some(Software::Geth) {
+    if args.fork.is_some() && !args.chain.contains(&Software::Geth) {
         return Err(Failure::usage("--fork applies only to --chain geth"));
     }
-    if let Some(software) = args.chain
-        && let Some(chain) = CHAINS.iter().find(|it| it.kind() == software.kind())
-        && plan.nodes > Some(chain.most_members())
-    {
-        let (name, most) = (software.chain().0, chain.most_members());
-        let message = format!("a {name} account can have at most {most} trustees");
-        return Err(Failure::usage(message).hint("choose a lower --nodes"));
+    for (at, software) in args.chain.iter().enumerate() {
+        let most = CHAINS
+            .iter()
+            .find(|it| it.kind() == software.kind())
+            .map(|it| it.most_members());
+        if let Some(most) = most.filter(|it| plan.nodes > Some(*it)) {
+            let message = format!(
+                "a {} account can have at most {most} trustees",
+                software.chain().0
+            );
+            return Err(Failure::usage(message).hint("choose a lower --nodes"));
+        } else if args.chain[..at].contains(software) {
+            return Err(
+                Failure::usage(format!("--chain has {} twice", software.flag()))
+                    .hint("use anvil,geth for two EVM chains"),
+            );
+        }
     }
     if args.clean {
         clean(&plan.dir)?;
@@ -249,43 +282,34 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
         }
         _ => None,
     };
-    let chain = match args.chain {
-        Some(software) => {
-            check_not_running(&plan.dir)?;
-            let dir = plan.dir.join(software.name());
-            let chain = tokio::select! {
-                chain = LocalChain::start(software, args.fork, &dir) => chain?,
-                _ = &mut told_to_stop => return Ok(()),
-            };
-            plan.rpc_url = Some(chain.url().to_owned());
-            Some(chain)
+    let mut accounts = Accounts::default();
+    let run = async {
+        accounts.start(plan, (&args.chain, args.fork), mode).await?;
+        serve(args.ready_file.as_deref(), args.jaeger, &mut accounts, out).await
+    };
+    let served = tokio::select! {
+        served = Box::pin(run) => served,
+        name = &mut told_to_stop => {
+            out.note(format!("{name}: draining"));
+            Ok(())
         }
-        None => None,
     };
-    let mut playground = tokio::select! {
-        playground = Playground::start(&plan, mode) => playground?,
-        _ = &mut told_to_stop => return Ok(()),
-    };
-    let served = serve(
-        &args.ready_file,
-        args.jaeger,
-        &mut playground,
-        out,
-        &mut told_to_stop,
-    )
-    .await;
     if let Some(file) = &args.ready_file {
         remove(file)?;
     }
-    remove(&standing_ready_file(&plan.dir))?;
-    playground.stop().await;
-    if let Some(chain) = chain {
-        chain.stop().await;
+    for playground in &accounts.playgrounds {
+        remove(&standing_ready_file(playground.cluster().layout().root()))?;
     }
+    let has_run = !accounts.playgrounds.is_empty();
+    accounts.stop().await;
     if let Some(etcd) = own_etcd {
         etcd.stop().await;
     }
-    out.line("stopped; run `quorate dev` with the same data directory to continue this cluster");
+    if has_run {
+        out.line(
+            "stopped; run `quorate dev` with the same data directory to continue this cluster",
+        );
+    }
     served
 }
 
@@ -295,55 +319,91 @@ pub(crate) fn standing_ready_file(dir: &Path) -> PathBuf {
 }
 
 async fn serve(
-    ready_file: &Option<PathBuf>,
+    ready_file: Option<&Path>,
     jaeger: JaegerArg,
-    playground: &mut Playground,
+    accounts: &mut Accounts,
     out: Out,
-    told_to_stop: &mut (impl Future<Output = &'static str> + Unpin),
 ) -> Outcome {
-    let contexts = write_contexts(playground.cluster())?;
-    if !playground.cluster().continued() {
-        let made = tokio::select! {
-            made = make_examples(playground.cluster()) => made,
-            _ = &mut *told_to_stop => return Ok(()),
-        };
-        if let Err(failure) = made {
+    let (path, local) = (Contexts::path()?, accounts.contexts());
+    let mut contexts = Contexts::load(&path)?;
+    contexts.take_in(local.clone())?;
+    contexts.save(&path)?;
+    let clusters = Vec::from_iter(accounts.playgrounds.iter().map(Playground::cluster));
+    let (Some(first), Some((name, context))) = (clusters.first(), local.into_iter().next()) else {
+        return Err(Failure::failed("the cluster has no node"));
+    };
+    for cluster in clusters.iter().filter(|it| !it.continued()) {
+        if let Err(failure) = make_examples(cluster).await {
             out.note(format!("the example requests were not made: {failure}"));
         }
     }
-    let ui = Ui::start(first_node(playground.cluster())?, 0, jaeger.jaeger_url).await?;
-    let mut control = Control::listen(playground.cluster().layout().control())?;
+    let ui = Ui::start(
+        Target {
+            name,
+            context,
+            timeout: Duration::from_secs(30),
+        },
+        0,
+        jaeger.jaeger_url,
+    )
+    .await?;
+    let controls = clusters
+        .iter()
+        .map(|it| Control::listen(it.layout().control()))
+        .collect::<Outcome<Vec<_>>>()?;
+    let mut ready = first.ready();
+    ready.accounts = accounts
+        .named()
+        .map(|(name, it)| (name.to_owned(), it.ready()))
+        .collect();
+    let ready = RefCell::new(ready);
     let write_ready = |cluster: &Cluster| -> Outcome {
-        let ready = cluster.ready();
-        ready.write(&standing_ready_file(cluster.layout().root()))?;
-        ready_file.as_ref().map_or(Ok(()), |file| ready.write(file))
+        let (own, all) = (cluster.ready(), &mut *ready.borrow_mut());
+        own.write(&standing_ready_file(cluster.layout().root()))?;
+        all.accounts
+            .values_mut()
+            .filter(|it| it.cluster_id == own.cluster_id)
+            .for_each(|it| *it = own.clone());
+        if all.cluster_id == own.cluster_id {
+            (all.nodes, all.chain) = (own.nodes, own.chain);
+        }
+        ready_file.map_or(Ok(()), |file| all.write(file))
     };
     // All nodes are in service now, as the ready file promises.
-    write_ready(playground.cluster())?;
-    print(playground.cluster(), &contexts, &ui, out);
+    clusters.iter().rev().try_for_each(|it| write_ready(it))?;
+    out.json(
+        &json!({ "event": "ready", "contexts": path, "cluster": *ready.borrow(), "ui": ui.json() }),
+    );
+    match clusters.len() {
+        1 => print(first, &path, &ui, out),
+        _ => accounts.print(&ui, out),
+    }
+    let each = accounts.playgrounds.iter_mut().zip(controls);
+    try_join_all(each.map(|(it, control)| attend(it, control, &write_ready, out)))
+        .await
+        .map(drop)
+}
+
+/// Carries out the subcommands for one account, and keeps the ready files current.
+async fn attend(
+    playground: &mut Playground,
+    mut control: Control,
+    write_ready: &impl Fn(&Cluster) -> Outcome,
+    out: Out,
+) -> Outcome {
     loop {
         let cluster = playground.cluster();
         let ids = cluster.node_ids();
         let mut pids: Vec<_> = ids.iter().filter_map(|id| cluster.pid(id)).collect();
         let mut changes: FuturesUnordered<_> = pids.iter_mut().map(|pid| pid.changed()).collect();
         let asked = tokio::select! {
-            name = &mut *told_to_stop => {
-                out.note(format!("{name}: draining"));
-                return Ok(());
-            }
             asked = control.next() => Some(asked),
             // A node came back as another process.
             Some(_) = changes.next() => None,
         };
         if let Some((act, answer)) = asked {
             let looks = act == Act::Status {};
-            let done = tokio::select! {
-                done = playground.act(act) => done,
-                name = &mut *told_to_stop => {
-                    out.note(format!("{name}: draining"));
-                    return Ok(());
-                }
-            };
+            let done = playground.act(act).await;
             if let Ok(report) = &done
                 && !looks
             {
@@ -357,16 +417,6 @@ async fn serve(
     }
 }
 
-fn first_node(cluster: &Cluster) -> Outcome<Target> {
-    let first = cluster.node_ids().into_iter().next();
-    let first = first.ok_or_else(|| Failure::failed("the cluster has no node"))?;
-    Ok(Target {
-        name: first.to_string(),
-        context: cluster.context(&first),
-        timeout: std::time::Duration::from_secs(30),
-    })
-}
-
 fn remove(file: &Path) -> Outcome {
     match std::fs::remove_file(file) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(Failure::failed(format!(
@@ -377,18 +427,8 @@ fn remove(file: &Path) -> Outcome {
     }
 }
 
-/// One context per node; see [`Contexts::take_in`].
-fn write_contexts(cluster: &Cluster) -> Outcome<PathBuf> {
-    let path = Contexts::path()?;
-    let mut contexts = Contexts::load(&path)?;
-    contexts.take_in(cluster.contexts())?;
-    contexts.save(&path)?;
-    Ok(path)
-}
-
 fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
     let ready = cluster.ready();
-    out.json(&json!({ "event": "ready", "contexts": contexts, "cluster": ready, "ui": ui.json() }));
     let rules = cluster.rules();
     out.line(format!(
         "{} cluster: N = {} trustees, t = {} equal votes decide, {} may be unavailable",

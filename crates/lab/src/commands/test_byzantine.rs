@@ -184,10 +184,7 @@ fn honest(node: &ReadyNode) -> Outcome<Honest> {
             cacert: node.cacert.clone(),
             cert: node.cert.clone(),
             key: node.key.clone(),
-            operator_cert: None,
-            operator_key: None,
-            rpc_url: None,
-            cluster_id: None,
+            ..Context::default()
         },
         timeout: Duration::from_secs(30),
     })?;

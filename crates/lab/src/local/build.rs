@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 
 use quorate_chain_ledger::ChainKey;
 use quorate_chains::genesis::{GenesisParams, init_rules, read_genesis};
-use quorate_crypto::member::make_ed25519_record;
+use quorate_crypto::member::{make_ed25519_record, write_member};
 use quorate_crypto::{EthereumKey, SigningKey, file, make_member_record};
 use quorate_protocol::{NodeId, Rules};
 use quorate_telemetry::LogHandle;
 use quorate_testkit::devnet::Devnet;
-use quorate_tls::identity::PersonRole;
-use quorate_tls::pki::{self, InitCa, Issue, Request, SignRequest, Validity};
+use quorate_tls::pki;
 
 use super::btcd;
+use super::certificates;
 use super::chain::Software;
 use super::ethereum;
 use super::layout::{Layout, node_ids};
@@ -54,6 +54,8 @@ pub(crate) struct Plan {
     pub(crate) software: Option<Software>,
     /// Gives a new cluster assets on the embedded ledger, and sample files.
     pub(crate) payments: bool,
+    /// The chains of all accounts, if the trustees run several. The first account is in `dir`.
+    pub(crate) accounts: Vec<Software>,
 }
 
 impl Plan {
@@ -73,7 +75,17 @@ impl Plan {
             rpc_url: None,
             software: None,
             payments: false,
+            accounts: Vec::new(),
         }
+    }
+
+    /// Where the files of this account are.
+    pub(crate) fn layout(&self) -> Layout {
+        let first = Layout::new(self.dir.clone());
+        let added = self
+            .software
+            .filter(|it| self.accounts.first().is_some_and(|first| first != it));
+        added.map_or(first.clone(), |it| first.added(it.flag()))
     }
 }
 
@@ -117,7 +129,7 @@ type Claim = UdpSocket;
 /// # Errors
 /// When a file or port is unavailable, or the existing cluster does not match the plan.
 pub(crate) fn build(plan: &Plan) -> Outcome<Built> {
-    let layout = Layout::new(plan.dir.clone());
+    let layout = plan.layout();
     let lock = lock(&layout)?;
     let genesis = layout.genesis();
     let continued = genesis.exists();
@@ -132,7 +144,7 @@ pub(crate) fn build(plan: &Plan) -> Outcome<Built> {
         create(plan, &layout)?
     };
     for member in rules.members() {
-        certify_operator(&layout, &member.node_id)?;
+        certificates::certify_operator(&layout, &member.node_id)?;
         if let Some(software) = plan.software {
             payments::write_address_book(&layout.node(&member.node_id), software.payees())?;
         }
@@ -241,10 +253,11 @@ fn same_seed(plan: &Plan, layout: &Layout) -> Outcome {
 }
 
 /// A key of a seed: one for each purpose.
-fn seeded(seed: &str, purpose: &str) -> [u8; 32] {
+fn seeded(plan: &Plan, seed: &str, purpose: &str) -> [u8; 32] {
     let mut material = seed.as_bytes().to_vec();
     material.push(0);
     material.extend_from_slice(purpose.as_bytes());
+    material.extend_from_slice(plan.layout().added_name().unwrap_or_default().as_bytes());
     blake3::derive_key("quorate dev --seed, 2026: keys worth nothing", &material)
 }
 
@@ -253,7 +266,7 @@ fn ethereum_key(plan: &Plan, role: &str, node_id: &NodeId) -> Outcome<EthereumKe
     let Some(seed) = &plan.seed else {
         return EthereumKey::generate().map_err(Failure::failed);
     };
-    let key = EthereumKey::from_bytes(&seeded(seed, &format!("{role} {node_id}")));
+    let key = EthereumKey::from_bytes(&seeded(plan, seed, &format!("{role} {node_id}")));
     key.ok_or_else(|| {
         Failure::usage("this seed does not give a valid Ethereum key; choose another --seed")
     })
@@ -322,22 +335,12 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
     };
     let name = "dev".to_owned();
     file::create_private_dir(&layout.shared()).map_err(|e| cannot(&e))?;
-    let init = InitCa {
-        dir: layout.ca_dir(),
-        cluster_name: name.clone(),
-        validity: Validity::authority(),
-    };
-    pki::init_cluster_ca(&init).map_err(|e| cannot(&e))?;
-    let empty_list = pki::Revoke {
-        ca_cert: layout.ca_dir().join("ca.crt"),
-        ca_key: layout.ca_dir().join("ca.key"),
-        serials: Vec::new(),
-        crl: layout.ca_dir().join("ca.crl"),
-        validity: Validity::authority(),
-    };
-    pki::revoke(&empty_list).map_err(|e| cannot(&e))?;
+    let is_first = layout.added_name().is_none();
+    if is_first {
+        certificates::create_ca(layout, &name).map_err(|e| cannot(&e))?;
+    }
     let chain_key = match &plan.seed {
-        Some(seed) => Ok(ChainKey::from_bytes(seeded(seed, "chain"))),
+        Some(seed) => Ok(ChainKey::from_bytes(seeded(plan, seed, "chain"))),
         None => ChainKey::generate(),
     };
     chain_key
@@ -349,15 +352,9 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
     let mut members = Vec::new();
     for node_id in node_ids(count) {
         let node = layout.node(&node_id);
-        let request = Request {
-            dir: node.dir.clone(),
-            cluster_name: name.clone(),
-            node_id: node_id.clone(),
-            sans: Vec::new(),
-            authority_validity: Validity::authority(),
-        };
         let key = |role: &str| match &plan.seed {
             Some(seed) => Ok(SigningKey::from_seed(seeded(
+                plan,
                 seed,
                 &format!("{role} {node_id}"),
             ))),
@@ -388,26 +385,14 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
             make_member_record(&name, &node_id, &vote, &own, approver.as_ref())
         };
         let member = member.map_err(|e| cannot(&e))?;
-        let requested = pki::request_with(&request, &vote, &own, &member);
-        requested.map_err(|e| cannot(&e))?;
-        let sign = SignRequest {
-            ca_dir: layout.ca_dir(),
-            csr: node.files.csr.clone(),
-            node_id: node_id.clone(),
-            sans: Vec::new(),
-            out: node.files.cert.clone(),
-            validity: Validity::leaf(),
-        };
-        pki::sign_request(&sign).map_err(|e| cannot(&e))?;
-        let issue = Issue {
-            trustee_dir: node.dir.clone(),
-            node_id: node_id.clone(),
-            role: PersonRole::Client,
-            name: super::layout::NodeLayout::CLIENT.into(),
-            out_dir: node.dir.clone(),
-            validity: Validity::leaf(),
-        };
-        pki::issue(&issue).map_err(|e| cannot(&e))?;
+        vote.write_new(&node.files.vote_key)
+            .map_err(|e| cannot(&e))?;
+        own.write_new(&node.files.node_key)
+            .map_err(|e| cannot(&e))?;
+        write_member(&node.dir, &node_id, &member).map_err(|e| cannot(&e))?;
+        if is_first {
+            certificates::certify_node(layout, &name, &node_id).map_err(|e| cannot(&e))?;
+        }
         members.push(node.files.member);
     }
     let mut params = GenesisParams::new(name, u32::try_from(threshold).unwrap_or(u32::MAX));
@@ -430,28 +415,6 @@ fn create(plan: &Plan, layout: &Layout) -> Outcome<Rules> {
         payments::write_samples(layout, &node_ids(count))?;
     }
     init_rules(&params, &members, &layout.genesis()).map_err(|e| cannot(&e))
-}
-
-/// A cluster of an earlier version has no operators yet.
-fn certify_operator(layout: &Layout, node_id: &NodeId) -> Outcome {
-    let node = layout.node(node_id);
-    if node.operator.cert.exists() {
-        return Ok(());
-    }
-    let issue = Issue {
-        trustee_dir: node.dir.clone(),
-        node_id: node_id.clone(),
-        role: PersonRole::Operator,
-        name: super::layout::NodeLayout::OPERATOR.into(),
-        out_dir: node.dir,
-        validity: Validity::leaf(),
-    };
-    pki::issue(&issue).map(drop).map_err(|e| {
-        Failure::failed(format!(
-            "cannot create the operator's TLS certificate for {node_id}: {e}"
-        ))
-        .hint("if an earlier start was interrupted, delete the directory and start again")
-    })
 }
 
 /// How far the ports for health and metrics are above those for gRPC, at least.
@@ -568,6 +531,15 @@ fn config(
     // A cluster that an earlier version created has no revocation list.
     let crl = Some(layout.ca_dir().join("ca.crl")).filter(|file| file.exists());
     let crl = crl.map_or_else(String::new, |file| format!("crl_path = {}\n", path(file)));
+    let accounts = match plan.software.filter(|_| !plan.accounts.is_empty()) {
+        Some(own) => format!(
+            "\n[accounts]\nname = {:?}\nall = {:?}\nclaims_dir = {}\n",
+            own.flag(),
+            Vec::from_iter(plan.accounts.iter().map(|it| it.flag())),
+            path(layout.claims_dir(node_id))
+        ),
+        None => String::new(),
+    };
     format!(
         "# Written by `quorate dev`. Start this node alone with\n\
          #   quorate run --config {}\n\n\
@@ -580,7 +552,7 @@ fn config(
          [storage]\n{log_store}\nembedded_dir = {}\n\n\
          [consensus]\ncluster_id = \"{}\"\nrules_path = {}\ntotal_nodes = {}\nthreshold = {}\n\n\
          [chain]\n{chain}\n\n\
-         [logging]\nlevel = {}\n",
+         [logging]\nlevel = {}\n{accounts}",
         node.config().display(),
         path(node.data()),
         path(node.files.vote_key),

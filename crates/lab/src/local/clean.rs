@@ -9,7 +9,8 @@ use super::layout::Layout;
 use crate::failure::{Failure, Outcome};
 
 /// What `quorate dev` makes in a cluster's directory beside the directories of nodes.
-const OWN: [&str; 14] = [
+const OWN: [&str; 15] = [
+    "accounts",
     "ca",
     "shared",
     "etcd",

@@ -330,6 +330,7 @@ impl Cluster {
             operator_key: Some(node.operator.key),
             rpc_url: self.built.rpc_url.clone(),
             cluster_id: Some(self.rules.cluster_id().to_string()),
+            ..Context::default()
         }
     }
 
@@ -396,6 +397,7 @@ impl Cluster {
             data_dir: self.built.layout.root().to_owned(),
             nodes: nodes.collect(),
             chain: self.chain(),
+            accounts: BTreeMap::new(),
         }
     }
 

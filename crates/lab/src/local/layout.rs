@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_node::config::AccountsSection;
 use quorate_protocol::NodeId;
 use quorate_tls::pki::{NodeFiles, PersonFiles};
 
@@ -15,12 +16,36 @@ const OPERATOR: &str = "operator";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Layout {
     root: PathBuf,
+    /// The name of an added account, and the directory of the first.
+    added: Option<(String, PathBuf)>,
 }
 
 impl Layout {
     /// A cluster in this directory.
     pub(crate) fn new(root: PathBuf) -> Self {
-        Self { root }
+        Self { root, added: None }
+    }
+
+    /// An account that is added to this cluster. It shares the CA and the TLS certificates.
+    pub(crate) fn added(&self, name: &str) -> Self {
+        Self {
+            root: AccountsSection::dir_of(&self.root, name),
+            added: Some((name.to_owned(), self.root.clone())),
+        }
+    }
+
+    /// The name of the account, unless it is the first.
+    pub(crate) fn added_name(&self) -> Option<&str> {
+        self.added.as_ref().map(|it| &*it.0)
+    }
+
+    fn first(&self) -> &Path {
+        self.added.as_ref().map_or(&self.root, |it| &it.1)
+    }
+
+    /// Where the nodes of one trustee claim ids.
+    pub(crate) fn claims_dir(&self, node_id: &NodeId) -> PathBuf {
+        self.first().join(node_id.as_str()).join("accounts")
     }
 
     /// The directory.
@@ -51,7 +76,7 @@ impl Layout {
 
     /// The cluster CA.
     pub(crate) fn ca_dir(&self) -> PathBuf {
-        self.root.join("ca")
+        self.first().join("ca")
     }
 
     /// Log, audit store and ledger, which all nodes of the machine share.
@@ -81,11 +106,25 @@ impl Layout {
 
     /// What belongs to one trustee.
     pub(crate) fn node(&self, node_id: &NodeId) -> NodeLayout {
-        let dir = self.root.join(node_id.as_str());
+        let first = self.first().join(node_id.as_str());
+        let dir = self
+            .added_name()
+            .map_or(first.clone(), |it| AccountsSection::dir_of(&first, it));
+        let NodeFiles {
+            vote_key,
+            node_key,
+            member,
+            ..
+        } = NodeFiles::in_dir(&dir, node_id);
         NodeLayout {
-            files: NodeFiles::in_dir(&dir, node_id),
-            client: PersonFiles::in_dir(&dir, CLIENT),
-            operator: PersonFiles::in_dir(&dir, OPERATOR),
+            files: NodeFiles {
+                vote_key,
+                node_key,
+                member,
+                ..NodeFiles::in_dir(&first, node_id)
+            },
+            client: PersonFiles::in_dir(&first, CLIENT),
+            operator: PersonFiles::in_dir(&first, OPERATOR),
             dir,
         }
     }

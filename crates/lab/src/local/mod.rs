@@ -4,6 +4,7 @@
 
 mod btcd;
 mod build;
+mod certificates;
 mod chain;
 mod clean;
 mod cluster;

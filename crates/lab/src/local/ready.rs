@@ -1,5 +1,6 @@
 //! The ready file, which tells scripts and tests how to reach the nodes of a local cluster.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,9 @@ pub(crate) struct Ready {
     /// The chain that it pays on, unless that is the embedded ledger.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) chain: Option<ReadyChain>,
+    /// The same facts for each account, if there are several. The other fields describe the first.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) accounts: BTreeMap<String, Ready>,
 }
 
 /// A local chain in the ready file.

@@ -70,6 +70,9 @@ pub(super) const KEYS: &[Key] = &[
     Key::text("notify.secret_path"),
     Key::text("notify.format").or("json"),
     Key::text("notify.ca_path"),
+    Key::text("accounts.name"),
+    Key::new("accounts.all", Kind::List),
+    Key::text("accounts.claims_dir"),
 ];
 
 /// Returns every key once, including those of the chains, in the order of the documentation.

@@ -4,6 +4,7 @@
 //! override both. An unknown key is an error with a suggestion: if a misspelt key were
 //! ignored, the operator would rely on a setting that has no effect.
 
+mod accounts;
 mod chain;
 mod etcd;
 mod explain;
@@ -28,6 +29,7 @@ use quorate_signer::KeySource;
 use quorate_telemetry::LogSettings;
 use serde::Deserialize;
 
+pub use accounts::AccountsSection;
 pub use chain::ChainSection;
 pub use etcd::EtcdSection;
 pub use explain::{Explained, Origin, Setting};
@@ -218,6 +220,8 @@ pub struct Config {
     pub telemetry: TelemetrySection,
     /// `[notify]`, if it names a webhook.
     pub notify: Option<NotifySection>,
+    /// `[accounts]`, if the trustee runs several.
+    pub accounts: Option<AccountsSection>,
 }
 
 fn environment() -> BTreeMap<String, String> {

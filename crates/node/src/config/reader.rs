@@ -11,8 +11,8 @@ use serde::{Deserialize, Deserializer};
 
 use super::keys::KEYS;
 use super::{
-    ChainSection, Config, EtcdSection, KeysSection, NodeSection, PeerAddress, Secret,
-    StorageSection, StoreKind,
+    AccountsSection, ChainSection, Config, EtcdSection, KeysSection, NodeSection, PeerAddress,
+    Secret, StorageSection, StoreKind,
 };
 
 pub(super) fn config(mut settings: Settings) -> Result<Config, ConfigError> {
@@ -32,10 +32,20 @@ pub(super) fn config(mut settings: Settings) -> Result<Config, ConfigError> {
         let reason = "must be \"1.3\": older versions of TLS are not supported";
         return Err(settings.invalid("mtls.tls_version", reason));
     }
+    let accounts = AccountsSection::read(&settings)?;
+    if accounts.as_ref().is_some_and(AccountsSection::is_added) {
+        // The usual prefix has only the cluster's name, which all accounts share.
+        let id = settings
+            .text("consensus.cluster_id")
+            .unwrap_or_default()
+            .to_lowercase();
+        settings.set_default("storage.etcd_prefix", format!("/quorate/{id}/"));
+    }
     let mut node: NodeSection = settings.section(KEYS, "node")?;
     node.policy.is_required = settings.is_set("node.policy");
     Ok(Config {
         node,
+        accounts,
         keys: signing_keys(&settings)?,
         mtls: settings.section(KEYS, "mtls")?,
         network: settings.section(KEYS, "network")?,

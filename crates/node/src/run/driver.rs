@@ -57,6 +57,7 @@ const MOST_IN_A_BATCH: usize = 256;
 /// The components that the driver uses to carry out effects.
 pub(crate) struct Ports {
     pub(crate) prewarmer: Prewarmer,
+    pub(crate) claims: Option<Arc<crate::record::claims::Claims>>,
     pub(crate) rules: InForce,
     pub(crate) store: Arc<dyn LogStore>,
     pub(crate) switch: Arc<Switch>,

@@ -117,7 +117,7 @@ pub enum StartError {
     /// The directory for files that several nodes write is on a network file system.
     #[error(
         "{} is on a network file system, where several machines could overwrite each other's \
-         changes: set storage.embedded_dir to a local disk. Nodes on several machines must \
+         changes: set storage.embedded_dir and accounts.claims_dir to a local disk. Nodes on several machines must \
          share etcd, PostgreSQL and a chain instead",
         .0.display()
     )]
@@ -145,6 +145,8 @@ pub struct Parts {
     pub address_book: PathBuf,
     /// The file with the trustee's policy.
     pub policy: crate::config::PolicyFile,
+    /// The trustee's accounts, if it runs several.
+    pub accounts: Option<crate::config::AccountsSection>,
     /// Rules that name its keys; the log may bring later ones.
     pub rules: Arc<Rules>,
     /// The keys that the node signs with.
@@ -243,6 +245,7 @@ impl Parts {
             data_dir: config.node.data_dir.clone(),
             address_book: config.node.address_book.clone(),
             policy: config.node.policy.clone(),
+            accounts: config.accounts.clone(),
             audits_first: config.chain.audits_first(&rules),
             submits: config.chain.submits(&rules),
             rules,

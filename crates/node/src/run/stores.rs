@@ -42,15 +42,7 @@ const NETWORKS: [i128; 8] = [
 /// [`StartError`], which says what to set instead.
 pub(crate) fn prepare_shared_dir(storage: &StorageSection) -> Result<(), StartError> {
     let shared = &storage.embedded_dir;
-    std::fs::create_dir_all(shared).map_err(|e| StartError::Directory {
-        path: shared.clone(),
-        reason: e.to_string(),
-    })?;
-    let system = rustix::fs::statfs(shared.as_path());
-    // Only Linux gives its file systems these numbers.
-    if cfg!(target_os = "linux") && system.is_ok_and(|system| is_network(system.f_type)) {
-        return Err(StartError::NetworkFileSystem(shared.clone()));
-    }
+    create_local_dir(shared)?;
     let state = shared.join("board.db");
     if storage.coordinator == StoreKind::Embedded && state.exists() {
         let opened = std::fs::OpenOptions::new().append(true).open(&state);
@@ -60,6 +52,20 @@ pub(crate) fn prepare_shared_dir(storage: &StorageSection) -> Result<(), StartEr
         })?;
     }
     Ok(())
+}
+
+/// Creates a directory, and refuses one on which SQLite's locks cannot be relied on.
+pub(crate) fn create_local_dir(dir: &std::path::Path) -> Result<(), StartError> {
+    std::fs::create_dir_all(dir).map_err(|e| StartError::Directory {
+        path: dir.to_owned(),
+        reason: e.to_string(),
+    })?;
+    // Only Linux gives its file systems these numbers.
+    match cfg!(target_os = "linux") && rustix::fs::statfs(dir).is_ok_and(|it| is_network(it.f_type))
+    {
+        true => Err(StartError::NetworkFileSystem(dir.to_owned())),
+        false => Ok(()),
+    }
 }
 
 fn is_network(system: impl Into<i128>) -> bool {

@@ -12,6 +12,7 @@
 //! | ballot over | FAILED_PRECONDITION | `BALLOT_CLOSED`, `BALLOT_EXPIRED` | PreconditionFailure |
 //! | banned | PERMISSION_DENIED | `BANNED` | |
 //! | wrong role | PERMISSION_DENIED | `WRONG_ROLE`, `OTHER_NODES_CLIENT` | |
+//! | a call for another cluster | FAILED_PRECONDITION | `WRONG_CLUSTER`, `CLUSTER_NOT_NAMED` | |
 //! | no identity | UNAUTHENTICATED | `NO_IDENTITY` | |
 //! | rate limit | RESOURCE_EXHAUSTED | `RATE_LIMITED` | RetryInfo |
 //! | a client's share of unstarted ballots is used up | RESOURCE_EXHAUSTED | `CLIENT_QUOTA` | RetryInfo |

@@ -13,6 +13,7 @@ use quorate_protocol::multisig::FIRST_START;
 use quorate_protocol::payment::Address;
 use quorate_protocol::wire::{ChainKind, ChainTarget, PayloadEncoding};
 use quorate_settings::{ConfigError, Key, Kind};
+use quorate_solana_rules::NETWORKS;
 use quorate_solana_rules::Pubkey;
 
 use crate::chain::Solana;
@@ -30,13 +31,6 @@ const KEYS: &[Key] = &Remote::keys_with::<18>(&[
     Key::new("chain.poll_ms", Kind::Number(50, 60_000)),
     Key::new("chain.priority_fee", Kind::Number(1, 1_000_000_000)),
 ]);
-
-/// The public networks and their genesis hashes.
-const NETWORKS: [(&str, &str); 3] = [
-    ("mainnet", "5eykt4UsFv8P8NJdTREpY1vzqKqZKvdpKuc147dw2N9d"),
-    ("devnet", "EtWTRABZaYq6iMfeYKouRu166VU2xqa1wcaWoxPkrZBG"),
-    ("testnet", "4uhcVJyU9pJkvQyS88uRDiswHXSCkY3zQawwpjk2NsNY"),
-];
 
 /// Solana's entry in the registry.
 pub const CLIENT: ChainClient = ChainClient {

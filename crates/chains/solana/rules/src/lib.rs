@@ -26,3 +26,10 @@ pub use payments::{Payment, Payments, SOL, sol};
 pub use planner::{Planner, Prospect, View, fee_at};
 pub use settlement::{MAX_TOKENS, SolanaRules, message_of};
 pub use stored::{Marker, Mint, Stored};
+
+/// The public networks and their genesis hashes.
+pub const NETWORKS: [(&str, &str); 3] = [
+    ("mainnet", "5eykt4UsFv8P8NJdTREpY1vzqKqZKvdpKuc147dw2N9d"),
+    ("devnet", "EtWTRABZaYq6iMfeYKouRu166VU2xqa1wcaWoxPkrZBG"),
+    ("testnet", "4uhcVJyU9pJkvQyS88uRDiswHXSCkY3zQawwpjk2NsNY"),
+];

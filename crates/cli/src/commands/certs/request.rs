@@ -70,6 +70,7 @@ pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
     let keys = args.keys.locate(
         &args.dir,
         (&args.cluster, &args.node_id),
+        None,
         args.chain.curve(),
     )?;
     let files = NodeFiles::in_dir(&args.dir, &args.node_id);

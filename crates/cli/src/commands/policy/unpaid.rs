@@ -166,7 +166,14 @@ async fn payments(client: &Client, rules: &Rules, deposit: &Deposit) -> Outcome<
 
 /// The status of a deposit and what to do about it, unless it is paid.
 fn judge(rules: &Rules, deposit: &Deposit, payments: &[Payment]) -> Option<(&'static str, String)> {
-    let (id, value) = match (&deposit.tx_id, &deposit.value) {
+    let checked = deposit.value.clone().and_then(|it| {
+        rules
+            .settlement()
+            .check(&it)
+            .map(|_| it)
+            .map_err(|why| why.to_string())
+    });
+    let (id, value) = match (&deposit.tx_id, &checked) {
         (Some(id), Ok(Value::Data(data))) => (id, format!("--data 0x{}", hex::encode(data))),
         (Some(id), Ok(Value::Number(number))) => (id, format!("--value {number}")),
         // People have settled it under its id.

@@ -3,11 +3,12 @@
 mod import;
 
 use clap::Args;
+use quorate_wire::v1::GetAddressBookResponse;
 
+use crate::accounts::AccountsArgs;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::output::{Out, Tone, message_json};
-use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -27,22 +28,27 @@ again when it changes. Each trustee keeps its own, and checks every address itse
 
 /// Show this trustee's names for payees and tokens, and the account's balances
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, mut_arg("all_accounts", |it| it.conflicts_with("import")))]
 pub(crate) struct AddressesArgs {
     #[command(flatten)]
     import: import::ImportArgs,
 
     #[command(flatten)]
-    remote: RemoteArgs,
+    nodes: AccountsArgs,
 }
 
 pub(crate) async fn run(args: AddressesArgs, out: Out) -> Outcome {
     if let Some(path) = &args.import.import {
-        return import::run(path, &args.import, &args.remote, out).await;
+        return import::run(path, &args.import, &args.nodes.remote, out).await;
     }
-    let client = Client::connect(&args.remote.target()?)?;
-    let book = client.get_address_book().await?;
-    out.json_pretty(&message_json("GetAddressBookResponse", &book));
+    let show = |_: &Client, book| {
+        print(out, &book);
+        message_json("GetAddressBookResponse", &book)
+    };
+    args.nodes.show(out, Client::get_address_book, show).await
+}
+
+fn print(out: Out, book: &GetAddressBookResponse) {
     out.line(format!("address book on the node: {}", book.path));
     if book.assets.is_empty() {
         out.line("this cluster does not vote on payments, so it has no assets");
@@ -81,5 +87,4 @@ pub(crate) async fn run(args: AddressesArgs, out: Out) -> Outcome {
     for warning in &book.warnings {
         out.line(out.paint(Tone::Bad, format!("warning: {warning}")));
     }
-    Ok(())
 }

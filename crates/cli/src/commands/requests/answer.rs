@@ -5,11 +5,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_protocol::TxId;
-use quorate_review::{Answered, Pick, Skipped, Source, exact, is_open, is_paid, is_unconfirmed};
+use quorate_review::{Answered, Pick, Skipped, exact, is_open, is_paid, is_unconfirmed};
 use quorate_wire::v1::{Payment, RequestAct};
 use serde_json::{Value, json};
 
 use super::file::ReadArgs;
+use super::review::Part;
 use super::{count, payments_json, progress, review, show};
 use crate::args::parse_tx_id;
 use crate::client::Client;
@@ -201,7 +202,7 @@ pub(super) fn already_paid(decided: usize, unconfirmed: usize) -> String {
 }
 
 /// Prints the summary, and fails if anything was skipped.
-fn finish(report: &Answered, out: Out, done: &str) -> Outcome {
+fn finish(report: &Answered, out: Out, (label, done): (&str, &str)) -> Outcome {
     let paid = match report.paid {
         0 => String::new(),
         paid => format!(", {}", already_paid(paid, report.unconfirmed)),
@@ -210,7 +211,10 @@ fn finish(report: &Answered, out: Out, done: &str) -> Outcome {
         0 => String::new(),
         held => format!(", {held} held by your policy"),
     };
-    out.line(format!("{} {done}{held}{paid}", report.recorded.len()));
+    out.line(format!(
+        "{label}{} {done}{held}{paid}",
+        report.recorded.len()
+    ));
     if let [only] = &report.recorded[..]
         && !only.waits_for.is_empty()
     {
@@ -226,19 +230,42 @@ fn finish(report: &Answered, out: Out, done: &str) -> Outcome {
 }
 
 pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
-    let sheet = args.file.map(|it| args.reading.read(&it)).transpose()?;
-    let (client, act) = (
-        Client::connect(&args.which.remote.target()?)?,
-        RequestAct::Approve,
-    );
-    let named = args.which.find(&client, act).await?;
-    let named: Vec<_> = named.iter().map(|it| exact(it, "")).collect();
-    let source = sheet.as_ref().map_or(Source::Named(&named), Source::File);
-    let mut plan = review::plan(&client, act, source, out).await?;
-    review::confirm(out, &plan, "Approve", args.yes)?;
+    let (act, remote) = (RequestAct::Approve, &args.which.remote);
+    let parts = match &args.file {
+        Some(path) => Part::of_file(args.reading.read(path, remote)?, act, out).await?,
+        None => {
+            let client = Client::connect(&remote.target()?)?;
+            let named = args.which.find(&client, act).await?;
+            Part::of_items(
+                client,
+                act,
+                &Vec::from_iter(named.iter().map(|it| exact(it, ""))),
+                out,
+            )
+            .await?
+        }
+    };
+    review::confirm(out, &parts, "Approve", args.yes).await?;
+    let mut results = Part::results(&parts, remote);
+    for mut part in parts {
+        let (approved, account) = (approve_part(&mut part, out).await, part.client.account());
+        if let Ok((report, _)) = &approved
+            && let Err(failure) = finish(report, out, (&part.label(), "approved"))
+        {
+            results.fail(account, failure);
+        }
+        results.add(account, approved.map(|it| it.1));
+    }
+    results.end(out)
+}
+
+async fn approve_part(
+    Part { client, plan, .. }: &mut Part,
+    out: Out,
+) -> Outcome<(Answered, Value)> {
     let mut report = send(
-        &client,
-        (act, ""),
+        client,
+        (RequestAct::Approve, ""),
         plan.entries.iter().map(|it| &it.payment),
         out,
     )
@@ -250,15 +277,14 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
         .filter(|it| is_unconfirmed(&it.payment))
         .count();
     report.skipped.splice(..0, plan.skipped.drain(..));
-    let mut json = review::add_to(to_json(&report, out), &plan);
+    let mut json = review::add_to(to_json(&report, out), plan);
     json["held"] = report
         .held
         .iter()
         .map(|(tx_id, why)| json!({ "tx_id": tx_id, "message": why }))
         .collect();
     json["already_paid"] = report.paid.into();
-    out.json_pretty(&json);
-    finish(&report, out, "approved")
+    Ok((report, json))
 }
 
 pub(crate) async fn decline(args: DeclineArgs, out: Out) -> Outcome {
@@ -273,10 +299,11 @@ pub(crate) async fn withdraw(args: WithdrawArgs, out: Out) -> Outcome {
 async fn answer(which: &Which, act: (RequestAct, &str), done: &str, out: Out) -> Outcome {
     let client = Client::connect(&which.remote.target()?)?;
     let payments = which.find(&client, act.0).await?;
+    client.announce(out).await?;
     let report = send(&client, act, payments.iter(), out).await?;
     show::print_table(out, &report.recorded);
     out.json_pretty(&to_json(&report, out));
-    finish(&report, out, done)
+    finish(&report, out, ("", done))
 }
 
 #[cfg(test)]

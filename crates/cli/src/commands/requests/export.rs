@@ -13,15 +13,16 @@ use quorate_wire::v1::{ListPaymentsRequest, ListPaymentsResponse, Payment, Payme
 use serde_json::json;
 
 use super::{count, payments_json};
+use crate::accounts::AccountsArgs;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Out, message_json};
-use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
 Examples:
   quorate export --from 2026-03-01 --to 2026-03-31 -o march-paid.csv
   quorate export --payee acme --asset USDC -o acme.xlsx
+  quorate export --all-accounts -o all.csv         with the further column `account`
   quorate export --json | jq -r '.payments[].transaction_hash'
 
 The export has the CONFIRMED ballots of any age, newest first. Dates are in UTC, and are compared
@@ -66,7 +67,7 @@ pub(crate) struct ExportArgs {
     format: Option<Format>,
 
     #[command(flatten)]
-    remote: RemoteArgs,
+    nodes: AccountsArgs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -118,14 +119,22 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
         page_size: PAGE,
         ..ListPaymentsRequest::default()
     };
-    let client = Client::connect(&args.remote.target()?)?;
-    warn_of_unknown_names(&client, &request, out).await?;
+    let source = Source {
+        clients: args
+            .nodes
+            .targets()?
+            .iter()
+            .map(Client::connect)
+            .collect::<Outcome<_>>()?,
+        names_accounts: args.nodes.all_accounts,
+    };
+    warn_of_unknown_names(&source, &request, out).await?;
     let Some(path) = path else {
         let print = |bytes: &[u8]| {
             output::write_file(bytes);
             Ok(())
         };
-        export(&client, request, is_json, print).await?.warn(out);
+        export(&source, request, is_json, print).await?.warn(out);
         return Ok(());
     };
 
@@ -142,9 +151,9 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
         .map_err(cannot)?;
     let write = async {
         match format {
-            Format::Xlsx => workbook::export(&client, request, directory, file.as_file_mut()).await,
+            Format::Xlsx => workbook::export(&source, request, directory, file.as_file_mut()).await,
             _ => {
-                export(&client, request, is_json, |bytes| {
+                export(&source, request, is_json, |bytes| {
                     file.write_all(bytes).map_err(cannot)
                 })
                 .await
@@ -167,18 +176,27 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
     Ok(())
 }
 
+/// The nodes whose payments are exported, one after the other.
+struct Source {
+    clients: Vec<Client>,
+    names_accounts: bool,
+}
+
 /// A mistyped name matches nothing, and an empty export could be taken to mean "never paid".
-async fn warn_of_unknown_names(client: &Client, filter: &ListPaymentsRequest, out: Out) -> Outcome {
+async fn warn_of_unknown_names(source: &Source, filter: &ListPaymentsRequest, out: Out) -> Outcome {
     if filter.payee.is_empty() && filter.asset.is_empty() {
         return Ok(());
     }
-    let book = client.get_address_book().await?;
-    let payees = book.payees.into_iter().flat_map(|it| [it.name, it.address]);
-    let assets = book.assets.into_iter().flat_map(|it| [it.symbol, it.token]);
-    for (wanted, known) in [
-        (&filter.payee, Vec::from_iter(payees)),
-        (&filter.asset, Vec::from_iter(assets)),
-    ] {
+    let (mut payees, mut assets) = (Vec::new(), Vec::new());
+    for client in &source.clients {
+        let book = client
+            .get_address_book()
+            .await
+            .map_err(|it| it.on_account(client.account()))?;
+        payees.extend(book.payees.into_iter().flat_map(|it| [it.name, it.address]));
+        assets.extend(book.assets.into_iter().flat_map(|it| [it.symbol, it.token]));
+    }
+    for (wanted, known) in [(&filter.payee, payees), (&filter.asset, assets)] {
         let name = wanted.trim().to_lowercase();
         if !name.is_empty() && known.iter().all(|it| it.to_lowercase() != name) {
             out.note(format!(
@@ -207,25 +225,29 @@ impl Exported {
 
 /// Writes all pages as text.
 async fn export(
-    client: &Client,
+    source: &Source,
     request: ListPaymentsRequest,
     is_json: bool,
     mut write: impl FnMut(&[u8]) -> Outcome,
 ) -> Outcome<Exported> {
     let mut bytes = match is_json {
         true => b"{\"payments\":[".to_vec(),
-        false => quorate_sheet::export_header(),
+        false => quorate_sheet::export_header(source.names_accounts),
     };
     let mut comma = "";
-    let exported = each_page(client, request, |page| {
+    let exported = each_page(source, request, |page, account| {
         if is_json {
             for payment in &page.payments {
-                bytes.extend(format!("{comma}\n{}", message_json("Payment", payment)).bytes());
+                let mut json = message_json("Payment", payment);
+                if let Some(account) = account {
+                    json["account"] = account.into();
+                }
+                bytes.extend(format!("{comma}\n{json}").bytes());
                 comma = ",";
             }
         } else {
             let entries = quorate_sheet::export_entries(page);
-            bytes.extend(entries.flat_map(|it| quorate_sheet::export_row(&it)));
+            bytes.extend(entries.flat_map(|it| quorate_sheet::export_row(&it, account)));
         }
         write(&std::mem::take(&mut bytes))
     })
@@ -240,19 +262,30 @@ async fn export(
 }
 
 async fn each_page(
-    client: &Client,
+    source: &Source,
     mut request: ListPaymentsRequest,
-    mut take: impl FnMut(ListPaymentsResponse) -> Outcome,
+    mut take: impl FnMut(ListPaymentsResponse, Option<&str>) -> Outcome,
 ) -> Outcome<Exported> {
     let mut exported = Exported::default();
-    loop {
-        let page = client.list_payments(request.clone()).await?;
-        request.page_token.clone_from(&page.next_page_token);
-        exported.paid += page.payments.len();
-        exported.undone.extend_from_slice(&page.undone);
-        take(page)?;
-        if request.page_token.is_empty() || output::is_closed() {
-            return Ok(exported);
+    for client in &source.clients {
+        while !output::is_closed() {
+            let page = client
+                .list_payments(request.clone())
+                .await
+                .map_err(|it| it.on_account(client.account()))?;
+            request.page_token.clone_from(&page.next_page_token);
+            exported.paid += page.payments.len();
+            exported.undone.extend_from_slice(&page.undone);
+            take(
+                page,
+                source
+                    .names_accounts
+                    .then(|| client.account().unwrap_or_default()),
+            )?;
+            if request.page_token.is_empty() {
+                break;
+            }
         }
     }
+    Ok(exported)
 }

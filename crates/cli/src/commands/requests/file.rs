@@ -11,6 +11,7 @@ use quorate_sheet::{COLUMNS, MAX_FILE_LEN, Note, Options, Sheet};
 use super::count;
 use crate::args::parse_tx_id;
 use crate::failure::{Failure, Outcome};
+use crate::remote::{RemoteArgs, Target};
 
 /// The most errors of a file that are printed.
 const SHOWN: usize = 50;
@@ -24,7 +25,7 @@ pub(super) struct ReadArgs {
     sheet: Option<String>,
 
     /// Read a column under your own heading, such as payee=Vendor. NAME is id, invoice, payee,
-    /// amount, asset, value, memo or chain_memo. Repeat the flag for each column
+    /// amount, asset, value, memo, chain_memo or account. Repeat the flag for each column
     #[arg(long, value_name = "NAME=HEADING", value_parser = heading)]
     column: Vec<(&'static str, String)>,
 
@@ -52,14 +53,38 @@ fn heading(text: &str) -> Result<(&'static str, String), String> {
 }
 
 impl ReadArgs {
-    pub(super) fn read(&self, path: &Path) -> Outcome<Sheet> {
+    /// Reads a file, and returns its rows for each account with that account's node. A column named
+    /// `account` counts more than QUORATE_ACCOUNT, and --account selects among its rows.
+    pub(super) fn read(&self, path: &Path, remote: &RemoteArgs) -> Outcome<Vec<(Target, Sheet)>> {
+        let trustee = remote.trustee();
+        let several = trustee
+            .as_ref()
+            .ok()
+            .filter(|it| !it.context.accounts.is_empty());
         let options = Options {
             worksheet: self.sheet.clone(),
             headings: self.column.clone(),
             id_prefix: self.id_prefix.as_ref().map(ToString::to_string),
             decimal_mark: self.decimal_mark,
+            accounts: several
+                .map(|it| it.context.account_names())
+                .unwrap_or_default(),
         };
-        quorate_sheet::read(&bytes(path)?, &options).map_err(|errors| invalid(path, &errors))
+        let sheet = quorate_sheet::read(&bytes(path)?, &options)
+            .map_err(|errors| invalid(path, &errors))?;
+        let (trustee, parts) = (trustee?, sheet.by_account());
+        if !parts.is_empty() && remote.account.is_none() && remote.endpoint.is_none() {
+            return parts
+                .into_iter()
+                .map(|(name, it)| Ok((trustee.on(&name)?, it)))
+                .collect();
+        }
+        let target = remote.choose(trustee)?;
+        let sheet = sheet.only(target.context.account.as_deref().unwrap_or_default());
+        Ok(vec![(
+            target,
+            sheet.map_err(|errors| invalid(path, &errors))?,
+        )])
     }
 }
 

@@ -3,18 +3,19 @@
 use clap::Args;
 use quorate_review::is_open;
 use quorate_wire::v1::choice::Kind;
-use quorate_wire::v1::{Choice, ListPaymentsRequest, Payment, PaymentScope};
+use quorate_wire::v1::{Choice, ListPaymentsRequest, ListPaymentsResponse, Payment, PaymentScope};
 
 use super::{review, show};
+use crate::accounts::AccountsArgs;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::output::{Out, message_json};
-use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
 Examples:
   quorate inbox
   quorate inbox --all                        also the requests that you have answered
+  quorate inbox --all-accounts               if you run several accounts
   quorate inbox --json | jq -r '.payments[].tx_id'
 
 The inbox has the requests that this trustee has not answered, the ballots that other trustees
@@ -33,11 +34,16 @@ pub(crate) struct InboxArgs {
     limit: u32,
 
     /// Continue an earlier list, with the token that it printed
-    #[arg(long, value_name = "TOKEN", allow_hyphen_values = true)]
+    #[arg(
+        long,
+        value_name = "TOKEN",
+        allow_hyphen_values = true,
+        conflicts_with = "all_accounts"
+    )]
     page_token: Option<String>,
 
     #[command(flatten)]
-    remote: RemoteArgs,
+    nodes: AccountsArgs,
 }
 
 pub(crate) async fn run(args: InboxArgs, out: Out) -> Outcome {
@@ -51,30 +57,45 @@ pub(crate) async fn run(args: InboxArgs, out: Out) -> Outcome {
         page_token: args.page_token.unwrap_or_default(),
         ..ListPaymentsRequest::default()
     };
-    let client = Client::connect(&args.remote.target()?)?;
-    let page = client.list_payments(request).await?;
-    out.json_pretty(&message_json("ListPaymentsResponse", &page));
-    if page.payments.is_empty() {
-        out.line(nothing);
-    }
+    let ask = async |client: &Client| client.list_payments(request.clone()).await;
+    let show = |client: &Client, page: ListPaymentsResponse| {
+        if page.payments.is_empty() {
+            out.line(nothing);
+        }
+        print(
+            out,
+            &page,
+            &client
+                .account()
+                .map(|it| format!(" --account {it}"))
+                .unwrap_or_default(),
+        );
+        message_json("ListPaymentsResponse", &page)
+    };
+    args.nodes.show(out, ask, show).await
+}
+
+/// `on` is what a command needs in order to reach the page's account.
+fn print(out: Out, page: &ListPaymentsResponse, on: &str) {
     review::print_around(out, &review::notices(&page.payments), || {
         show::print_table(out, &page.payments)
     });
     for advice in page.payments.iter().filter_map(vote_advice) {
-        out.line(advice);
+        out.line(advice + on);
     }
     if (page.payments.iter()).any(|it| is_open(it) && it.due_vote.is_none()) {
-        out.line("To answer a request, run `quorate approve ID` or `quorate decline ID`.");
+        out.line(format!(
+            "To answer a request, run `quorate approve ID{on}` or `quorate decline ID{on}`."
+        ));
     }
     if !page.next_page_token.is_empty() {
         out.line(format!(
-            "This page has {} of {} entries. For the next page, add --page-token {}",
+            "This page has {} of {} entries. For the next page, add{on} --page-token {}",
             page.payments.len(),
             page.total,
             page.next_page_token
         ));
     }
-    Ok(())
 }
 
 /// Says how to vote, for an entry that needs a vote instead of an approval.

@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args};
 use quorate_protocol::TxId;
 use quorate_protocol::request::MAX_LIFETIME_MS;
-use quorate_review::{Entry, Plan, Source, is_paid, is_unconfirmed};
+use quorate_review::{Entry, Plan, is_paid, is_unconfirmed};
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::request_item::What;
 use quorate_wire::v1::{Choice, PaymentOrder, RequestAct, RequestItem};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::file::{self, ReadArgs};
+use super::review::Part;
 use super::{payments_json, progress, review};
 use crate::args::parse_tx_id;
 use crate::attempts::with_markers;
@@ -39,7 +40,7 @@ A request is not an approval, so your own trustee must still run `quorate approv
 repeat the command, because what is already requested or paid does not change.
 
 A file is CSV or xlsx with at most 20,000 rows. It has the columns id, payee, amount and asset, or
-the columns id and value. The columns memo and chain_memo are optional.
+the columns id and value. The columns memo, chain_memo and account are optional.
 Nothing is requested unless the whole file is valid. docs/spreadsheets.md says how a file is read.
 
 The command asks you to confirm a file, and a single request that has a warning. Without a
@@ -182,34 +183,44 @@ impl RequestArgs {
 }
 
 pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
-    let sheet = args
-        .file
-        .as_ref()
-        .map(|it| args.reading.read(it))
-        .transpose()?;
-    let mut items = [args.item()?];
-    let client = Client::connect(&args.remote.target()?)?;
-    if let Some(failed) = &args.again {
-        crate::attempts::repeat(&client, failed, &mut items[0]).await?;
-    }
-    let source = sheet.as_ref().map_or(Source::Named(&items), Source::File);
-    let plan = review::plan(&client, RequestAct::Request, source, out).await?;
-    if let Some(first) = plan.skipped.first() {
-        return Err(match sheet.zip(args.file) {
-            Some((sheet, path)) => file::invalid(&path, &plan.errors(&sheet)),
-            None if first.error.reason == "ID_USED" && with_markers(&client).await?.is_some() => {
+    let act = RequestAct::Request;
+    let parts = match &args.file {
+        Some(path) => Part::of_file(args.reading.read(path, &args.remote)?, act, out).await?,
+        None => {
+            let mut items = [args.item()?];
+            let client = Client::connect(&args.remote.target()?)?;
+            if let Some(failed) = &args.again {
+                crate::attempts::repeat(&client, failed, &mut items[0]).await?;
+            }
+            Part::of_items(client, act, &items, out).await?
+        }
+    };
+    if let Some(first) = parts.iter().find_map(|it| it.plan.skipped.first()) {
+        let errors = parts
+            .iter()
+            .flat_map(|it| it.sheet.iter().flat_map(|sheet| it.plan.errors(sheet)));
+        return Err(match &args.file {
+            Some(path) => file::invalid(path, &Vec::from_iter(errors)),
+            None if first.error.reason == "ID_USED"
+                && with_markers(&parts[0].client).await?.is_some() =>
+            {
                 Failure::named("ID_USED", &first.error.message)
                     .hint("if that payment has FAILED, repeat it with `quorate request --again ID`")
             }
             None => Failure::named(&first.error.reason, &first.error.message),
         });
     }
-    review::confirm(
-        out,
-        &plan,
-        "Create",
-        args.yes || sheet.is_none() && !needs_confirmation(&plan, out),
-    )?;
+    let yes = args.yes || args.file.is_none() && !needs_confirmation(&parts[0].plan, out);
+    review::confirm(out, &parts, "Create", yes).await?;
+    let mut results = Part::results(&parts, &args.remote);
+    for part in &parts {
+        results.add(part.client.account(), create(part, &args, out).await);
+    }
+    results.end(out)
+}
+
+async fn create(part: &Part, args: &RequestArgs, out: Out) -> Outcome<Value> {
+    let Part { client, plan, .. } = part;
     let new: Vec<_> = plan.entries.iter().map(Entry::item).collect();
     let answer = client
         .session(&progress(out, "requesting"))
@@ -225,13 +236,24 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
     let unconfirmed = known.clone().filter(|it| is_unconfirmed(it)).count();
     let requested = (new.len() + known.len()).saturating_sub(created + paid);
     out.line(format!(
-        "{created} requested, {requested} already requested, {}",
+        "{}{created} requested, {requested} already requested, {}",
+        part.label(),
         super::answer::already_paid(paid, unconfirmed)
     ));
     if created > 0 {
+        let is_in_file = part
+            .sheet
+            .iter()
+            .flat_map(|it| &it.rows)
+            .any(|it| it.account.is_some());
+        let on = client
+            .account()
+            .filter(|_| !is_in_file)
+            .map(|it| format!(" --account {it}"))
+            .unwrap_or_default();
         let which = match &args.file {
-            Some(_) => "--file FILE` with its own copy of the file".to_owned(),
-            None => format!("{}`", new[0].tx_id),
+            Some(_) => format!("--file FILE{on}` with its own copy of the file"),
+            None => format!("{}{on}`", new[0].tx_id),
         };
         out.line(format!(
             "A request is not an approval. Each trustee can now run `quorate approve {which}."
@@ -243,14 +265,14 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
         "already_paid": paid,
         "payments": payments_json(answer.payments.iter().chain(known).filter(|_| out.is_json())),
     });
-    out.json_pretty(&review::add_to(json, &plan));
-    Ok(())
+    Ok(review::add_to(json, plan))
 }
 
 /// Whether a single request has a warning that must be confirmed.
 fn needs_confirmation(plan: &Plan, out: Out) -> bool {
     // Scripts rely on making such requests without --yes, so these stop only a person.
-    const FOR_A_PERSON: [&str; 4] = [
+    const FOR_A_PERSON: [&str; 5] = [
+        "ACCOUNT_UNCHECKED",
         "AMBIGUOUS_AMOUNT",
         "DECLINED_BEFORE",
         "LIMIT_WAIT",

@@ -1,46 +1,121 @@
 //! Shows a review on the terminal, and asks for its confirmation.
 
 use quorate_review::{Entry, Group, Interrupted, Notice, Plan, Skipped, Source, groups};
-use quorate_wire::v1::{Payment, Request, RequestAct};
+use quorate_sheet::Sheet;
+use quorate_wire::v1::{Payment, Request, RequestAct, RequestItem};
 use serde_json::{Value, json};
 
 use super::{count, file, progress, show};
+use crate::accounts::Results;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone, message_json};
 use crate::prompt;
+use crate::remote::{RemoteArgs, Target};
 
 /// After a review with more payments and notices than this, its first lines are off the screen.
 const ONE_SCREEN: usize = 10;
 
-pub(super) async fn plan(
-    client: &Client,
-    act: RequestAct,
-    source: Source<'_>,
-    out: Out,
-) -> Outcome<Plan> {
-    let plan = Plan::new(client.session(&progress(out, "checking")), act, source).await;
-    plan.or_else(|error| client.interrupted(Interrupted { done: 0, error }))
+/// What an act would do on one account.
+pub(super) struct Part {
+    pub(super) client: Client,
+    pub(super) sheet: Option<Sheet>,
+    pub(super) plan: Plan,
 }
 
-/// Prints a plan, and has the user confirm it unless `yes` does. `yes` cannot accept a doubt.
-pub(super) fn confirm(out: Out, plan: &Plan, verb: &str, yes: bool) -> Outcome {
-    let is_refused = !plan.doubts.is_empty() && (yes || !prompt::can_ask(out));
-    if !(is_refused && yes) {
-        print(out, plan);
+impl Part {
+    pub(super) async fn of_items(
+        client: Client,
+        act: RequestAct,
+        items: &[RequestItem],
+        out: Out,
+    ) -> Outcome<Vec<Self>> {
+        let plan = plan(&client, act, Source::Named(items), out).await?;
+        Ok(vec![Self {
+            client,
+            sheet: None,
+            plan,
+        }])
+    }
+
+    /// Reviews the rows of every account, before anything is signed on any of them.
+    pub(super) async fn of_file(
+        rows: Vec<(Target, Sheet)>,
+        act: RequestAct,
+        out: Out,
+    ) -> Outcome<Vec<Self>> {
+        let (has_several, mut all) = (rows.len() > 1, Vec::new());
+        for (target, sheet) in rows {
+            let client = Client::connect(&target)?;
+            let plan = plan(&client, act, Source::File(&sheet), out).await.map_err(|it| match has_several {
+                true => it.hint("nothing was signed. Repeat the command later, or use --account for each account that works"),
+                false => it,
+            })?;
+            all.push(Self {
+                client,
+                sheet: Some(sheet),
+                plan,
+            });
+        }
+        Ok(all)
+    }
+
+    /// Collects the results of parts. They form a list if the file has chosen the accounts.
+    pub(super) fn results(parts: &[Self], remote: &RemoteArgs) -> Results {
+        let mut rows = parts
+            .iter()
+            .flat_map(|it| &it.sheet)
+            .flat_map(|it| &it.rows);
+        Results::new(remote.account.is_none() && rows.any(|it| it.account.is_some()))
+    }
+
+    /// What a line about this part begins with.
+    pub(super) fn label(&self) -> String {
+        self.client
+            .account()
+            .map(|it| format!("{it}: "))
+            .unwrap_or_default()
+    }
+}
+
+async fn plan(client: &Client, act: RequestAct, source: Source<'_>, out: Out) -> Outcome<Plan> {
+    let plan = Plan::new(client.session(&progress(out, "checking")), act, source).await;
+    let plan = plan.or_else(|error| client.interrupted(Interrupted { done: 0, error }));
+    plan.map_err(|it| it.on_account(client.account()))
+}
+
+/// Prints the plans, and has the user confirm them unless `yes` does. `yes` cannot accept a doubt.
+pub(super) async fn confirm(out: Out, parts: &[Part], verb: &str, yes: bool) -> Outcome {
+    let doubts = Vec::from_iter(parts.iter().flat_map(|it| &it.plan.doubts));
+    let is_refused = !doubts.is_empty() && (yes || !prompt::can_ask(out));
+    for part in parts.iter().filter(|_| !(is_refused && yes)) {
+        part.client.announce(out).await?;
+        print(out, &part.plan);
     }
     if is_refused {
         let message = format!(
             "it is not certain what the file means:{}",
-            file::lines(&plan.doubts)
+            file::lines(&doubts)
         );
         return Err(Failure::named("DOUBTFUL_FILE", message).hint(
             "follow the advice above, or confirm the review yourself in a terminal, without --yes \
              and --json. Nothing was signed",
         ));
     }
-    let question = format!("{verb} {}?", count(plan.entries.len(), "request"));
-    prompt::confirm(out, &question, yes || plan.entries.is_empty())
+    let entries = parts.iter().map(|it| it.plan.entries.len()).sum();
+    let place = match parts {
+        [only] => only
+            .client
+            .account()
+            .map(|it| format!(" on {it}"))
+            .unwrap_or_default(),
+        _ => format!(" on {} accounts", parts.len()),
+    };
+    prompt::confirm(
+        out,
+        &format!("{verb} {}{place}?", count(entries, "request")),
+        yes || entries == 0,
+    )
 }
 
 fn print(out: Out, plan: &Plan) {

@@ -2,7 +2,7 @@
 //! the timeouts and policies. One trustee proposes new rules, the others review them, and t
 //! trustees vote for them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ use crate::commands::vote::{Wait, cast};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::as_operator;
 use crate::output::Out;
-use crate::remote::RemoteArgs;
+use crate::remote::{RemoteArgs, Target};
 use crate::setup_files::{Enrolment, SetupFile as _};
 use crate::waiting::until_some;
 
@@ -168,9 +168,15 @@ pub(super) struct VoteArgs {
 }
 
 /// Reads a member record, or the one in an enrolment.
-fn member_in(file: &Path, now: &Rules) -> Outcome<(SignedMemberRecord, Member)> {
+pub(super) fn member_in(
+    file: &Path,
+    now: &Rules,
+    target: &Target,
+) -> Outcome<(SignedMemberRecord, Member)> {
     match Enrolment::read(file) {
-        Ok(enrolment) => enrolment.open(now.cluster_name(), file),
+        Ok(enrolment) => enrolment
+            .check_account(target.context.added_account(), file)
+            .and_then(|()| enrolment.open(now.cluster_name(), file)),
         Err(failure) if file.extension().is_some_and(|it| it == "enrolment") => Err(failure),
         Err(_) => read_member(file).map_err(Failure::usage),
     }
@@ -178,7 +184,7 @@ fn member_in(file: &Path, now: &Rules) -> Outcome<(SignedMemberRecord, Member)> 
 
 impl ProposeArgs {
     /// Applies these flags to the current rules, and returns the new rules.
-    async fn applied(&self, now: &Arc<Rules>, access: &Access) -> Outcome<Rules> {
+    async fn applied(&self, now: &Arc<Rules>, target: &Target, access: &Access) -> Outcome<Rules> {
         let (mut records, mut named) = (now.records(), BTreeSet::new());
         let mut name = |node_id: &NodeId, is_member: bool| {
             let members: Vec<_> = now
@@ -206,12 +212,12 @@ impl ProposeArgs {
             records.remove(node_id);
         }
         for file in &self.add {
-            let (record, member) = member_in(file, now)?;
+            let (record, member) = member_in(file, now, target)?;
             name(&member.node_id, false)?;
             records.insert(member.node_id, record);
         }
         for [node_id, file] in self.replace_key.as_chunks().0 {
-            let (record, member) = member_in(file.as_ref(), now)?;
+            let (record, member) = member_in(file.as_ref(), now, target)?;
             if member.node_id.as_str() != node_id {
                 return Err(Failure::usage(format!(
                     "{file} is the member record of {}, not of {node_id}",
@@ -274,22 +280,49 @@ impl ProposeArgs {
             silence: self.silence.map_or(old.silence, Into::into),
             call_gas: self.call_gas.unwrap_or(old.call_gas),
         };
-        let with = |start: &str, assets: &[String]| {
-            let document = now.amended_from(records.clone(), t, settings, (start, assets));
-            now.proposed(&document, &Ed25519Verifier)
-                .map_err(Failure::usage)
-        };
         if !(is_numbered && (moves || self.no_handover)) {
-            return with(&start, &[]);
+            return amended(now, (records, t, settings), (&start, &[]));
         }
-        let epoch = now.epoch() + 1;
-        let number = start::number(access, &with(&format!("{epoch}/0"), &[])?).await?;
-        let assets = match self.no_handover {
-            true => Vec::new(),
-            false => start::assets(now, &self.moves, &self.remote.target()?).await?,
-        };
-        with(&format!("{epoch}/{number}"), &assets)
+        let moves = Some(&self.moves[..]).filter(|_| !self.no_handover);
+        with_new_start(now, (records, t, settings), moves, target, access).await
     }
+}
+
+/// The members, the threshold and the settings of new rules.
+pub(super) type Terms = (BTreeMap<NodeId, SignedMemberRecord>, usize, Settings);
+
+/// The rules with these terms, this starting point and these assets in their handover.
+pub(super) fn amended(
+    now: &Arc<Rules>,
+    (records, t, settings): Terms,
+    start: (&str, &[String]),
+) -> Outcome<Rules> {
+    now.proposed(
+        &now.amended_from(records, t, settings, start),
+        &Ed25519Verifier,
+    )
+    .map_err(Failure::usage)
+}
+
+/// The same with a starting point from the endpoint. Without `moves` there is no handover.
+pub(super) async fn with_new_start(
+    now: &Arc<Rules>,
+    terms: Terms,
+    moves: Option<&[String]>,
+    target: &Target,
+    access: &Access,
+) -> Outcome<Rules> {
+    let epoch = now.epoch() + 1;
+    let number = start::number(
+        access,
+        &amended(now, terms.clone(), (&format!("{epoch}/0"), &[]))?,
+    )
+    .await?;
+    let assets = match moves {
+        Some(named) => start::assets(now, named, target).await?,
+        None => Vec::new(),
+    };
+    amended(now, terms, (&format!("{epoch}/{number}"), &assets))
 }
 
 pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
@@ -297,7 +330,7 @@ pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
     let in_force = Client::connect(&target)?.rules().await?;
     let now = current(&in_force)?;
     let access = args.access.or_of(&target);
-    let next = Arc::new(args.applied(&now, &access).await?);
+    let next = Arc::new(args.applied(&now, &target, &access).await?);
     if args.dry_run {
         let about_start = match next.exclusion() == Some(Exclusion::Marker) && next.starts_afresh()
         {
@@ -308,6 +341,10 @@ pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
         return Ok(());
     }
     confirm_threshold(&next, args.yes, out)?;
+    let names = |it: &Rules| (it.threshold(), Vec::from_iter(it.records().into_keys()));
+    if !target.context.accounts.is_empty() && names(&next) != names(&now) {
+        out.note("warning: this changes only one of your accounts. `quorate rules change` changes the members on all");
+    }
     start::create(&access, &next, out).await?;
     let about_root = start::check(&access, &next).await?;
     let document = next.document().to_vec();
@@ -337,7 +374,7 @@ pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
 }
 
 /// The epoch in force, and what is proposed for the next.
-async fn reviews(client: &Client) -> Outcome<(u64, Vec<Review>)> {
+pub(super) async fn reviews(client: &Client) -> Outcome<(u64, Vec<Review>)> {
     let answer = client.rules().await?;
     let now = current(&answer)?;
     let all = answer

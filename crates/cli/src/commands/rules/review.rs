@@ -108,6 +108,14 @@ impl Review {
         )
     }
 
+    /// Whether t trustees have voted for the proposal, and its ballot has not failed.
+    pub(super) fn is_decided(&self) -> bool {
+        matches!(
+            self.proposal.state(),
+            BallotState::ThresholdReached | BallotState::Submitted | BallotState::Confirmed
+        )
+    }
+
     /// Who must do what.
     fn steps(&self) -> Vec<String> {
         let Self {
@@ -128,7 +136,7 @@ impl Review {
                     now.vote_timeout_ms().div_ceil(1000)
                 )
             }
-            BallotState::ThresholdReached | BallotState::Submitted | BallotState::Confirmed => {
+            _ if self.is_decided() => {
                 format!(
                     "the change is decided, and `quorate status {tx_id}` shows what it is \
                      waiting for"
@@ -195,6 +203,20 @@ impl Review {
     }
 
     pub(super) fn print(&self, out: Out) {
+        self.print_with(out, self.steps());
+    }
+
+    /// Prints the proposal for `quorate rules change`, which is also how the other trustees vote.
+    pub(super) fn print_for_change(&self, out: Out) {
+        let vote = format!("quorate rules vote {}", self.proposal.tx_id);
+        let steps = self
+            .steps()
+            .into_iter()
+            .map(|it| it.replace(&vote, "quorate rules change"));
+        self.print_with(out, steps.collect());
+    }
+
+    fn print_with(&self, out: Out, steps: Vec<String>) {
         let Self {
             proposal,
             next,
@@ -231,7 +253,7 @@ impl Review {
             out.line(format!("  voted    {}", proposal.voters.join(", ")));
         }
         self.print_warnings(out);
-        for step in self.steps() {
+        for step in steps {
             out.line(format!("  next     {step}"));
         }
     }

@@ -18,6 +18,7 @@ use quorate_tls::pki::{self, NodeFiles, Verify};
 use quorate_tls::{Identity, TlsMaterial, TlsPaths};
 use serde_json::json;
 
+use super::account;
 use super::home::{Home, renew_crl};
 use crate::chains::{Network, creation_step, deposit_address};
 use crate::commands::rules;
@@ -57,7 +58,8 @@ pub(super) struct AcceptArgs {
 }
 
 pub(super) fn run(args: AcceptArgs, out: Out) -> Outcome {
-    let (home, cluster) = (&args.home, ClusterFile::read(&args.file)?);
+    let cluster = ClusterFile::read(&args.file)?;
+    let home = &args.home.of(cluster.account.as_ref())?;
     let name: NodeId = home
         .setting("node.node_id")
         .and_then(|it| it.parse().ok())
@@ -98,28 +100,32 @@ pub(super) fn run(args: AcceptArgs, out: Out) -> Outcome {
         )));
     }
     check_rules(&rules, &invitation, &own).map_err(refuse)?;
-    staged
-        .check_certificate(
-            home,
-            &files,
-            &Identity::node(&invitation.cluster, name.clone()),
-        )
-        .map_err(refuse)?;
     let peers = peers(&cluster, &rules, &name).map_err(refuse)?;
-
-    files::write_atomically(&files.clients_ca_crl, &files::read(&staged.lists)?)?;
-    renew_crl(
-        files.clients_ca_cert,
-        files.clients_ca_key,
-        files.clients_ca_crl,
-    )?;
-    files::write_atomically(&files.cert, &files::read(&staged.certificate)?)?;
+    if home.added.is_none() {
+        let identity = Identity::node(&invitation.cluster, name.clone());
+        staged
+            .check_certificate(home, &files, &identity)
+            .map_err(refuse)?;
+        files::write_atomically(&files.clients_ca_crl, &files::read(&staged.lists)?)?;
+        renew_crl(
+            files.clients_ca_cert,
+            files.clients_ca_key,
+            files.clients_ca_crl,
+        )?;
+        files::write_atomically(&files.cert, &files::read(&staged.certificate)?)?;
+    }
     files::write_atomically(&home.file("cluster.rules"), &cluster.rules)?;
     let mut settings = Vec::new();
     let known = config_file::get(&home.config(), "network.bootstrap_peers");
     if pinned.is_none() || known.is_none_or(|it| it.as_array().is_some_and(Vec::is_empty)) {
         settings.push(("network.bootstrap_peers".into(), peers.into()));
     }
+    // This comes first, so that an added account can never start without its claims.
+    let added = invitation
+        .account
+        .as_ref()
+        .map(|it| account::register(home, it, agreed));
+    let first_restarts = added.transpose()?.unwrap_or(false);
     if pinned.is_none() {
         settings.push(text("consensus.cluster_id", agreed));
         settings.push(path("consensus.rules_path", &home.file("cluster.rules")));
@@ -135,7 +141,13 @@ pub(super) fn run(args: AcceptArgs, out: Out) -> Outcome {
         read_by_node.chain([home.config()]),
     )?;
     let keys = open_keys(&explained.config, &rules).map_err(Failure::usage)?;
-    print(out, home, &rules, keys.wallet.map(|it| it.id()));
+    print(
+        out,
+        home,
+        &rules,
+        keys.wallet.map(|it| it.id()),
+        first_restarts,
+    );
     Ok(())
 }
 
@@ -260,7 +272,7 @@ fn pin_in_contexts(home: &Home, cluster_id: ClusterId) -> Outcome {
     all.save(&path)
 }
 
-fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainKey>) {
+fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainKey>, first_restarts: bool) {
     let (config, account) = (home.config(), rules.settlement().account());
     let account = account.as_deref();
     out.json_pretty(&json!({
@@ -289,10 +301,23 @@ fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainKey>) {
          keys of all trustees."
             .into()
     }));
-    steps.push(match home.is_system() {
-        true => "Start your node: systemctl enable --now quorate".into(),
-        false => format!("Start your node: quorate run --config {config}"),
+    steps.extend(first_restarts.then(|| {
+        "When it is your turn, restart the node of your first account, so that the two nodes pay no id twice.".into()
+    }));
+    steps.push(match (home.is_system(), &home.added) {
+        (true, None) => "Start your node: systemctl enable --now quorate".into(),
+        (true, Some((name, _))) => {
+            format!("Start this account's node: systemctl enable --now quorate@{name}")
+        }
+        (false, _) => format!("Start your node: quorate run --config {config}"),
     });
+    steps.extend(home.added.as_ref().map(|(name, _)| {
+        let address = home.setting("node.advertise_addr").unwrap_or_default();
+        format!(
+            "Let the other trustees reach {address}. From now on commands need --account or \
+             QUORATE_ACCOUNT, so change your scripts. Write a policy and an address book for this account, which has no limits until then. Commands reach it with --account {name}"
+        )
+    }));
     steps.extend(root_steps(rules, &config));
     steps.push("When the other nodes run too, check your node: quorate doctor".into());
     steps.extend(

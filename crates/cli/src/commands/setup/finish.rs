@@ -1,7 +1,7 @@
 //! `quorate setup finish` turns the trustees' enrolments into the genesis and their nodes' TLS
 //! certificates, and writes the cluster file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -21,11 +21,14 @@ use crate::commands::rules;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;
-use crate::setup_files::{ClusterFile, ClusterNode, Enrolment, Invitation, SetupFile as _};
+use crate::setup_files::{
+    ClusterFile, ClusterNode, Enrolment, Invitation, SetupFile as _, account_name, file_name,
+};
 
 const EXAMPLES: &str = "\
 Examples:
   quorate setup finish *.enrolment
+  quorate setup finish *.base.enrolment                         for an added account
   quorate setup finish frank.enrolment --rules cluster.rules    after the trustees have added frank
   quorate setup finish                   after `certs renew` or `certs revoke`: write the file again
 
@@ -56,12 +59,38 @@ struct Received {
     member: Member,
 }
 
-pub(super) fn run(args: FinishArgs, out: Out) -> Outcome {
+pub(super) fn run(mut args: FinishArgs, out: Out) -> Outcome {
+    let first = args.founder.first_name();
+    if args.founder.account.is_none() {
+        let named = args
+            .enrolments
+            .iter()
+            .map(|it| Ok(Enrolment::read(it)?.account));
+        let named = named.collect::<Outcome<BTreeSet<_>>>()?;
+        if named.len() > 1 {
+            let all = Vec::from_iter(
+                named
+                    .iter()
+                    .map(|it| it.as_deref().unwrap_or("the first account")),
+            )
+            .join(", ");
+            return Err(Failure::usage(format!("the enrolments are for different accounts: {all}"))
+                .hint("give those of one account. The enrolments of an added account are named TRUSTEE.ACCOUNT.enrolment"));
+        }
+        let only = named.into_iter().next().flatten();
+        args.founder.account = only
+            .map(|it| account_name(&it))
+            .transpose()
+            .map_err(Failure::usage)?;
+    }
+    args.founder
+        .account
+        .take_if(|it| first.as_ref() == Some(it));
     let (founder, dir) = (&args.founder, &args.founder.founder_dir);
     let invitation = Invitation::read(&founder.invitation()).map_err(|it| {
         it.hint("run this command where you ran `quorate setup invite`, or give --founder-dir")
     })?;
-    let received = receive(&args.enrolments, &invitation.cluster)?;
+    let received = receive(&args.enrolments, &invitation)?;
     let rules = match founder.rules().exists() || args.rules.is_some() {
         true => current_rules(&args)?,
         false => genesis(&invitation, &received)?,
@@ -90,7 +119,10 @@ pub(super) fn run(args: FinishArgs, out: Out) -> Outcome {
         .filter(|it| stored(founder, it).exists())
     {
         let address = Enrolment::read(&stored(founder, name))?.address;
-        let certificate = files::read_text(&NodeFiles::in_dir(&founder.nodes(), name).cert)?;
+        let certificate = match founder.account {
+            None => files::read_text(&NodeFiles::in_dir(&founder.nodes(), name).cert)?,
+            Some(_) => String::new(),
+        };
         nodes.insert(
             name.to_string(),
             ClusterNode {
@@ -107,10 +139,11 @@ pub(super) fn run(args: FinishArgs, out: Out) -> Outcome {
     let cluster = ClusterFile {
         rules: rules.file().encode_to_vec(),
         crl: files::read_text(&pki::cluster_crl(dir))?,
+        account: founder.account.clone(),
         nodes,
     };
     files::write_atomically(&founder.rules(), &cluster.rules)?;
-    let file = format!("{}.cluster", invitation.cluster);
+    let file = file_name(&invitation.cluster, invitation.account(), "cluster");
     cluster.write(file.as_ref())?;
 
     out.json_pretty(&json!({ "cluster_file": file, "cluster_id": rules.cluster_id().to_string() }));
@@ -126,11 +159,12 @@ pub(super) fn run(args: FinishArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-fn receive(paths: &[PathBuf], cluster: &str) -> Outcome<BTreeMap<String, Received>> {
+fn receive(paths: &[PathBuf], invitation: &Invitation) -> Outcome<BTreeMap<String, Received>> {
     let mut all = BTreeMap::<_, Received>::new();
     for path in paths.iter().cloned() {
         let enrolment = Enrolment::read(&path)?;
-        let (record, member) = enrolment.open(cluster, &path)?;
+        enrolment.check_account(invitation.account(), &path)?;
+        let (record, member) = enrolment.open(&invitation.cluster, &path)?;
         let name = member.node_id.to_string();
         if let Some(other) = all.get(&name).filter(|it| it.enrolment != enrolment) {
             return Err(Failure::usage(format!(
@@ -207,6 +241,9 @@ fn certify(founder: &Founder, received: &Received) -> Outcome {
     let (enrolment, name) = (&received.enrolment, &received.member.node_id);
     let invalid = |why: String| Failure::usage(format!("{}: {why}", received.path.display()));
     let address = Address::new(&enrolment.address).map_err(|why| invalid(why.to_string()))?;
+    if founder.account.is_some() {
+        return enrolment.write(&stored(founder, name));
+    }
     let request = blake3::hash(String::from_iter(enrolment.csr.split_whitespace()).as_bytes());
     let files = NodeFiles::in_dir(&founder.nodes(), name);
     // Every certificate stays here, so that it can be revoked after it has been replaced.

@@ -5,48 +5,121 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::Args;
+use quorate_node::config::AccountsSection;
 use quorate_tls::pki::{self, LEAF_DAYS, Revoke, Validity};
 
 use crate::config_file;
 use crate::failure::{Failure, Outcome};
 use crate::files;
+use crate::setup_files::{Invitation, SetupFile as _, account_name};
 
 /// The directories of the Debian package.
 const SYSTEM_DIR: &str = "/etc/quorate";
 const SYSTEM_DATA_DIR: &str = "/var/lib/quorate";
+const SYSTEM_ACCOUNTS_DIR: &str = "/var/lib/quorate-accounts";
 
 #[derive(Debug, Args)]
 pub(super) struct Founder {
     /// The founder's directory, which holds the cluster CA. Keep it private and back it up
     #[arg(long, value_name = "DIR", default_value = "founder")]
     pub(super) founder_dir: PathBuf,
+
+    /// A further account of the same trustees, by the name that commands and spreadsheets will use
+    #[arg(long, value_name = "NAME", value_parser = account_name)]
+    pub(super) account: Option<String>,
 }
 
 impl Founder {
+    /// The same founder's files of the first account.
+    pub(super) fn first(&self) -> Self {
+        Self {
+            founder_dir: self.founder_dir.clone(),
+            account: None,
+        }
+    }
+
+    /// The name of the first account, once another has been added. This account's own invitation
+    /// counts only when its set-up is finished, so that the founder can still correct the name.
+    pub(super) fn first_name(&self) -> Option<String> {
+        let dirs = std::fs::read_dir(self.founder_dir.join("accounts"))
+            .ok()?
+            .flatten()
+            .map(|it| it.path());
+        let mut dirs = dirs.filter(|it| *it != self.dir() || self.rules().exists());
+        dirs.find_map(|it| {
+            Some(
+                Invitation::read(&it.join("invitation.toml"))
+                    .ok()?
+                    .account?
+                    .first,
+            )
+        })
+    }
+
+    fn dir(&self) -> PathBuf {
+        let added = self
+            .account
+            .as_ref()
+            .map(|it| AccountsSection::dir_of(&self.founder_dir, it));
+        added.unwrap_or_else(|| self.founder_dir.clone())
+    }
+
     /// The invitation that the genesis is made from.
     pub(super) fn invitation(&self) -> PathBuf {
-        self.founder_dir.join("invitation.toml")
+        self.dir().join("invitation.toml")
     }
 
     /// The latest rules that the founder has sent out.
     pub(super) fn rules(&self) -> PathBuf {
-        self.founder_dir.join("cluster.rules")
+        self.dir().join("cluster.rules")
     }
 
     /// The directory of the enrolments and the TLS certificates that were signed for them.
     pub(super) fn nodes(&self) -> PathBuf {
-        self.founder_dir.join("nodes")
+        self.dir().join("nodes")
     }
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(super) struct Home {
     /// The directory for this trustee's keys, TLS certificates and configuration
     #[arg(long, value_name = "DIR", env = "QUORATE_SETUP_DIR", default_value = SYSTEM_DIR)]
     pub(super) dir: PathBuf,
+
+    /// The name of an added account, and the directory of the first.
+    #[arg(skip)]
+    pub(super) added: Option<(String, PathBuf)>,
 }
 
 impl Home {
+    /// The directory of an added account, or this one for the first account.
+    pub(super) fn of(&self, account: Option<&String>) -> Outcome<Self> {
+        let Some(name) = account else {
+            return Ok(self.clone());
+        };
+        let dir = AccountsSection::dir_of(&self.dir, &account_name(name).map_err(Failure::usage)?);
+        Ok(Self {
+            dir,
+            added: Some((name.clone(), self.dir.clone())),
+        })
+    }
+
+    /// The directory of the first account, which has the TLS certificates of all accounts.
+    pub(super) fn first(&self) -> Self {
+        Self {
+            dir: self.added.as_ref().map_or(&self.dir, |it| &it.1).clone(),
+            added: None,
+        }
+    }
+
+    /// The directory in which the nodes of all accounts claim ids.
+    pub(super) fn claims_dir(&self) -> PathBuf {
+        match self.is_system() {
+            true => SYSTEM_ACCOUNTS_DIR.into(),
+            false => self.first().file("accounts"),
+        }
+    }
+
     pub(super) fn file(&self, name: &str) -> PathBuf {
         files::absolute(&self.dir.join(name))
     }
@@ -66,13 +139,14 @@ impl Home {
     }
 
     pub(super) fn is_system(&self) -> bool {
-        self.dir == Path::new(SYSTEM_DIR)
+        self.first().dir == Path::new(SYSTEM_DIR)
     }
 
     pub(super) fn default_data_dir(&self) -> PathBuf {
-        match self.is_system() {
-            true => SYSTEM_DATA_DIR.into(),
-            false => self.file("data"),
+        match (self.is_system(), &self.added) {
+            (true, None) => SYSTEM_DATA_DIR.into(),
+            (true, Some((name, _))) => self.claims_dir().join(name),
+            (false, _) => self.file("data"),
         }
     }
 

@@ -27,7 +27,9 @@ use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;
 use crate::prompt::or_ask;
-use crate::setup_files::{Invitation, Place, SetupFile as _, Terms};
+use crate::setup_files::{
+    AccountNames, Invitation, Place, SetupFile as _, Terms, account_name, file_name,
+};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -38,7 +40,9 @@ Examples:
   quorate setup invite --cluster grants --trustees alice,bob,carol,dave --threshold 3 \\
     --chain cosmos --network noble --rpc-url https://noble.example.org/KEY
   quorate setup invite --cluster oracle --trustees a,b,c,d -t 3 --protocol latest --chain-id none
-  quorate setup invite --trustees frank         later: invite a trustee to the existing cluster";
+  quorate setup invite --trustees frank         later: invite a trustee to the existing cluster
+  quorate setup invite --account base --chain-id 8453 --rpc-url https://base.example.org/KEY
+                                                later: add an account for the same trustees";
 
 /// Step 1, for the founder: write the invitation for the trustees
 #[derive(Debug, Args)]
@@ -87,6 +91,10 @@ pub(super) struct InviteArgs {
 
     #[command(flatten)]
     founder: Founder,
+
+    /// The name that the existing account gets when a second one is added [default: its chain's name, or main]
+    #[arg(long, value_name = "NAME", requires = "account", value_parser = account_name)]
+    first_account: Option<String>,
 
     #[command(flatten)]
     bitcoin: BitcoinArgs,
@@ -231,15 +239,58 @@ impl InviteArgs {
     }
 }
 
-pub(super) async fn run(args: InviteArgs, out: Out) -> Outcome {
+/// Names an added account, and gives it the trustees and the threshold of the first.
+fn inherit(args: &mut InviteArgs) -> Outcome<Option<AccountNames>> {
+    let known = args.founder.first_name();
+    let is_founding =
+        args.threshold.is_some() || args.trustees.is_none() || args.place()?.is_some();
+    args.founder
+        .account
+        .take_if(|it| !is_founding && known.as_ref() == Some(it));
+    let Some(name) = args.founder.account.clone() else {
+        return Ok(None);
+    };
+    let rules = rules::read(&args.founder.first().rules()).map_err(|it| {
+        it.hint("an account is added to trustees whose set-up is finished. Run this command where you ran `quorate setup finish`, or leave out --account")
+    })?;
+    let usual = Invitation::read(&args.founder.first().invitation())?
+        .place()
+        .chain()
+        .to_string()
+        .to_lowercase()
+        .replace("none", "main");
+    let first = args
+        .first_account
+        .clone()
+        .or(known.clone())
+        .unwrap_or(usual);
+    if first == name || known.as_ref().is_some_and(|it| *it != first) {
+        return Err(Failure::usage(format!("the existing account is named {}", known.unwrap_or(first)))
+            .hint("choose another name with --account. The first account that you add can name the existing one with --first-account"));
+    }
+    if args.cluster.get_or_insert(rules.cluster_name().into()) != rules.cluster_name() {
+        return Err(is_taken(&args.founder, rules.cluster_name()));
+    }
+    if is_founding || !args.founder.rules().exists() {
+        args.trustees.get_or_insert(Names(
+            rules.members().map(|it| it.node_id.to_string()).collect(),
+        ));
+        args.threshold.get_or_insert(rules.threshold() as u32);
+        args.policy.protocol.get_or_insert(Protocol::Latest);
+    }
+    Ok(Some(AccountNames { name, first }))
+}
+
+pub(super) async fn run(mut args: InviteArgs, out: Out) -> Outcome {
+    let account = inherit(&mut args)?;
     let question =
         "Which trustees do you invite? Give short lower-case names, separated by commas.";
     let Names(trustees) = or_ask(out, args.trustees.clone(), "--trustees", question)?;
     let invitation = match args.founder.rules().exists() && args.threshold.is_none() {
         true => to_existing_cluster(&args, trustees)?,
-        false => to_new_cluster(&args, trustees, out).await?,
+        false => to_new_cluster(&args, trustees, account, out).await?,
     };
-    let file = format!("{}.invitation", invitation.cluster);
+    let file = file_name(&invitation.cluster, invitation.account(), "invitation");
     invitation.write(file.as_ref())?;
     out.json_pretty(&json!({
         "invitation": file,
@@ -267,7 +318,7 @@ fn is_taken(founder: &Founder, cluster: &str) -> Failure {
     ))
     .hint(
         "to add a trustee, give only --trustees. To change that cluster, use `quorate rules \
-         propose`. To found another cluster, give another --founder-dir",
+         propose`. To pay on another chain too, give a new --account. To found another cluster, give another --founder-dir",
     )
 }
 
@@ -317,6 +368,7 @@ fn named_protocol(args: &InviteArgs) -> Option<u32> {
 async fn to_new_cluster(
     args: &InviteArgs,
     trustees: BTreeSet<String>,
+    account: Option<AccountNames>,
     out: Out,
 ) -> Outcome<Invitation> {
     let (founder, policy, n) = (&args.founder, &args.policy, trustees.len());
@@ -362,6 +414,7 @@ async fn to_new_cluster(
         terms: None,
         bitcoin,
         network,
+        account,
     };
     let rules = rehearse(&terms.params(&invitation), &invitation)
         .map_err(|why| Failure::usage(format!("no cluster can have these terms: {why}")))?;

@@ -8,16 +8,18 @@ use std::path::PathBuf;
 
 use clap::Args;
 use prost::Message as _;
-use quorate_crypto::{file, read_member};
+use quorate_crypto::{Ed25519Verifier, file, read_member};
 use quorate_http::Endpoint;
 use quorate_node::record::first_start;
 use quorate_protocol::ids::check_cluster_name;
+use quorate_protocol::rules::open_member;
 use quorate_protocol::{Address, NodeId};
 use quorate_signer::{Curve, KeySource};
 use quorate_tls::identity::PersonRole;
 use quorate_tls::pki::{self, Issue, NodeFiles, PersonFiles, Request, Validity};
 use serde_json::json;
 
+use super::account;
 use super::home::{Home, renew_crl};
 use crate::config_file::{self, Setting, path, text};
 use crate::contexts::{Context, Contexts};
@@ -26,7 +28,7 @@ use crate::files;
 use crate::keys::{self, KeyArgs};
 use crate::output::Out;
 use crate::prompt::or_ask;
-use crate::setup_files::{Enrolment, Invitation, Place, SetupFile as _};
+use crate::setup_files::{Enrolment, Invitation, Place, SetupFile as _, file_name};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -34,6 +36,8 @@ Examples:
     --rpc-url https://sepolia.example.org/KEY
 With the vote key and the chain key in a hardware security module, add:
     --pkcs11 'pkcs11:token=quorate?module-path=/usr/lib/hsm.so&pin-source=/etc/quorate/pin'
+A further account takes your name and your TLS certificates from the first, and picks free ports:
+  quorate setup join treasury.base.invitation --rpc-url https://base.example.org/KEY
 
 A repeated command keeps your keys and your changes to the configuration. Repeat it to correct the
 address or the endpoint.";
@@ -103,11 +107,13 @@ pub(super) struct JoinArgs {
 /// A join whose questions have been answered.
 struct Joining<'a> {
     args: &'a JoinArgs,
-    home: &'a Home,
+    home: Home,
     invitation: Invitation,
     name: NodeId,
     address: Address,
     listen: SocketAddr,
+    /// The address for health and metrics of a new added account.
+    health: Option<String>,
     files: NodeFiles,
 }
 
@@ -125,6 +131,16 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
     if !is_new {
         joining.check_is_repeated()?;
     }
+    if home.added.is_some() {
+        let data_dir = Some(home.default_data_dir())
+            .filter(|it| home.is_system() && *it == joining.data_dir());
+        for dir in [home.first().file("accounts"), home.file("")]
+            .iter()
+            .chain(&data_dir)
+        {
+            account::create_like_parent(dir.components().as_path())?;
+        }
+    }
     file::create_private_dir(&home.dir).map_err(|error| {
         Failure::failed(error).hint("run the command as root, or choose a directory with --dir")
     })?;
@@ -138,6 +154,7 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
             .iter()
             .map(|it| path("chain.cookie_path", it)),
     );
+    settings.extend(joining.health.iter().map(|it| text("node.health_addr", it)));
     let contexts = joining.contexts()?;
     let keys = if is_new {
         joining.create_keys(out).await?
@@ -171,7 +188,7 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
         config_file::set(&home.config(), &settings)?;
     }
     contexts.save(&Contexts::path()?)?;
-    let file = format!("{name}.enrolment");
+    let file = file_name(name.as_str(), invitation.account(), "enrolment");
     enrolment.write(file.as_ref())?;
 
     let (_, member) = enrolment.open(&invitation.cluster, &files.member)?;
@@ -193,18 +210,25 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
             joining.context_name()
         ));
     }
-    let who = match invitation.terms {
-        Some(_) => format!("who runs `quorate setup finish {file} …`"),
-        None => format!("who runs `quorate rules propose --add {file}`"),
+    if home.added.is_some() && is_new {
+        out.note(
+            "warning: every client certificate has its role on this account too. The account has its \
+             own policy, limits, address book and notifications, and none of them is set yet",
+        );
+    }
+    let who = match (&invitation.terms, &home.added) {
+        (Some(_), _) => format!("who runs `quorate setup finish {file} …`"),
+        (None, None) => format!("who runs `quorate rules propose --add {file}`"),
+        (None, Some(_)) => format!("who runs `quorate rules change --add {file} …`"),
     };
     out.line(format!(
-        "Next, send {file} to the founder, {who}.\nYou will get {0}.cluster back. Then run:\n  \
-         quorate setup accept {0}.cluster{1}",
-        invitation.cluster,
+        "Next, send {file} to the founder, {who}.\nYou will get {0} back. Then run:\n  \
+         quorate setup accept {0}{1}",
+        file_name(&invitation.cluster, invitation.account(), "cluster"),
         if home.is_system() {
             String::new()
         } else {
-            format!(" --dir {}", home.dir.display())
+            format!(" --dir {}", home.first().dir.display())
         }
     ));
     Ok(())
@@ -212,16 +236,35 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
 
 impl<'a> Joining<'a> {
     fn ask(args: &'a JoinArgs, out: Out) -> Outcome<Self> {
-        let (home, invitation) = (&args.home, Invitation::read(&args.invitation)?);
+        let invitation = Invitation::read(&args.invitation)?;
+        let home = args.home.of(invitation.account())?;
+        if let Some(names) = &invitation.account {
+            account::check_invitation(&args.home, &invitation, names)?;
+        }
         let invalid = |why: String| Failure::usage(format!("{}: {why}", args.invitation.display()));
         check_cluster_name(&invitation.cluster).map_err(|why| invalid(why.to_string()))?;
         pki::show(invitation.ca.as_bytes()).map_err(|why| invalid(format!("ca: {why}")))?;
         out.line(invitation.summary());
-        let name = args
-            .name
-            .clone()
-            .or_else(|| home.setting("node.node_id")?.parse().ok());
-        let name = or_ask(out, name, "--name", "Which of these trustees are you?")?;
+        let known = args
+            .home
+            .setting("node.node_id")
+            .and_then(|it| it.parse().ok());
+        let name = or_ask(
+            out,
+            args.name.clone().or(known.clone()),
+            "--name",
+            "Which of these trustees are you?",
+        )?;
+        if home.added.is_some() && known.as_ref() != Some(&name) {
+            return Err(Failure::usage(format!(
+                "{} is not set up for {name}",
+                args.home.dir.display()
+            ))
+            .hint("leave out --name"));
+        }
+        let picked = (home.added.is_some() && !home.config().exists())
+            .then(|| account::free_ports(&home))
+            .transpose()?;
         if !invitation.trustees.contains(name.as_str()) {
             return Err(invalid(format!(
                 "the invitation is for {}, not for {name}",
@@ -230,7 +273,8 @@ impl<'a> Joining<'a> {
         }
         let earlier = home
             .setting("node.advertise_addr")
-            .and_then(|it| it.parse().ok());
+            .and_then(|it| it.parse().ok())
+            .or_else(|| Some(picked.as_ref()?.address.clone()));
         let question = "At which host and port will the other trustees reach your node? An \
              example is node.example.org:9000.";
         let address = or_ask(
@@ -239,16 +283,37 @@ impl<'a> Joining<'a> {
             "--address",
             question,
         )?;
+        if let Some(known) = earlier
+            .as_ref()
+            .filter(|it| home.added.is_some() && it.host() != address.host())
+        {
+            return Err(Failure::usage(format!(
+                "all accounts share one TLS certificate, which is for {}",
+                known.host()
+            ))
+            .hint("give that host in --address, with any free port"));
+        }
         let all: IpAddr = match address.host().contains(':') {
             true => Ipv6Addr::UNSPECIFIED.into(),
             false => Ipv4Addr::UNSPECIFIED.into(),
         };
+        let first = args
+            .home
+            .setting("node.listen_addr")
+            .filter(|_| home.added.is_some());
+        let all = first
+            .and_then(|it| it.parse::<SocketAddr>().ok())
+            .map_or(all, |it| it.ip());
         let keeps_port = earlier.is_some_and(|it| it.port() == address.port());
-        let kept = home.setting("node.listen_addr").filter(|_| keeps_port);
+        let kept = home
+            .setting("node.listen_addr")
+            .or_else(|| Some(picked.as_ref()?.listen.to_string()))
+            .filter(|_| keeps_port);
         let listen = args
             .listen_addr
             .or_else(|| kept?.parse().ok())
             .unwrap_or((all, address.port()).into());
+        account::check_ports(&home, &address, listen)?;
         let files = NodeFiles::in_dir(&home.file(""), &name);
         Ok(Self {
             args,
@@ -257,6 +322,7 @@ impl<'a> Joining<'a> {
             name,
             address,
             listen,
+            health: picked.map(|it| it.health),
             files,
         })
     }
@@ -304,6 +370,7 @@ impl<'a> Joining<'a> {
         self.args.keys.locate(
             &self.home.file(""),
             (&self.invitation.cluster, &self.name),
+            self.invitation.account().map(|it| &**it),
             self.invitation.place().chain().curve(),
         )
     }
@@ -314,7 +381,7 @@ impl<'a> Joining<'a> {
 
     /// Checks that the directory holds the result of the same command, and not another node.
     fn check_is_repeated(&self) -> Outcome {
-        let (home, now) = (self.home, &self.invitation);
+        let (home, now) = (&self.home, &self.invitation);
         let refuse = |what: &str| {
             Err(Failure::usage(format!(
                 "{} is already set up with {what}, so nothing was changed",
@@ -362,6 +429,11 @@ impl<'a> Joining<'a> {
             None => keys.node.generate_if_missing(Curve::Ed25519).await?,
         };
         let (record, _) = keys.enrol().await?;
+        if self.home.added.is_some() {
+            let member = open_member(&record, &self.invitation.cluster, &Ed25519Verifier)
+                .map_err(Failure::failed)?;
+            account::check_keys_are_new(&self.home, &self.name, &member)?;
+        }
         files::write_atomically(&self.files.member, &record.encode_to_vec())?;
         let mut settings = keys.settings();
         if is_unused && self.record_first_start().is_ok() {
@@ -419,7 +491,17 @@ impl<'a> Joining<'a> {
         let Self {
             home, name, files, ..
         } = self;
-        let address = self.address.to_string();
+        let (member, _) = read_member(&files.member).map_err(Failure::failed)?;
+        let (address, account) = (self.address.to_string(), self.invitation.account().cloned());
+        let mut enrolment = Enrolment {
+            address: address.clone(),
+            member: member.encode_to_vec(),
+            csr: String::new(),
+            account,
+        };
+        if home.added.is_some() {
+            return Ok(enrolment);
+        }
         if home.setting("node.advertise_addr").as_ref() != Some(&address) || !files.csr.exists() {
             let request = Request {
                 dir: home.dir.clone(),
@@ -454,12 +536,8 @@ impl<'a> Joining<'a> {
                 pki::issue(&issue).map_err(Failure::failed)?;
             }
         }
-        let (member, _) = read_member(&files.member).map_err(Failure::failed)?;
-        Ok(Enrolment {
-            address,
-            member: member.encode_to_vec(),
-            csr: files::read_text(&files.csr)?,
-        })
+        enrolment.csr = files::read_text(&files.csr)?;
+        Ok(enrolment)
     }
 
     fn person(&self, name: &str) -> PersonFiles {
@@ -495,7 +573,8 @@ impl<'a> Joining<'a> {
 
     /// The settings that suit trustees who share no server and no file.
     fn defaults(&self) -> [Setting; 7] {
-        let Self { home, files, .. } = self;
+        let home = self.home.first();
+        let files = NodeFiles::in_dir(&home.file(""), &self.name);
         [
             path("node.data_dir", &self.data_dir()),
             path("mtls.ca_cert_path", &home.file("ca.crt")),
@@ -516,6 +595,10 @@ impl<'a> Joining<'a> {
     /// no vote goes to another cluster unnoticed.
     fn contexts(&self) -> Outcome<Contexts> {
         let mut all = Contexts::load(&Contexts::path()?)?;
+        if self.home.added.is_some() {
+            // `accept` adds the account, once its cluster id is known.
+            return Ok(all);
+        }
         let (client, operator, name) = (
             self.person("client"),
             self.person("operator"),
@@ -536,7 +619,7 @@ impl<'a> Joining<'a> {
             operator_cert: Some(operator.cert),
             operator_key: Some(operator.key),
             rpc_url: None,
-            cluster_id: earlier.and_then(|it| it.cluster_id),
+            ..earlier.unwrap_or_default()
         };
         all.current.get_or_insert(name.clone());
         all.contexts.insert(name, context);

@@ -97,4 +97,29 @@ impl Journal {
             .connection
             .execute_batch("REPLACE INTO had_policy VALUES (1)")?)
     }
+
+    /// The next choices in the sign guard, in the order of their ids.
+    pub(crate) fn votes_after(
+        &self,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<(TxId, quorate_protocol::Choice)>, JournalError> {
+        let mut select = self
+            .connection
+            .prepare_cached("SELECT tx_id FROM guard WHERE tx_id > ?1 ORDER BY tx_id LIMIT ?2")?;
+        let mut votes = Vec::new();
+        for text in select.query_map(
+            rusqlite::params![after, super::column(limit as u64)],
+            |row| row.get::<_, String>(0),
+        )? {
+            let tx_id = TxId::new(&text?)
+                .map_err(|it| rusqlite::Error::from(rusqlite::types::FromSqlError::other(it)))?;
+            votes.extend(
+                self.lookup(&tx_id)?
+                    .guard
+                    .map(|(choice, _)| (tx_id, choice)),
+            );
+        }
+        Ok(votes)
+    }
 }

@@ -38,7 +38,14 @@ impl Driver {
         loop {
             let began = std::time::Instant::now();
             let batch = records.clone();
-            let committed = self.journal.run(move |journal| journal.commit(&batch));
+            let claims = self.ports.claims.clone();
+            let committed = self.journal.run(move |journal| {
+                // A crash must not leave a vote or an approval without its claim.
+                claims.as_ref().map_or(Ok(()), |it| it.sync())?;
+                journal.commit(&batch)?;
+                claims.inspect(|it| it.committed(&batch));
+                Ok(())
+            });
             let committed = committed.await;
             meter.journal_commit_duration.took(began.elapsed());
             let error = match committed {

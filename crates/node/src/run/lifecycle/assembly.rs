@@ -16,15 +16,18 @@ use super::pbft;
 use super::shutdown::Shutdown;
 use super::storage::Storage;
 use super::threads::Life;
+use crate::config::AccountsSection;
 use crate::peers::certificates::trust;
 use crate::policy::keeper::Keeper;
 use crate::policy::oversight::Oversight;
+use crate::record::claims::{Claims, Sources};
 use crate::record::feed::Feed;
 use crate::record::journal::{Journal, SharedJournal};
 use crate::record::notifier::Notifier;
 use crate::record::replica::Replica;
 use crate::record::seen::SeenAudit;
 use crate::run::parts::{Parts, StartError};
+use crate::run::stores::create_local_dir;
 use crate::serve::service::Quota;
 use crate::shared::beats::Beats;
 use crate::shared::book::AddressBook;
@@ -111,7 +114,14 @@ pub(super) async fn assemble(
     });
     let feed = Arc::new(Feed::new(rules.cluster_id(), kept.clone()));
     let storage = Storage::new(parts.store, switch, audit, feed, kept, parts.audits_first);
+    let is_added = parts
+        .accounts
+        .as_ref()
+        .is_some_and(AccountsSection::is_added);
+    let claims = open_claims(parts.accounts, &in_force, &journal).await?;
     let common = Common {
+        claims,
+        is_added,
         node_id: parts.node_id,
         keys: parts.keys,
         network,
@@ -159,11 +169,20 @@ pub(super) async fn assemble(
         };
         tokio::spawn(notifier.run());
     }
+    if let Some(claims) = common.claims.clone() {
+        tokio::spawn(claims.follow(Sources {
+            own: common.node_id.clone(),
+            journal: journal.clone(),
+            feed: common.storage.feed(),
+            pulse: common.pulse.clone(),
+        }));
+    }
     let records = journal.run(|journal| journal.policy_records()).await?;
     let mandate = Keeper::start(parts.policy, journal.clone(), common.desk()).await;
     let engine = engine
         .governed(mandate, records)
         .checking_funds()
+        .claiming(common.claims.clone().map(|it| it as _))
         .trusting(trust(&parts.tls));
     let driver = common.driver(
         engine,
@@ -213,6 +232,30 @@ pub(super) async fn assemble(
         drained,
         served,
     })
+}
+
+async fn open_claims(
+    section: Option<AccountsSection>,
+    rules: &InForce,
+    journal: &SharedJournal,
+) -> Result<Option<Arc<Claims>>, StartError> {
+    let Some(section) = section else {
+        return Ok(None);
+    };
+    let approved = journal.run(|it| it.approvals()).await?;
+    let (approved, path) = (
+        Vec::from_iter(approved.into_iter().map(|it| it.0)),
+        section.claims_dir.clone(),
+    );
+    create_local_dir(&path)?;
+    let claims = Claims::open(section, rules.clone(), &approved);
+    let reason = |error| format!("the claims in accounts.claims_dir cannot be opened: {error}");
+    claims
+        .map(|it| Some(Arc::new(it)))
+        .map_err(|it| StartError::ReadOnly {
+            path,
+            reason: reason(it),
+        })
 }
 
 /// Checks the audit store once, to fail early on errors that waiting cannot fix. If the

@@ -22,6 +22,7 @@ use crate::peers::certificates::{self, Certificates};
 use crate::peers::exchange::Sessions;
 use crate::policy::oversight::Oversight;
 use crate::policy::program::Desk;
+use crate::record::claims::Claims;
 use crate::record::compaction::serve::History;
 use crate::record::journal::{SegmentReader, SharedJournal};
 use crate::record::requests::VoteRequests;
@@ -34,7 +35,7 @@ use crate::serve::probes::http::Server as HealthServer;
 use crate::serve::probes::monitor::{Monitor, ask_the_driver};
 use crate::serve::probes::sample::Sampler;
 use crate::serve::server;
-use crate::serve::service::{Api, GateRules, Quota};
+use crate::serve::service::{Api, Cluster, GateRules, Quota};
 use crate::shared::beats::Beats;
 use crate::shared::book::AddressBook;
 use crate::shared::clock::{Clock, wall_ms};
@@ -59,6 +60,9 @@ pub(super) struct Common {
     pub(super) storage: Storage,
     pub(super) shutdown: Shutdown,
     pub(super) data_dir: PathBuf,
+    pub(super) claims: Option<Arc<Claims>>,
+    /// Whether this node shares the TLS certificates of its trustee's first account.
+    pub(super) is_added: bool,
     pub(super) notify_trouble: watch::Sender<Option<String>>,
     pub(super) book: Arc<AddressBook>,
     pub(super) oversight: Arc<Oversight>,
@@ -93,6 +97,7 @@ impl Common {
         shows_values: bool,
     ) -> Driver {
         let ports = Ports {
+            claims: self.claims.clone(),
             data_dir: self.data_dir.clone(),
             switch: self.storage.switch(),
             prewarmer: self.prewarmer.clone(),
@@ -142,6 +147,7 @@ impl Common {
             tokio::spawn(key.clone().keep_checking());
         }
         let monitor = Monitor {
+            claims: self.claims.clone(),
             keys: self.keys.clone(),
             limits,
             streams: self.network.streams(),
@@ -292,6 +298,7 @@ impl Common {
     ) -> CancellationToken {
         let api = Arc::new(Api {
             certificates,
+            claims: self.claims.clone(),
             history: History::new(SegmentReader::in_dir(&self.data_dir), self.rules.clone()).into(),
             streams: Arc::default(),
             kept: self.storage.replica(),
@@ -316,7 +323,11 @@ impl Common {
         });
         let gate = Arc::new(GateRules::new(
             self.node_id.clone(),
-            self.rules.get().cluster_name().to_owned(),
+            Cluster {
+                name: self.rules.get().cluster_name().to_owned(),
+                id: self.rules.get().cluster_id().to_string(),
+                must_be_named: self.is_added,
+            },
             self.network.admission(),
             limits,
             self.meter.clone(),

@@ -40,6 +40,7 @@ const COUNT_EVERY: Duration = Duration::from_secs(60);
 pub(crate) struct Monitor {
     pub(crate) limits: HealthLimits,
     pub(crate) keys: Keys,
+    pub(crate) claims: Option<Arc<crate::record::claims::Claims>>,
     /// What the node waits for from its peers.
     pub(crate) lacks: watch::Receiver<Option<String>>,
     /// Why notifications are delayed.
@@ -215,6 +216,8 @@ impl Monitor {
         warnings.extend(self.oversight.warnings());
         let delayed = self.notify_trouble.borrow().clone();
         warnings.extend(delayed.map(|why| ("webhook_failing", why)));
+        let unchecked = self.claims.as_ref().and_then(|it| it.trouble());
+        warnings.extend(unchecked.map(|why| ("ids_unchecked", why)));
         let mistake = self.book.current().err();
         warnings.extend(mistake.map(|why| ("address_book_invalid", why)));
         Readiness {

@@ -103,10 +103,44 @@ fn allowed(path: &str) -> Allowed {
     })
 }
 
+/// The cluster that this node serves.
+pub(crate) struct Cluster {
+    pub(crate) name: String,
+    pub(crate) id: String,
+    /// Whether calls must name the id. A call that names none is meant for a trustee's first account.
+    pub(crate) must_be_named: bool,
+}
+
+impl Cluster {
+    /// A trustee's accounts share TLS certificates, so only this stops a call to the wrong port.
+    fn check(&self, headers: &http::HeaderMap) -> Result<(), ApiError> {
+        let (own, key) = (&self.id, quorate_grpc::CLUSTER_HEADER);
+        let (reason, why) = match headers.get(key).map(|it| it.to_str().unwrap_or_default()) {
+            Some(id) if !id.eq_ignore_ascii_case(own) => (
+                "WRONG_CLUSTER",
+                format!(
+                    "the call is for the cluster {id:.64}, but this node serves the cluster {own}, so \
+                     nothing was done. Check the port, and the cluster id in your context"
+                ),
+            ),
+            None if self.must_be_named => (
+                "CLUSTER_NOT_NAMED",
+                format!(
+                    "this node serves an added account, so calls must name the cluster that they \
+                     expect. Check the port. Then use a context with this account, or give its id with \
+                     --cluster-id, QUORATE_CLUSTER_ID or the metadata {key}"
+                ),
+            ),
+            _ => return Ok(()),
+        };
+        Err(ApiError::NotPossible { reason, why })
+    }
+}
+
 /// The state of the gate, shared by all calls.
 pub(crate) struct Rules {
     own: NodeId,
-    cluster: String,
+    cluster: Cluster,
     admission: Arc<Admission>,
     limiter: DefaultKeyedRateLimiter<Identity>,
     calls: AtomicU32,
@@ -118,7 +152,7 @@ pub(crate) struct Rules {
 impl Rules {
     pub(crate) fn new(
         own: NodeId,
-        cluster: String,
+        cluster: Cluster,
         admission: Arc<Admission>,
         limits: &Limits,
         meter: Arc<Meter>,
@@ -146,9 +180,18 @@ impl Rules {
     }
 
     /// Whether this caller may make this call now.
-    fn admit(&self, path: &str, peer: Option<&PeerInfo>) -> Result<(), ApiError> {
+    fn admit(
+        &self,
+        path: &str,
+        headers: &http::HeaderMap,
+        peer: Option<&PeerInfo>,
+    ) -> Result<(), ApiError> {
         let peer = peer.ok_or(ApiError::NoIdentity)?;
-        self.admit_identity(path, &peer.identity)
+        self.admit_identity(path, &peer.identity)?;
+        match allowed(path) {
+            Allowed::Own(_) => self.cluster.check(headers),
+            _ => Ok(()),
+        }
     }
 
     fn admit_identity(&self, path: &str, caller: &Identity) -> Result<(), ApiError> {
@@ -169,7 +212,7 @@ impl Rules {
             needed,
         };
         match allowed {
-            _ if caller.cluster != self.cluster => {
+            _ if caller.cluster != self.cluster.name => {
                 Err(wrong("members and clients of this cluster"))
             }
             Allowed::Anybody => Ok(()),
@@ -260,7 +303,10 @@ where
         let peer = request.extensions().get::<PeerInfo>();
         let span = span(&request, peer);
         let method = method(request.uri().path());
-        if let Err(error) = self.rules.admit(request.uri().path(), peer) {
+        if let Err(error) = self
+            .rules
+            .admit(request.uri().path(), request.headers(), peer)
+        {
             let too_many = matches!(error, ApiError::RateLimited { .. });
             let status = Status::from(error);
             self.rules.meter.called(method, status.code());
@@ -391,7 +437,11 @@ mod tests {
         };
         Rules::new(
             id("node1"),
-            "c".into(),
+            Cluster {
+                name: "c".into(),
+                id: String::new(),
+                must_be_named: false,
+            },
             Arc::new(Admission::new(Registry::new())),
             &limits,
             Arc::default(),

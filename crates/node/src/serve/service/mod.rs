@@ -52,7 +52,7 @@ use crate::watch::metrics::Meter;
 use crate::watch::payments::Payments;
 use view::ballot_of;
 
-pub(crate) use gate::{GateLayer, Rules as GateRules};
+pub(crate) use gate::{Cluster, GateLayer, Rules as GateRules};
 pub(crate) use quota::Quota;
 pub(crate) use requests::MAX_ITEMS_LEN;
 pub(crate) use route::Routes;
@@ -69,6 +69,7 @@ pub(crate) const MAX_RESPONSE: usize = 3 * 1024 * 1024;
 /// What the methods need.
 #[derive(Clone)]
 pub(crate) struct Api {
+    pub(crate) claims: Option<Arc<crate::record::claims::Claims>>,
     pub(crate) rules: InForce,
     pub(crate) own: quorate_protocol::NodeId,
     pub(crate) mailbox: Mailbox,

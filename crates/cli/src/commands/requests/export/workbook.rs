@@ -7,8 +7,7 @@ use quorate_sheet::{EXPORT_COLUMNS, export_cells, export_entries};
 use quorate_wire::v1::{ListPaymentsRequest, Payment};
 use rust_xlsxwriter::{Format, Workbook, Worksheet, XlsxError};
 
-use super::{Exported, each_page};
-use crate::client::Client;
+use super::{Exported, Source, each_page};
 use crate::failure::{Failure, Outcome};
 
 /// The width of each column, in characters.
@@ -16,7 +15,7 @@ const WIDTHS: [u8; 12] = [24, 46, 20, 8, 46, 22, 32, 24, 70, 14, 22, 80];
 
 /// Writes all pages.
 pub(super) async fn export(
-    client: &Client,
+    source: &Source,
     request: ListPaymentsRequest,
     directory: &Path,
     file: &mut File,
@@ -30,12 +29,20 @@ pub(super) async fn export(
     };
     let (mut book, mut row) = (Workbook::new(), 0);
     let sheet = begin(&mut book, directory).map_err(cannot)?;
-    let mut write = |payment: Payment| {
-        row += 1;
-        write_row(sheet, row, &payment).map_err(cannot)
-    };
-    let exported = each_page(client, request, |page| {
-        export_entries(page).try_for_each(&mut write)
+    let last = EXPORT_COLUMNS.len() as u16;
+    if source.names_accounts {
+        sheet
+            .write_string_with_format(0, last, "account", &Format::new().set_bold())
+            .map_err(cannot)?;
+    }
+    let exported = each_page(source, request, |page, account| {
+        export_entries(page)
+            .try_for_each(|payment| {
+                row += 1;
+                write_row(sheet, row, &payment)?;
+                account.map_or(Ok(()), |it| sheet.write_string(row, last, it).map(drop))
+            })
+            .map_err(cannot)
     })
     .await?;
     book.save_to_writer(file).map_err(cannot)?;

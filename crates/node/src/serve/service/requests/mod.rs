@@ -16,6 +16,7 @@ mod policy;
 mod review;
 mod say;
 mod totals;
+mod uses;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -19,7 +19,7 @@ use quorate_protocol::{TxId, Value};
 use super::facts::{Facts, Viewer};
 use super::known::{self, Known, Stage};
 use super::totals::{large_share, totals};
-use super::{AT_ONCE, check_count, duplicates, limits, payable};
+use super::{AT_ONCE, check_count, duplicates, limits, payable, uses};
 use crate::serve::service::Api;
 use crate::shared::clock::wall_ms;
 use crate::shared::human::utc;
@@ -55,16 +55,22 @@ pub(super) struct Standing {
 
 impl Standing {
     /// Why this node would not pay the item now, as a stable reason and a description.
-    pub(super) fn obstacle(&self, api: &Api) -> Option<(&'static str, String)> {
+    pub(super) fn obstacle(&self, api: &Api, item: &Item) -> Option<(&'static str, String)> {
         let blocked = || Some(("ACCOUNT_BLOCKED", api.payments.blocked()?));
         self.not_failed
             .clone()
             .map(|why| ("NOT_FAILED", why))
+            .or_else(|| {
+                Some((
+                    "OTHER_ACCOUNT",
+                    api.claims.as_ref()?.refusal(&item.tx_id, &item.value)?,
+                ))
+            })
             .or_else(blocked)
     }
 }
 
-fn read_id(text: &str) -> Result<TxId, ItemError> {
+pub(super) fn read_id(text: &str) -> Result<TxId, ItemError> {
     TxId::new(&id::typed(text)).map_err(|error| {
         item_error(
             "tx_id",
@@ -219,6 +225,9 @@ pub(super) fn describe(viewer: &Viewer<'_>, item: &Item, facts: Option<Facts>) -
 pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewResponse, ApiError> {
     check_count("items", request.items.len())?;
     let mut viewer = Viewer::new(api)?;
+    if request.items.iter().all(|it| it.what.is_none()) {
+        return uses::find(viewer, &request.items).await;
+    }
     let (mut reviews, mut items, mut places) = (Vec::new(), Vec::new(), Vec::new());
     for (at, item) in request.items.iter().enumerate() {
         let read = read_item(&viewer, item).await;
@@ -242,7 +251,7 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
     let (mut unpaid, mut unpaid_at) = (Vec::new(), Vec::new());
     for ((item, standing), at) in items.iter().zip(standings).zip(places) {
         let is_decided = standing.facts.as_ref().is_some_and(Facts::is_decided);
-        let obstacle = standing.obstacle(api).filter(|_| !is_decided);
+        let obstacle = standing.obstacle(api, item).filter(|_| !is_decided);
         let obstacle = obstacle.map(|(reason, why)| item_error("tx_id", reason, why));
         let payable = payables.next().filter(|_| !is_decided).unwrap_or_default();
         let mut payment = describe(&viewer, item, standing.facts);

@@ -149,7 +149,7 @@ impl<'a> Call<'a> {
             if let Some(error) = error_of(item, None).or(unpayable) {
                 return Err(refused(at, &error.message));
             }
-            let obstacle = standing.obstacle(self.api);
+            let obstacle = standing.obstacle(self.api, item);
             standing
                 .refusal
                 .map_or(Ok(()), |it| Err(Reject::Request(it)))?;
@@ -262,7 +262,8 @@ impl<'a> Call<'a> {
                     outcomes[at].error = Some(item_error("tx_id", error.reason(), error))
                 }
                 Err(Reject::Policy {
-                    reason: reason @ ("POLICY_REFUSED" | "DECLINED" | "NOT_FAILED"),
+                    reason:
+                        reason @ ("POLICY_REFUSED" | "DECLINED" | "NOT_FAILED" | "OTHER_ACCOUNT"),
                     why,
                 }) => outcomes[at].error = Some(item_error("value", reason, why)),
                 Err(Reject::Held(why)) => outcomes[at].held = why,

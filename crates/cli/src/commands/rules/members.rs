@@ -1,0 +1,308 @@
+//! `quorate rules change` changes the members on all of a trustee's accounts. It stores nothing, and
+//! reads from each cluster how far the change has come, so it can be repeated at any time.
+
+use std::cmp::Reverse;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::{ArgGroup, Args};
+use quorate_bitcoin_commands::Access;
+use quorate_protocol::{NodeId, Rules};
+use quorate_wire::v1::submit_request::Vote;
+use quorate_wire::v1::{
+    BallotState, InfoRequest, PeersRequest, ProposeRulesRequest, SubmitRequest, WaitFor,
+};
+use serde_json::{Value, json};
+
+use super::change::{Terms, amended, member_in, reviews, with_new_start};
+use super::review::{Review, at_present};
+use super::start;
+use crate::accounts::Results;
+use crate::chains::confirm_threshold;
+use crate::client::{Client, current};
+use crate::failure::{Failure, Outcome};
+use crate::operator::as_operator;
+use crate::output::Out;
+use crate::remote::{RemoteArgs, Target};
+use crate::setup_files::{Enrolment, SetupFile as _};
+use crate::{account_files, prompt};
+
+/// Change the trustees or t on all of your accounts: propose the change, and vote for it
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  quorate rules change --remove erin --threshold 3 --config /etc/quorate/config.toml
+  quorate rules change --add frank.enrolment frank.base.enrolment --config /etc/quorate/config.toml
+
+Every trustee runs the same command. On each account it votes for the proposal that has exactly
+these members, and makes that proposal if there is none. Repeat the command to see how far each
+handover has come, and to continue on an account that has failed. The exit code is 0 if every
+account has your vote or has changed. This command needs an operator certificate.")]
+#[command(group = ArgGroup::new("what").required(true).multiple(true))]
+pub(super) struct ChangeArgs {
+    /// Add a trustee, with its enrolment for each account
+    #[arg(long, value_name = "FILE", num_args = 1.., group = "what")]
+    add: Vec<PathBuf>,
+
+    /// Replace a trustee's keys with those in this enrolment, on the account that it is for
+    #[arg(long, value_name = "FILE", num_args = 1.., group = "what")]
+    replace_key: Vec<PathBuf>,
+
+    /// Remove this trustee. May be repeated
+    #[arg(long, value_name = "NODE_ID", value_delimiter = ',', group = "what")]
+    remove: Vec<NodeId>,
+
+    /// The new threshold [default: unchanged]
+    #[arg(long, value_name = "T", group = "what")]
+    threshold: Option<usize>,
+
+    /// The configuration of your first account. Cosmos and Solana need the endpoints that it leads to
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    /// Do not ask before each proposal and vote
+    #[arg(long, short)]
+    yes: bool,
+
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+/// The files among these that are for an account. A member record is for the first account.
+fn files_for<'a>(files: &'a [PathBuf], target: &'a Target) -> impl Iterator<Item = &'a PathBuf> {
+    files.iter().filter(|it| {
+        Enrolment::read(it).ok().and_then(|it| it.account).as_ref()
+            == target.context.added_account()
+    })
+}
+
+impl ChangeArgs {
+    /// Checks the files before any account changes, so that none is left behind for want of one.
+    fn check(&self, trustee: &Target) -> Outcome {
+        let all = trustee.each_account();
+        for file in self.add.iter().chain(&self.replace_key) {
+            crate::files::read(file)?;
+            if all
+                .iter()
+                .all(|it| files_for(std::slice::from_ref(file), it).next().is_none())
+            {
+                return Err(Failure::usage(format!(
+                    "{} is for an account that your context does not have",
+                    file.display()
+                )));
+            }
+        }
+        let count = |it| files_for(&self.add, it).count();
+        let most = all
+            .iter()
+            .map(count)
+            .max()
+            .filter(|_| self.remote.account.is_none());
+        match all.iter().find(|it| Some(count(it)) < most) {
+            Some(it) => Err(Failure::usage("an enrolment is missing, so nothing was changed")
+                .on_account(it.context.account.as_deref())
+                .hint("a new trustee joins each account with `quorate setup join`. Give all of its enrolments to --add")),
+            None => Ok(()),
+        }
+    }
+
+    /// The terms that an account has when the change is complete.
+    fn terms(&self, now: &Arc<Rules>, target: &Target) -> Outcome<Terms> {
+        let mut records = now.records();
+        let never = |id: &NodeId| Failure::usage(format!("{id} has never been a trustee"));
+        for id in &self.remove {
+            now.history()
+                .find(|it| it.is_member(id))
+                .ok_or_else(|| never(id))?;
+            records.remove(id);
+        }
+        for (files, replaces) in [(&self.add, false), (&self.replace_key, true)] {
+            for file in files_for(files, target) {
+                let (record, member) = member_in(file, now, target)?;
+                let id = &member.node_id;
+                match now.member(id) {
+                    _ if self.remove.contains(id) => {
+                        return Err(Failure::usage(format!("{id} is named twice")));
+                    }
+                    Some(known) if *known == member => {}
+                    Some(_) if !replaces => {
+                        return Err(Failure::usage(format!("{id} is already a trustee"))
+                            .hint("use --replace-key to give it new keys"));
+                    }
+                    None if replaces => {
+                        return Err(Failure::usage(format!("{id} is not a trustee")));
+                    }
+                    _ => drop(records.insert(member.node_id, record)),
+                }
+            }
+        }
+        Ok((
+            records,
+            self.threshold.unwrap_or(now.threshold()),
+            now.settings(),
+        ))
+    }
+
+    /// Takes this trustee's next step on one account, and returns where the change stands there.
+    async fn advance(&self, target: &Target, access: &Access, out: Out) -> Outcome<Value> {
+        let client = Client::connect(target)?;
+        let answer = client.rules().await?;
+        client.announce(out).await?;
+        let now = current(&answer)?;
+        let terms = self.terms(&now, target)?;
+        if (&terms.0, terms.1) == (&now.records(), now.threshold()) {
+            out.line(format!(
+                "  done     epoch {} has these members",
+                now.epoch()
+            ));
+            return Ok(json!({ "stage": "done", "epoch": now.epoch() }));
+        }
+        let mut review = match proposal(&client, &now, &terms).await? {
+            Some(review) => review,
+            None => {
+                self.propose(&client, (&now, &terms), (target, access), out)
+                    .await?
+            }
+        };
+        let tx_id = review.proposal.tx_id.clone();
+        let is_due = !review.proposal.voters.contains(&answer.node_id);
+        if is_due && review.is_open() {
+            review
+                .warnings
+                .extend(start::check(access, &review.next).await?);
+            review.print_for_change(out);
+            confirm_threshold(&review.next, self.yes, out)?;
+            prompt::confirm(out, &format!("Vote for {tx_id}?"), self.yes)?;
+        } else {
+            review.print_for_change(out);
+        }
+        if is_due {
+            // A vote after the decision changes nothing, but keeps this trustee from counting as silent.
+            let vote = Some(Vote::Data(review.next.digest().0.to_vec()));
+            let cast = client
+                .submit(SubmitRequest {
+                    tx_id: tx_id.clone(),
+                    vote,
+                    wait: WaitFor::Recorded.into(),
+                })
+                .await;
+            if review.is_open() {
+                cast?;
+            }
+        }
+        let ballot = client.status(&tx_id).await?;
+        let stage = match ballot.state() {
+            BallotState::Collecting | BallotState::Unspecified => "voted",
+            BallotState::ThresholdReached | BallotState::Submitted | BallotState::Confirmed => {
+                "handover"
+            }
+            _ => {
+                return Err(
+                    Failure::failed(format!("{tx_id} has ended: {}", ballot.reason))
+                        .hint("repeat the command to propose the change again"),
+                );
+            }
+        };
+        out.line(format!("  {stage:<8} {}", ballot.reason));
+        Ok(
+            json!({ "stage": stage, "epoch": now.epoch(), "waits_for": ballot.reason, "proposal": review.json() }),
+        )
+    }
+
+    async fn propose(
+        &self,
+        client: &Client,
+        (now, terms): (&Arc<Rules>, &Terms),
+        (target, access): (&Target, &Access),
+        out: Out,
+    ) -> Outcome<Review> {
+        let next = Arc::new(match start::is_numbered(now) {
+            true => with_new_start(now, terms.clone(), Some(&[]), target, access).await?,
+            false => amended(now, terms.clone(), (&now.chain().start, &[]))?,
+        });
+        prompt::confirm(
+            out,
+            &format!("With this change, {}. Propose it?", next.changes_in_words()),
+            self.yes,
+        )?;
+        start::create(access, &next, out).await?;
+        let (info, peers) = (
+            client.info(InfoRequest {}).await?,
+            client.peers(PeersRequest {}).await?.peers,
+        );
+        client
+            .propose_rules(ProposeRulesRequest {
+                document: next.document().to_vec(),
+            })
+            .await?;
+        // Another trustee may have proposed at the same moment, and all must vote in one ballot.
+        let review = proposal(client, now, terms).await?;
+        let mut review = review.ok_or_else(|| {
+            Failure::failed("the proposal is no longer open").hint("repeat the command")
+        })?;
+        let running = peers
+            .iter()
+            .filter(|it| it.connected)
+            .map(|it| &*it.node_id);
+        review.warnings.extend(at_present(
+            &review.next,
+            &info,
+            &Vec::from_iter(running.chain([&*info.node_id])),
+        ));
+        Ok(review)
+    }
+}
+
+/// The proposal that makes exactly this change and hands the money over. If there are several, it is
+/// the decided one, or else the one with the most votes, or else the earliest.
+async fn proposal(client: &Client, now: &Arc<Rules>, terms: &Terms) -> Outcome<Option<Review>> {
+    let is_wanted = |it: &Review| {
+        let (chain, is_numbered) = (it.next.chain(), start::is_numbered(now));
+        let start = if is_numbered {
+            &chain.start
+        } else {
+            &now.chain().start
+        };
+        (it.is_open() || it.is_decided())
+            && is_numbered != chain.handover_assets.is_empty()
+            && amended(now, terms.clone(), (start, &chain.handover_assets))
+                .is_ok_and(|own| own.digest() == it.next.digest())
+    };
+    let all = reviews(client).await?.1.into_iter().filter(is_wanted);
+    Ok(all.min_by_key(|it| {
+        (
+            !it.is_decided(),
+            Reverse(it.proposal.voters.len()),
+            it.proposal.tx_id.len(),
+            it.proposal.tx_id.clone(),
+        )
+    }))
+}
+
+pub(super) async fn run(args: ChangeArgs, out: Out) -> Outcome {
+    let trustee = as_operator(args.remote.trustee()?)?;
+    args.check(&trustee)?;
+    let configs = args
+        .config
+        .as_deref()
+        .map(account_files::configs)
+        .transpose()?
+        .unwrap_or_default();
+    let mut results = Results::new(true);
+    for target in args.remote.on_every_account(vec![trustee])? {
+        let account = &target.context.account;
+        let access = Access {
+            config: configs
+                .iter()
+                .find(|it| it.0 == *account)
+                .map(|it| it.1.clone()),
+            rpc_url: None,
+            rpc_ca_path: None,
+            rpc_cookie_path: None,
+        };
+        results.add(
+            account.as_deref(),
+            args.advance(&target, &access.or_of(&target), out).await,
+        );
+    }
+    results.end(out)
+}

@@ -1,0 +1,385 @@
+//! Tests the commands and the pages with the accounts of `quorate dev`.
+
+use quorate_testkit::devnet::Devnet;
+use quorate_testkit::regtest::Regtest;
+use serde_json::{Value, json};
+
+use super::{says, try_run};
+use crate::common::chain::Chain;
+use crate::common::ui::Ui;
+use crate::common::{Dev, Home, has, run, until};
+
+pub(super) const ALL: [&str; 4] = ["anvil", "bitcoin", "cosmos", "solana"];
+
+const SHEET: &str = "id,Account,payee,amount,asset\n\
+    a,anvil,acme,1.5,ETH\nb,Bitcoin,acme,0.25,BTC\nc,cosmos,acme,12,ATOM\nd,solana,acme,2,SOL\n";
+
+fn text(value: &Value) -> &str {
+    value.as_str().expect("a text")
+}
+
+fn write(home: &Home, file: &str, text: &str) {
+    std::fs::write(home.path().join(file), text).expect(file);
+}
+
+fn a_spreadsheet_pays_on_every_chain(home: &Home, dev: &Dev) {
+    let books = run(home, "addresses --all-accounts");
+    let acme = |at: usize| text(&books["accounts"][at]["payees"][0]["address"]);
+    let before = Chain::of(dev).balance(acme(0));
+    for (wrong, why) in [("Bitcoin", "base"), ("Bitcoin", ""), ("anvil", "solana")] {
+        write(home, "wrong.csv", &SHEET.replace(wrong, why));
+        has(
+            &says(home, 2, "request --file wrong.csv --yes"),
+            &["1 error", "Nothing was signed"],
+        );
+    }
+    write(home, "wrong.csv", &SHEET.replace("Account", "Network"));
+    has(
+        &says(home, 2, "request --file wrong.csv --yes --account anvil"),
+        &["--column account="],
+    );
+    write(home, "wrong.csv", &SHEET.replace("\nb,", "\nA,"));
+    has(
+        &says(home, 2, "request --file wrong.csv --yes"),
+        &["DOUBTFUL_FILE", "letter case"],
+    );
+    write(home, "pay.csv", SHEET);
+    has(
+        &says(home, 0, "request --file pay.csv --yes --account cosmos"),
+        &["only the rows for the account cosmos", "1 requested"],
+    );
+    has(
+        &says(home, 0, "request --file pay.csv --yes"),
+        &[
+            "account anvil, on chain 31337",
+            "account bitcoin, on Bitcoin (regtest)",
+            "cosmos: 0 requested, 1 already",
+            "solana: 1 requested",
+        ],
+    );
+    let inbox = run(home, "inbox --all-accounts");
+    for (at, id) in ["a", "b", "c", "d"].into_iter().enumerate() {
+        assert_eq!(inbox["accounts"][at]["account"], ALL[at]);
+        assert_eq!(inbox["accounts"][at]["payments"][3]["tx_id"], id);
+    }
+    assert_eq!(
+        run(home, "approve --file pay.csv --yes")["accounts"][3]["answered"],
+        1
+    );
+    until("four payments", || {
+        (run(home, "export --all-accounts")["payments"]
+            .as_array()?
+            .len()
+            == 4)
+            .then_some(())
+    });
+    let export = says(home, 0, "export --all-accounts");
+    has(
+        &export,
+        &["description,account\r", ",anvil\r\nb,", ",solana\r"],
+    );
+    says(home, 0, "export --all-accounts -o all.xlsx");
+
+    let url = |name| text(&dev.ready()["accounts"][name]["chain"]["rpc_url"]).to_owned();
+    let port = |name| {
+        url(name)
+            .rsplit(':')
+            .next()
+            .and_then(|it| it.parse().ok())
+            .expect("a port")
+    };
+    assert_eq!(
+        Chain::of(dev).balance(acme(0)) - before,
+        1_500_000_000_000_000_000
+    );
+    assert_eq!(
+        Devnet::Cosmos(port("cosmos")).balance(acme(2)).ok(),
+        Some(12_000_000)
+    );
+    assert_eq!(
+        Devnet::Solana(port("solana")).balance(acme(3)).ok(),
+        Some(2_000_000_000)
+    );
+    let height = run(home, "export --account bitcoin")["payments"][0]["block_number"].to_string();
+    let block = Regtest::at(&url("bitcoin"))
+        .and_then(|it| it.block(height.trim_matches('"').parse().expect("a height")));
+    let paid = quorate_testkit::regtest::output(acme(1), 25_000_000).expect("an output");
+    assert!(
+        block
+            .expect("a block")
+            .txdata
+            .iter()
+            .any(|it| it.output.contains(&paid))
+    );
+}
+
+fn no_account_is_guessed(home: &Home, dev: &Dev) {
+    for words in [
+        "inbox",
+        "status a",
+        "request x --pay acme --amount 1BTC",
+        "vote x --value 1",
+    ] {
+        has(
+            &says(home, 2, words),
+            &["ACCOUNT_REQUIRED", "anvil, bitcoin, cosmos, solana"],
+        );
+    }
+    has(&says(home, 2, "inbox --account base"), &["UNKNOWN_ACCOUNT"]);
+
+    // The certificates are good on every port, but the cluster id is not.
+    let [first, added] = ["anvil", "cosmos"].map(|it| dev.ready()["accounts"][it].take());
+    let at = |account: &Value| {
+        let flag = |name| format!(" --{name} {}", text(&account["nodes"][0][name]));
+        ["endpoint", "cacert", "cert", "key"].map(flag).concat()
+    };
+    let named = |account: &Value| format!("--cluster-id {}", text(&account["cluster_id"]));
+    has(
+        &says(home, 1, &format!("vote x --abstain {}", at(&added))),
+        &["CLUSTER_NOT_NAMED"],
+    );
+    for (port, id) in [(&first, &added), (&added, &first)] {
+        for command in ["vote x --abstain", "watch"] {
+            has(
+                &says(home, 1, &format!("{command} {} {}", at(port), named(id))),
+                &["WRONG_CLUSTER"],
+            );
+        }
+    }
+    says(home, 0, &format!("status a {}", at(&first)));
+    let endpoint = text(&added["nodes"][0]["endpoint"]);
+    home.run(&[
+        "status",
+        "c",
+        "--endpoint",
+        endpoint,
+        "--context",
+        "node1",
+        "--account",
+        "cosmos",
+    ])
+    .expect(0);
+
+    // Another person builds the same context by hand.
+    run(
+        home,
+        &format!("config set-context own {} {}", at(&first), named(&first)),
+    );
+    let add = format!(
+        "config set-context own --account atom --endpoint {endpoint} {}",
+        named(&added)
+    );
+    has(&says(home, 2, &add), &["needs a name first"]);
+    run(home, "config set-context own --account ether");
+    run(home, &add);
+    home.run(&[
+        "status",
+        "c",
+        "--node",
+        "own",
+        "--account",
+        "atom",
+        "--cluster-id",
+        text(&added["cluster_id"]),
+    ])
+    .expect(0);
+}
+
+fn an_id_is_used_on_one_account(home: &Home) {
+    let request = |id, on| {
+        format!(
+            "request {id} --pay acme --amount 1{} --account {on}",
+            if on == "cosmos" { "ATOM" } else { "SOL" }
+        )
+    };
+    has(
+        &says(home, 2, &format!("{} --yes", request("a", "cosmos"))),
+        &["OTHER_ACCOUNT", "quorate status a --account anvil"],
+    );
+    let payee = Devnet::Cosmos(0).payee(1);
+    has(
+        &says(
+            home,
+            1,
+            &format!("vote a --pay {payee} --amount 1ATOM --account cosmos --yes"),
+        ),
+        &["OTHER_ACCOUNT"],
+    );
+    for (similar, of) in [
+        ("A", "a, which is CONFIRMED"),
+        ("INV-0101", "inv-101, which is OPEN"),
+    ] {
+        has(
+            &says(home, 2, &request(similar, "solana")),
+            &[&format!("letter case from {of} on the account anvil")],
+        );
+    }
+    has(
+        &says(home, 4, "status a --account Solana"),
+        &["It may be on another account"],
+    );
+    // A request alone claims nothing, but the review finds it.
+    says(home, 0, &format!("{} --yes", request("twice", "solana")));
+    has(
+        &says(home, 2, &request("twice", "cosmos")),
+        &["this id is also OPEN on the account solana"],
+    );
+}
+
+fn the_pages_show_all_accounts(ui: &Ui) {
+    has(
+        &ui.page("/"),
+        &[
+            "./accounts/solana/payment?tx_id=twice",
+            "./accounts/anvil/review",
+            "bitcoin-inv-101",
+        ],
+    );
+    has(&ui.page("/balances"), &["ETH", "BTC", "ATOM", "SOL"]);
+    has(&ui.page("/v1/payment?tx_id=a"), &["CONFIRMED"]);
+    has(
+        &ui.page("/accounts/cosmos/v1/payment?tx_id=c"),
+        &["12 ATOM"],
+    );
+    has(&ui.page("/accounts/base/v1/rules"), &["UNKNOWN_ACCOUNT"]);
+    has(&ui.get("/accounts/cosmos", &ui.bearer()).1, &["./cosmos/"]);
+    let part = |name: &str, text: &str| {
+        format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{text}\r\n")
+    };
+    let body =
+        part("file", &SHEET.replace("\nb,", "\nnew,")) + &part("act", "request") + "--b--\r\n";
+    has(
+        &ui.post(
+            "/accounts/bitcoin/upload",
+            "multipart/form-data; boundary=b",
+            body,
+        ),
+        &[
+            "Request 1 payment?",
+            "Account <strong>bitcoin</strong>, on Bitcoin (regtest)",
+            "1 for cosmos",
+        ],
+    );
+}
+
+fn a_stopped_account_is_named_and_stops_no_other(home: &Home, ui: &Ui) {
+    run(home, "dev stop node1 --account bitcoin --data-dir cluster");
+    has(
+        &says(home, 3, "inbox --all-accounts"),
+        &["account bitcoin: ", "twice"],
+    );
+    has(
+        &says(home, 3, "addresses --all-accounts"),
+        &["account bitcoin: ", "SOL"],
+    );
+    has(
+        &says(home, 3, "export --all-accounts -o cut.csv"),
+        &["account bitcoin: "],
+    );
+    assert!(!home.path().join("cut.csv").exists());
+    has(
+        &says(home, 1, "doctor --all-accounts"),
+        &["node1 (bitcoin)", "not compared"],
+    );
+    has(
+        &says(home, 3, "approve --file pay.csv --yes"),
+        &["account bitcoin: ", "--account"],
+    );
+    has(
+        &ui.page("/"),
+        &["This account could not be reached", "twice"],
+    );
+    has(
+        &says(home, 0, "approve twice --account solana --yes"),
+        &["the account bitcoin did not answer", "1 approved"],
+    );
+
+    let paused = home
+        .command()
+        .arg("pause")
+        .env("QUORATE_ACCOUNT", "anvil")
+        .output()
+        .expect("the binary runs");
+    let said = String::from_utf8_lossy(&paused.stdout);
+    assert_eq!(
+        (paused.status.code(), said.matches("is paused").count()),
+        (Some(1), 3),
+        "{said}"
+    );
+    run(home, "dev start node1 --account bitcoin --data-dir cluster");
+    assert_eq!(
+        says(home, 0, "resume --all-accounts")
+            .matches("has resumed")
+            .count(),
+        3
+    );
+}
+
+#[test]
+fn one_trustee_pays_on_four_chains() {
+    let home = &Home::new();
+    let dev = &Dev::start(home, &["--chain", &ALL.join(","), "--nodes", "1"]);
+    a_spreadsheet_pays_on_every_chain(home, dev);
+    no_account_is_guessed(home, dev);
+    an_id_is_used_on_one_account(home);
+    let ui = &Ui::start(home);
+    the_pages_show_all_accounts(ui);
+    a_stopped_account_is_named_and_stops_no_other(home, ui);
+}
+
+#[test]
+fn members_change_while_one_chain_stands_still() {
+    let home = &Home::new();
+    let dev = Dev::start(
+        home,
+        &[
+            "--chain",
+            "anvil,bitcoin",
+            "--nodes",
+            "3",
+            "--threshold",
+            "2",
+        ],
+    );
+    let chain = Chain::of(&dev);
+    chain.stand_still();
+    let stages = |node: &str| {
+        let all = run(
+            home,
+            &format!("rules change --remove node3 --yes --node {node}"),
+        );
+        [0, 1].map(|at| text(&all["accounts"][at]["stage"]).to_owned())
+    };
+    has(
+        &says(home, 2, "rules change --remove node9 --threshold 2 --yes"),
+        &["never been a trustee"],
+    );
+    has(&says(home, 2, "rules change --remove node3"), &["--yes"]);
+    assert_eq!([stages("node1"), stages("node1")], [["voted"; 2]; 2]);
+    for name in ["anvil", "bitcoin"] {
+        until("the proposal", || {
+            says(
+                home,
+                0,
+                &format!("rules diff --node node2 --account {name}"),
+            )
+            .contains("voted")
+            .then_some(())
+        });
+    }
+    stages("node2");
+    until("Bitcoin's handover", || {
+        (stages("node1") == ["handover", "done"]).then_some(())
+    });
+    let doctor = || try_run(home, "doctor --account bitcoin --node node1").stdout;
+    has(
+        &doctor(),
+        &["anvil has 2 of node1, node2, node3; bitcoin has 2 of node1, node2"],
+    );
+
+    let _: Value = chain.ask("anvil_setIntervalMining", json!([1]));
+    until("the change of the Safe", || {
+        (stages("node1") == ["done"; 2]).then_some(())
+    });
+    assert!(!doctor().contains("the accounts differ"));
+}

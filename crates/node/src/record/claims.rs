@@ -1,0 +1,290 @@
+//! Stores the ids that a trustee's accounts have claimed, in one SQLite file that all of the
+//! trustee's nodes open.
+//!
+//! An approval holds its claim while it is in the journal. A vote or a decision holds its claim until
+//! the ballot has an abort proof. The file can be rebuilt, which `rebuild` does, and no node claims
+//! anything before all nodes have done so.
+
+mod rebuild;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_engine::{ClaimedIds, Holder, Record, Reject};
+use quorate_protocol::{TxId, Value};
+use rusqlite::{Connection, OptionalExtension as _, Transaction, TransactionBehavior, params};
+
+pub(crate) use self::rebuild::Sources;
+use crate::config::AccountsSection;
+use crate::shared::rules::InForce;
+
+/// The file's name in `accounts.claims_dir`.
+const CLAIMS_FILE: &str = "claims.db";
+
+/// How long the engine waits while another node writes.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// `revision` is how far an account's log was read. It is null until the first reading is complete.
+const TABLES: &str = "
+CREATE TABLE IF NOT EXISTS account (number INTEGER PRIMARY KEY, cluster_id TEXT NOT NULL UNIQUE,
+  name TEXT NOT NULL, revision INTEGER, syncs INTEGER NOT NULL DEFAULT 0);
+CREATE TABLE IF NOT EXISTS claim (id TEXT, account INTEGER, is_ballot INTEGER, holder TEXT,
+  PRIMARY KEY (id, account, is_ballot, holder)) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS by_holder ON claim (account, is_ballot, holder);
+";
+
+type Sql<T> = rusqlite::Result<T>;
+
+/// One node's access to the claims.
+pub(crate) struct Claims {
+    connection: Mutex<Connection>,
+    section: AccountsSection,
+    rules: InForce,
+    /// This account's number in the file.
+    own: i64,
+    is_complete: AtomicBool,
+    is_unsynced: AtomicBool,
+    /// Why this node cannot enter what its log shows.
+    failure: Mutex<Option<String>>,
+}
+
+fn columns(holder: Holder<'_>) -> (bool, &TxId) {
+    match holder {
+        Holder::Approval(tx_id) => (false, tx_id),
+        Holder::Ballot(tx_id) => (true, tx_id),
+    }
+}
+
+impl Claims {
+    /// Opens or creates the file, and makes the claims of approvals equal to the journal's.
+    pub(crate) fn open(section: AccountsSection, rules: InForce, approved: &[TxId]) -> Sql<Self> {
+        let connection = Connection::open(section.claims_dir.join(CLAIMS_FILE))?;
+        connection.busy_timeout(PATIENCE)?;
+        // SQLite does not wait for a node that changes the mode of a new file at the same moment.
+        let use_wal = || connection.pragma_update(None, "journal_mode", "WAL");
+        if !(0..20).any(|_| {
+            use_wal()
+                .inspect_err(|_| std::thread::sleep(PATIENCE / 20))
+                .is_ok()
+        }) {
+            use_wal()?;
+        }
+        connection.execute_batch(
+            "PRAGMA synchronous = NORMAL; PRAGMA fullfsync = 1; PRAGMA trusted_schema = 0",
+        )?;
+        connection.execute_batch(TABLES)?;
+        let own = connection.query_row(
+            "INSERT INTO account (cluster_id, name) VALUES (?1, ?2)
+             ON CONFLICT DO UPDATE SET name = ?2 RETURNING number",
+            [&rules.get().cluster_id().to_string(), &section.name],
+            |row| row.get(0),
+        )?;
+        let claims = Self {
+            connection: Mutex::new(connection),
+            section,
+            rules,
+            own,
+            is_complete: AtomicBool::new(false),
+            is_unsynced: AtomicBool::new(false),
+            failure: Mutex::default(),
+        };
+        claims.write(|db| {
+            db.execute(
+                "DELETE FROM claim WHERE account = ?1 AND is_ballot = 0",
+                [own],
+            )?;
+            approved
+                .iter()
+                .try_for_each(|it| claims.add(db, Holder::Approval(it), None))
+        })?;
+        Ok(claims)
+    }
+
+    fn connection(&self) -> MutexGuard<'_, Connection> {
+        self.connection
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write<T>(&self, change: impl FnOnce(&Transaction<'_>) -> Sql<T>) -> Sql<T> {
+        let mut connection = self.connection();
+        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let result = change(&transaction)?;
+        transaction.commit().map(|()| result)
+    }
+
+    /// The ids that a payment pays: its own, and that of the payment which it repeats. Tries and
+    /// replacements count as their original.
+    fn ids(&self, tx_id: &TxId, value: Option<&Value>) -> Vec<String> {
+        let again = value.and_then(|it| self.rules.get().payment(it)?.again);
+        let all = again.iter().chain([tx_id]).filter(|_| !tx_id.is_rules());
+        all.map(|it| {
+            it.user_id()
+                .as_str()
+                .trim_start_matches(TxId::REPLACES)
+                .to_owned()
+        })
+        .collect()
+    }
+
+    fn add(&self, db: &Connection, holder: Holder<'_>, value: Option<&Value>) -> Sql<()> {
+        let (is_ballot, tx_id) = columns(holder);
+        let mut insert =
+            db.prepare_cached("INSERT OR IGNORE INTO claim VALUES (?1, ?2, ?3, ?4)")?;
+        for id in self.ids(tx_id, value) {
+            insert.execute(params![id, self.own, is_ballot, tx_id.as_str()])?;
+        }
+        Ok(())
+    }
+
+    fn remove(&self, db: &Connection, holder: Holder<'_>) -> Sql<()> {
+        let (is_ballot, tx_id) = columns(holder);
+        let mut delete = db.prepare_cached(
+            "DELETE FROM claim WHERE account = ?1 AND is_ballot = ?2 AND holder = ?3",
+        )?;
+        delete
+            .execute(params![self.own, is_ballot, tx_id.as_str()])
+            .map(drop)
+    }
+
+    fn rival(&self, db: &Connection, tx_id: &TxId, value: &Value) -> Sql<Option<String>> {
+        let mut select = db.prepare_cached(
+            "SELECT name, is_ballot, holder FROM claim JOIN account ON number = account
+             WHERE id = ?1 AND account <> ?2 ORDER BY is_ballot DESC",
+        )?;
+        for id in self.ids(tx_id, Some(value)) {
+            let found = select
+                .query_row(params![id, self.own], |row| row.try_into())
+                .optional()?;
+            let Some((name, is_ballot, holder)): Option<(String, bool, String)> = found else {
+                continue;
+            };
+            return Ok(Some(match is_ballot {
+                true => format!(
+                    "{id} is paid or may still be paid on the account {name}, so this trustee does \
+                     not pay it here too: see `quorate status {holder} --account {name}`"
+                ),
+                false => format!(
+                    "this trustee has approved {id} on the account {name}, so it does not pay it here \
+                     too. If that was a mistake, run `quorate withdraw {holder} --account {name}`"
+                ),
+            }));
+        }
+        Ok(None)
+    }
+
+    /// Why this account cannot claim a payment, if another account has it.
+    pub(crate) fn refusal(&self, tx_id: &TxId, value: &Value) -> Option<String> {
+        // `claim` and the health check report a file that cannot be read.
+        self.rival(&self.connection(), tx_id, value).ok()?
+    }
+
+    fn unusable(&self, error: impl std::fmt::Display) -> String {
+        let file = self.section.claims_dir.join(CLAIMS_FILE);
+        format!("{} cannot be used: {error}", file.display())
+    }
+
+    /// Why nothing can be claimed yet.
+    fn awaited(&self) -> Option<String> {
+        if self.is_complete.load(Ordering::Relaxed) {
+            return None;
+        }
+        let sql = "SELECT 1 FROM account WHERE name = ?1 AND revision IS NOT NULL";
+        let mut missing = Vec::new();
+        for name in &self.section.all {
+            match self
+                .connection()
+                .prepare_cached(sql)
+                .and_then(|mut it| it.exists([name]))
+            {
+                Ok(exists) => missing.extend((!exists).then_some(&**name)),
+                Err(error) => return Some(self.unusable(error)),
+            }
+        }
+        self.is_complete
+            .store(missing.is_empty(), Ordering::Relaxed);
+        (!missing.is_empty()).then(|| {
+            format!(
+                "this node approves and votes for no payment until it knows which ids the account {} \
+                 has used. Start or restart this trustee's node of that account, and wait until it is in service",
+                missing.join(" and the account ")
+            )
+        })
+    }
+
+    /// What an operator must know about the claims.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        let failure = self
+            .failure
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        failure.or_else(|| self.awaited())
+    }
+
+    /// Makes the claims durable, with one write to the disk for all that are new.
+    pub(crate) fn sync(&self) -> Sql<()> {
+        if !self.is_unsynced.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let sql = format!(
+            "PRAGMA synchronous = FULL; UPDATE account SET syncs = syncs + 1 WHERE number = {};
+             PRAGMA synchronous = NORMAL",
+            self.own
+        );
+        self.connection().execute_batch(&sql)?;
+        self.is_unsynced.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Releases the claims of the approvals that these durable records have dropped.
+    pub(crate) fn committed(&self, records: &[Record]) {
+        let mut dropped = BTreeMap::from_iter(records.iter().filter_map(|it| match it {
+            Record::Approval { tx_id, approval } => Some((tx_id, approval.is_none())),
+            _ => None,
+        }));
+        dropped.retain(|_, is_dropped| *is_dropped);
+        let release = |db: &Transaction<'_>| {
+            dropped
+                .keys()
+                .try_for_each(|it| self.remove(db, Holder::Approval(it)))
+        };
+        if !dropped.is_empty()
+            && let Err(error) = self.write(release)
+        {
+            tracing::warn!(%error, "claims.not_released: the next start releases them");
+        }
+    }
+}
+
+impl ClaimedIds for Claims {
+    fn claim(&self, holder: Holder<'_>, value: &Value) -> Result<(), Reject> {
+        let tx_id = columns(holder).1;
+        if tx_id.is_rules() {
+            return Ok(());
+        }
+        let unavailable = |why| Reject::Unavailable {
+            reason: "IDS_UNCHECKED",
+            why,
+            retry_ms: 1_000,
+        };
+        self.awaited().map_or(Ok(()), |why| Err(unavailable(why)))?;
+        let rival = self.write(|db| match self.rival(db, tx_id, value)? {
+            None => self.add(db, holder, Some(value)).map(|()| None),
+            rival => Ok(rival),
+        });
+        self.is_unsynced
+            .fetch_or(matches!(rival, Ok(None)), Ordering::Relaxed);
+        let rival = rival.map_err(|error| unavailable(self.unusable(error)))?;
+        rival.map_or(Ok(()), |why| {
+            Err(Reject::Policy {
+                reason: "OTHER_ACCOUNT",
+                why,
+            })
+        })
+    }
+}

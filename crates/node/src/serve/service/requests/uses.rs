@@ -1,0 +1,79 @@
+//! Answers a review of ids without values, with which clients look for an id on other accounts.
+
+use std::collections::HashMap;
+
+use quorate_engine::Engine;
+use quorate_invoice::id;
+use quorate_protocol::TxId;
+use quorate_protocol::wire::{FailureEvidence, ItemReview, RequestItem, ReviewResponse};
+
+use super::facts::{Facts, Viewer};
+use super::review::{read_id, read_item};
+use crate::record::replica::history::id_key;
+use crate::shared::status::ApiError;
+
+/// What is paid or can still be paid under an id.
+fn use_of(engine: &Engine, tx_id: &TxId) -> Option<Facts> {
+    let state = engine.state();
+    let is_live = |it: &TxId| {
+        state
+            .view_of_any_age(it)
+            .is_some_and(|it| it.failure() != FailureEvidence::Proven)
+    };
+    match state.requested(tx_id).and_then(|it| it.all.first()) {
+        Some(request) => Some(Facts::of_request(engine, tx_id, request)),
+        None => Some(Facts::of_ballot(
+            engine,
+            &state.ballots_of(tx_id).into_iter().rfind(is_live)?,
+        )),
+    }
+}
+
+/// Finds each id, or else one that differs from it only in letter case or leading zeros.
+pub(super) async fn find(
+    mut viewer: Viewer<'_>,
+    items: &[RequestItem],
+) -> Result<ReviewResponse, ApiError> {
+    let open = |it: &Engine| {
+        (
+            it.state().protocol(),
+            Vec::from_iter(it.state().requests().map(|it| it.0.clone())),
+        )
+    };
+    let (protocol, open) = viewer.api.look(open).await?;
+    let open = HashMap::<_, _>::from_iter(open.into_iter().map(|it| (id::folded(it.as_str()), it)));
+    viewer.catch_up().await?;
+    let candidates = |item: &RequestItem| {
+        let own = read_id(&item.tx_id).ok()?;
+        let (folded, decided) = (
+            id::folded(own.as_str()),
+            viewer.api.kept.decided_for(&id_key(own.as_str())),
+        );
+        Some(Vec::from_iter(
+            [own]
+                .into_iter()
+                .chain(open.get(&folded).cloned())
+                .chain(TxId::new(&folded))
+                .chain(decided),
+        ))
+    };
+    let ids = Vec::from_iter(items.iter().map(candidates));
+    let found = viewer.look_up(&ids, |engine, ids| {
+        ids.iter()
+            .flatten()
+            .find_map(|it| Some((it.clone(), use_of(engine, it)?)))
+    });
+    let (found, mut reviews) = (found.await?, Vec::new());
+    for (item, found) in items.iter().zip(found) {
+        reviews.push(ItemReview {
+            error: read_item(&viewer, item).await.err(),
+            others: Vec::from_iter(found.map(|(tx_id, facts)| viewer.payment(&tx_id, facts))),
+            ..ItemReview::default()
+        });
+    }
+    Ok(ReviewResponse {
+        reviews,
+        protocol,
+        ..ReviewResponse::default()
+    })
+}

@@ -1,0 +1,55 @@
+//! Looks for the reviewed ids on the trustee's other accounts.
+//!
+//! Nodes on one machine refuse to pay an id twice. This finds a second request before anybody has
+//! approved it, and is the only check if the nodes run on different machines.
+
+use std::time::Duration;
+
+use quorate_invoice::warning::warning;
+use quorate_protocol::TxId;
+use quorate_protocol::wire::{Payment, RequestItem};
+
+use crate::notices::Notice;
+use crate::session::Session;
+
+const REASON: &str = "OTHER_ACCOUNT";
+
+/// How long a stalled account may delay the review of another.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Adds a warning to each payment whose id another account has, and names the accounts that failed.
+pub(crate) async fn compare(session: Session<'_>, mut payments: Vec<&mut Payment>) -> Vec<Notice> {
+    let id = |it: &&mut Payment| RequestItem {
+        tx_id: it.tx_id.trim_start_matches(TxId::REPLACES).to_owned(),
+        ..RequestItem::default()
+    };
+    let (ids, mut unchecked) = (Vec::from_iter(payments.iter().map(id)), Vec::new());
+    for (name, client) in session.others {
+        let client = &client.within(PATIENCE);
+        let other = Session { client, ..session };
+        let Ok(found) = other.review(&ids).await else {
+            unchecked.push(Notice::new("ACCOUNT_UNCHECKED", format!(
+                "the account {name} did not answer, so this review has not looked for the ids there. \
+                 `quorate doctor --account {name}` says why"
+            )));
+            continue;
+        };
+        for (payment, review) in payments.iter_mut().zip(found.reviews) {
+            let Some(other) = review.others.first() else {
+                continue;
+            };
+            let (id, status, what) = (&other.tx_id, &other.status, &other.description);
+            if payment.tx_id.trim_start_matches(TxId::REPLACES) != id {
+                payment.warnings.push(warning("SIMILAR_ID", format!(
+                    "the id differs only in leading zeros or letter case from {id}, which is {status} on the \
+                     account {name} ({what}). If they are one invoice, this would pay it twice"
+                )));
+            } else if payment.warnings.iter().all(|it| it.reason != REASON) {
+                payment.warnings.push(warning(REASON, format!(
+                    "this id is also {status} on the account {name} ({what}). An invoice must be paid on one account only"
+                )));
+            }
+        }
+    }
+    unchecked
+}
