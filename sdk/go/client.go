@@ -41,6 +41,13 @@ func NewClientFromEnv(options ...grpc.DialOption) (*Client, error) {
 
 // NewClient checks the TLS files, which each connection reads again. The first call connects.
 func NewClient(config Config, options ...grpc.DialOption) (*Client, error) {
+	config, err := config.checked()
+	if err != nil {
+		return nil, err
+	}
+	if config.ClusterID != "" {
+		options = append([]grpc.DialOption{grpc.WithPerRPCCredentials(expectedCluster(config.ClusterID))}, options...)
+	}
 	files, err := newFileCredentials(config)
 	if err != nil {
 		return nil, err
@@ -70,6 +77,15 @@ func NewClient(config Config, options ...grpc.DialOption) (*Client, error) {
 	}
 	return &Client{conn, pb.NewVoteServiceClient(conn), pb.NewRequestServiceClient(conn)}, nil
 }
+
+// expectedCluster adds a cluster id to the metadata of every call on a connection.
+type expectedCluster string
+
+func (id expectedCluster) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{"quorate-cluster-id": string(id)}, nil
+}
+
+func (expectedCluster) RequireTransportSecurity() bool { return false }
 
 // Close closes the connection, and ends the calls that are in progress.
 func (c *Client) Close() error { return c.conn.Close() }

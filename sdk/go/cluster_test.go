@@ -44,6 +44,7 @@ func TestCluster(t *testing.T) {
 	t.Run("a person and a callback approve a request", s.request)
 	t.Run("a certificate is replaced", s.replace)
 	t.Run("mistakes fail without retries", s.mistakes)
+	t.Run("a call for another cluster is refused", s.otherCluster)
 	t.Run("a dissenter is convicted", s.dissent)
 }
 
@@ -201,6 +202,21 @@ func (s scenario) mistakes(t *testing.T) {
 	config.Key = s.Config(t, "node2").Key
 	_, err = quorate.NewClient(config)
 	require.ErrorIs(t, err, quorate.ErrConfig)
+}
+
+func (s scenario) otherCluster(t *testing.T) {
+	config := s.Config(t, "node1")
+	require.Equal(t, s.ID, config.ClusterID)
+	config.ClusterID = strings.Repeat("0", 64)
+	client, err := quorate.NewClient(config)
+	require.NoError(t, err)
+	defer client.Close()
+	_, err = client.Vote(s.ctx, quorate.Number("astray", 1), quorate.WaitRecorded)
+	require.ErrorIs(t, err, quorate.ErrWrongCluster)
+	next, stop := iter.Pull2(client.Watch(s.ctx, quorate.WatchOptions{FromRevision: 1}))
+	defer stop()
+	_, err, _ = next()
+	require.ErrorIs(t, err, quorate.ErrWrongCluster)
 }
 
 func (s scenario) dissent(t *testing.T) {

@@ -6,13 +6,17 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/BurntSushi/toml"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"github.com/quorate/quorate/sdk/go/internal/ids"
 )
 
 // ErrConfig is wrapped by every error about a setting or a file.
@@ -28,34 +32,47 @@ type Config struct {
 	Cert string `toml:"cert"`
 	// Key is the file with that certificate's private key.
 	Key string `toml:"key"`
+	// ClusterID is optional, and has 64 hexadecimal digits. Every call names this id, so that a node
+	// of another cluster refuses the call.
+	ClusterID string `toml:"cluster_id"`
 }
 
 // ConfigFromEnv uses QUORATE_ENDPOINT, or else QUORATE_CONTEXT, or else the current context, as
-// the command line does.
+// the command line does. QUORATE_ACCOUNT chooses an account of the context. With QUORATE_ENDPOINT,
+// the cluster id is that of the named context, or else QUORATE_CLUSTER_ID.
 func ConfigFromEnv() (Config, error) {
-	name := os.Getenv("QUORATE_CONTEXT")
+	name, account := os.Getenv("QUORATE_CONTEXT"), os.Getenv("QUORATE_ACCOUNT")
 	if os.Getenv("QUORATE_ENDPOINT") == "" {
-		return ConfigFromContext(name, "")
+		return ConfigFromAccount(name, account, "")
 	}
 	var config Config
 	if name != "" {
 		var err error
-		if config, err = ConfigFromContext(name, ""); err != nil {
+		if config, err = ConfigFromAccount(name, account, ""); err != nil {
 			return Config{}, err
 		}
+	} else if account != "" {
+		return Config{}, fmt.Errorf("%w: QUORATE_ACCOUNT with QUORATE_ENDPOINT also needs QUORATE_CONTEXT", ErrConfig)
 	}
+	config.ClusterID = cmp.Or(config.ClusterID, os.Getenv("QUORATE_CLUSTER_ID"))
 	for _, field := range config.fields() {
 		variable := "QUORATE_" + strings.ToUpper(field.name)
 		if *field.value = cmp.Or(os.Getenv(variable), *field.value); *field.value == "" {
 			return Config{}, fmt.Errorf("%w: QUORATE_ENDPOINT also needs %s", ErrConfig, variable)
 		}
 	}
-	return config, nil
+	return config.checked()
 }
 
-// ConfigFromContext reads a context. An empty name means the current context, and an empty path
-// means the command line's contexts file.
+// ConfigFromContext reads the first account of a context. An empty name means the current context,
+// and an empty path means the command line's contexts file.
 func ConfigFromContext(name, path string) (Config, error) {
+	return ConfigFromAccount(name, "", path)
+}
+
+// ConfigFromAccount is like [ConfigFromContext], but reads this account of the context. An empty
+// account means the first account.
+func ConfigFromAccount(name, account, path string) (Config, error) {
 	if path = cmp.Or(path, os.Getenv("QUORATE_CONFIG")); path == "" {
 		base := os.Getenv("XDG_CONFIG_HOME")
 		home, err := os.UserHomeDir()
@@ -70,7 +87,11 @@ func ConfigFromContext(name, path string) (Config, error) {
 	}
 	var file struct {
 		Current  string
-		Contexts map[string]Config
+		Contexts map[string]struct {
+			Config
+			Account  string
+			Accounts map[string]Config
+		}
 	}
 	if err := toml.Unmarshal(text, &file); err != nil {
 		return Config{}, fmt.Errorf("%w: %s: %w", ErrConfig, path, err)
@@ -78,16 +99,39 @@ func ConfigFromContext(name, path string) (Config, error) {
 	if name = cmp.Or(name, file.Current); name == "" {
 		return Config{}, fmt.Errorf("%w: %s has no current context", ErrConfig, path)
 	}
-	config, ok := file.Contexts[name]
+	context, ok := file.Contexts[name]
 	if !ok {
 		return Config{}, fmt.Errorf("%w: %s has no context named %q", ErrConfig, path, name)
+	}
+	config := context.Config
+	if account != "" && account != context.Account {
+		other, ok := context.Accounts[account]
+		if !ok {
+			names := append(strings.Fields(context.Account), slices.Sorted(maps.Keys(context.Accounts))...)
+			return Config{}, fmt.Errorf("%w: the context %q has no account named %q (its accounts: %s)",
+				ErrConfig, name, account, cmp.Or(strings.Join(names, ", "), "none is named"))
+		}
+		config.Endpoint, config.ClusterID = other.Endpoint, other.ClusterID
 	}
 	for _, field := range config.fields() {
 		if *field.value == "" {
 			return Config{}, fmt.Errorf("%w: the context %q has no %s", ErrConfig, name, field.name)
 		}
 	}
-	return config, nil
+	return config.checked()
+}
+
+// checked returns the config with its cluster id in the form that a call sends.
+func (c Config) checked() (Config, error) {
+	if c.ClusterID == "" {
+		return c, nil
+	}
+	id, err := ids.ParseClusterID(c.ClusterID)
+	if err != nil {
+		return Config{}, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	c.ClusterID = fmt.Sprintf("%x", id)
+	return c, nil
 }
 
 type field struct {

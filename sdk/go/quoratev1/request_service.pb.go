@@ -1227,7 +1227,8 @@ type ItemReview struct {
 	Payment *Payment `protobuf:"bytes,1,opt,name=payment,proto3" json:"payment,omitempty"`
 	// Why the item cannot be requested. The payment is absent if the item could not be read.
 	Error *ItemError `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
-	// The open requests with the same tx_id and another value.
+	// The open requests with the same tx_id and another value. If no item of the call has a value,
+	// this is a payment that is or can still be made under the id, and each item has an error.
 	Others []*Payment `protobuf:"bytes,3,rep,name=others,proto3" json:"others,omitempty"`
 	// With the error SAME_INVOICE, the id under which the invoice is already requested or paid.
 	EarlierTxId   string `protobuf:"bytes,4,opt,name=earlier_tx_id,json=earlierTxId,proto3" json:"earlier_tx_id,omitempty"`

@@ -201,6 +201,27 @@ def test_mistakes_fail_without_retries(cluster: DevCluster) -> None:
             client.vote("negative", -1)
 
 
+def test_a_call_for_another_cluster_is_refused(cluster: DevCluster) -> None:
+    assert cluster.config("node1").cluster_id == cluster.cluster_id
+    config = replace(cluster.config("node1"), cluster_id="0" * 64)
+    with Client(config) as client:
+        with pytest.raises(NodeError, match="WRONG_CLUSTER"):
+            client.vote("astray", 1)
+        with pytest.raises(NodeError, match="WRONG_CLUSTER"):
+            next(client.watch(from_revision=1))
+        with pytest.raises(grpc.RpcError, match="is for the cluster"):
+            VoteServiceStub(client.channel).Submit(SubmitRequest(tx_id="astray"), timeout=120)
+
+    async def main() -> None:
+        async with AsyncClient(config) as client:
+            with pytest.raises(NodeError, match="WRONG_CLUSTER"):
+                await client.vote("astray", 1)
+            with pytest.raises(NodeError, match="WRONG_CLUSTER"):
+                await anext(client.watch(from_revision=1))
+
+    asyncio.run(main())
+
+
 def test_a_vote_must_be_signed_by_the_nodes_own_trustee(cluster: DevCluster) -> None:
     signer = KeySigner(cluster.vote_key("node2"))
     with connect(cluster, "node1") as one, connect(cluster, "node2") as two:

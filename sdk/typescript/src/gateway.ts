@@ -18,7 +18,10 @@ import {
 import { broken, type Submitted, type Transport } from "./transport.js";
 
 export interface GatewayOptions extends ClientOptions {
-  /** The address of `quorate gateway` or `quorate ui`, without `/v1`. */
+  /**
+   * The address of `quorate gateway` or `quorate ui`, without `/v1`. Add `/accounts/NAME` to choose
+   * an account other than the first.
+   */
   url: string;
   /** The caller's token. A browser that has signed in to the gateway needs none. */
   token?: string;

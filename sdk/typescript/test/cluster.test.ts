@@ -161,6 +161,13 @@ test("mistakes fail without retries", async (t) => {
   });
 });
 
+test("a call for another cluster is refused", async (t) => {
+  assert.equal(cluster.config("node1").clusterId, clusterId);
+  const client = grpc(t, "node1", { clusterId: "0".repeat(64) });
+  await assert.rejects(client.vote("astray", 1n), { reason: "WRONG_CLUSTER" });
+  await assert.rejects(client.watch({ fromRevision: 1n }).next(), { reason: "WRONG_CLUSTER" });
+});
+
 test("a dissenter is convicted", async (t) => {
   for (const [node, value] of Object.entries({ node3: 2n, node1: 1n, node2: 1n })) {
     await grpc(t, node).vote("split", value);

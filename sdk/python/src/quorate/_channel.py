@@ -2,6 +2,7 @@
 
 import re
 
+import grpc
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
@@ -29,6 +30,20 @@ def endpoints(config: Config) -> list[str]:
         if not re.fullmatch(r"[^\s/]+:[0-9]{1,5}", endpoint):
             raise ConfigError(f"the endpoint {endpoint!r} is not valid: write it as host:port")
     return found
+
+
+def credentials(config: Config, tls: Tls) -> grpc.ChannelCredentials:
+    """Adds the cluster id as call credentials, which work for every kind of call and channel."""
+    secure = grpc.ssl_channel_credentials(*tls)
+    if config.cluster_id is None:
+        return secure
+    metadata = (("quorate-cluster-id", config.cluster_id.strip()),)
+
+    class NameCluster(grpc.AuthMetadataPlugin):
+        def __call__(self, context: object, callback: grpc.AuthMetadataPluginCallback) -> None:
+            callback(metadata, None)
+
+    return grpc.composite_channel_credentials(secure, grpc.metadata_call_credentials(NameCluster()))
 
 
 def read_tls(config: Config) -> Tls:

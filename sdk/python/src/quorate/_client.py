@@ -34,9 +34,9 @@ _T = TypeVar("_T")
 class _Node:
     """The connection to one address of the node."""
 
-    def __init__(self, endpoint: str, tls: _channel.Tls) -> None:
+    def __init__(self, config: Config, endpoint: str, tls: _channel.Tls) -> None:
         self.tls = tls
-        credentials = grpc.ssl_channel_credentials(*tls)
+        credentials = _channel.credentials(config, tls)
         self.channel = grpc.secure_channel(endpoint, credentials, _channel.OPTIONS)
         self.votes = VoteServiceStub(self.channel)
         self.requests = RequestServiceStub(self.channel)
@@ -248,5 +248,7 @@ class Client:
                 self._open(tls)
 
     def _open(self, tls: _channel.Tls) -> None:
-        self._nodes: deque[_Node] = deque(_Node(it, tls) for it in _channel.endpoints(self._config))
+        self._nodes: deque[_Node] = deque(
+            _Node(self._config, it, tls) for it in _channel.endpoints(self._config)
+        )
         self._opened.extend(self._nodes)

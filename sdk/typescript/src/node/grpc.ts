@@ -7,7 +7,7 @@ import type {
   MessageInitShape,
   MessageShape,
 } from "@bufbuild/protobuf";
-import { ConnectError, createClient } from "@connectrpc/connect";
+import { ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { Client, type ClientOptions } from "../client.js";
 import { ConfigError, InputError } from "../errors.js";
@@ -18,14 +18,17 @@ import {
   type WatchRequest,
 } from "../gen/quorate/v1/vote_service_pb.js";
 import { present, type Submitted, type Transport } from "../transport.js";
-import { type Config, configFromEnv } from "./config.js";
+import { checkClusterId, type Config, configFromEnv } from "./config.js";
 import { parseFile } from "./files.js";
 import { fromConnectError, fromSubmitError } from "./status.js";
 
 /** Returns a client that reaches the node over gRPC. The first call makes the connection. */
 export function connect(config: Config = configFromEnv(), options?: ClientOptions): Client {
+  checkClusterId(config.clusterId);
   const tls = followTls(config);
-  const connections = config.endpoint.split(",").map((it) => dial(it.trim(), tls));
+  const connections = config.endpoint
+    .split(",")
+    .map((it) => dial(it.trim(), tls, config.clusterId));
   return new Client(new GrpcTransport(connections), options);
 }
 
@@ -55,14 +58,23 @@ function readTls(config: Config) {
   return { ca: parseFile(config.cacert, certificate).pem, cert: cert.pem, key };
 }
 
-function dial(endpoint: string, tls: ReturnType<typeof followTls>) {
+function dial(endpoint: string, tls: ReturnType<typeof followTls>, clusterId?: string) {
   const baseUrl = `https://${endpoint}`;
   if (!/^[^\s/]+:\d+$/.test(endpoint) || !URL.canParse(baseUrl)) {
     throw new ConfigError(`the endpoint "${endpoint}" is not valid: write it as host:port`);
   }
   // Pings reveal a connection that has broken silently, on which a watch would wait forever.
   const sessionManager = new Http2SessionManager(baseUrl, { pingIntervalMs: 10_000 }, tls);
-  const grpc = createGrpcTransport({ baseUrl, sessionManager, readMaxBytes: 64 << 20 });
+  const nameCluster: Interceptor = (next) => (request) => {
+    if (clusterId) request.header.set("quorate-cluster-id", clusterId.trim());
+    return next(request);
+  };
+  const grpc = createGrpcTransport({
+    baseUrl,
+    sessionManager,
+    interceptors: [nameCluster],
+    readMaxBytes: 64 << 20,
+  });
   return { sessionManager, grpc };
 }
 

@@ -3,7 +3,9 @@ package dev.quorate;
 import io.grpc.ChannelCredentials;
 import io.grpc.Grpc;
 import io.grpc.ManagedChannel;
+import io.grpc.Metadata;
 import io.grpc.TlsChannelCredentials;
+import io.grpc.stub.MetadataUtils;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
@@ -44,11 +46,18 @@ final class Channels {
     }
     final String read = readCertificates();
     ChannelCredentials credentials = credentials(config);
+    Metadata headers = new Metadata();
+    if (config.getClusterId() != null) {
+      headers.put(
+          Metadata.Key.of("quorate-cluster-id", Metadata.ASCII_STRING_MARSHALLER),
+          config.getClusterId());
+    }
     List<ManagedChannel> channels = new ArrayList<>();
     for (String endpoint : endpoints) {
       // Pings reveal a connection that has broken silently, on which a watch would wait forever.
       channels.add(
           Grpc.newChannelBuilder(endpoint, credentials)
+              .intercept(MetadataUtils.newAttachHeadersInterceptor(headers))
               .keepAliveTime(10, TimeUnit.SECONDS)
               .maxInboundMessageSize(64 << 20)
               .build());

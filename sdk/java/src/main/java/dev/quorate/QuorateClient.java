@@ -63,7 +63,11 @@ public final class QuorateClient implements AutoCloseable {
     return new QuorateClient(new Connection(channels.open(), channels::reopen), DEFAULT_TIMEOUT);
   }
 
-  /** Takes over a channel, such as one whose TLS key is in the Android keystore. */
+  /**
+   * Takes over a channel, such as one whose TLS key is in the Android keystore. To name the
+   * expected cluster, give the channel an interceptor that adds the metadata {@code
+   * quorate-cluster-id}.
+   */
   public static QuorateClient connect(ManagedChannel channel) {
     return new QuorateClient(
         new Connection(Collections.singletonList(channel), Collections::emptyList),

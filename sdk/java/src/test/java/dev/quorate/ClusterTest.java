@@ -156,6 +156,19 @@ class ClusterTest {
     assertThrows(IllegalArgumentException.class, () -> Vote.number("negative", -1));
   }
 
+  @Test
+  void callForAnotherClusterIsRefused() {
+    Config own = cluster.config("node1");
+    assertEquals(cluster.getClusterId(), own.getClusterId());
+    var other =
+        new Config(own.getEndpoint(), own.getCacert(), own.getCert(), own.getKey(), "0".repeat(64));
+    try (var client = connect(other)) {
+      assertRefused(
+          Reason.WRONG_CLUSTER, () -> client.vote(Vote.number("astray", 1), Wait.RECORDED));
+      assertRefused(Reason.WRONG_CLUSTER, () -> client.watch("astray").next());
+    }
+  }
+
   /** Runs last, because it gets node3 banned. */
   @Test
   @Order(Integer.MAX_VALUE)
