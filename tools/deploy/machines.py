@@ -24,7 +24,7 @@ for top in etc usr var lib; do
     mount -t overlay overlay -o lowerdir=/$top,upperdir=$PWD/layers/$top,workdir=$PWD/layers/$top.work /$top
 done
 mount -t tmpfs run /run
-rm -rf /etc/quorate /var/lib/quorate /var/lib/man-db/auto-update /etc/dpkg/dpkg.cfg.d/*
+rm -rf /etc/quorate /var/lib/quorate /var/lib/quorate-accounts /var/lib/man-db/auto-update /etc/dpkg/dpkg.cfg.d/*
 ip link set lo up
 echo booted
 read -r _"""
@@ -73,7 +73,7 @@ class Machine:
 
     def run(self, command: str) -> tuple[int, str]:
         process = self.spawn(command, subprocess.PIPE)
-        if command.startswith("systemctl enable"):
+        if command.startswith(("systemctl enable", "systemctl restart")):
             self.stack.callback(kill_group, process)
         said, _ = process.communicate(timeout=300)
         return process.returncode, said

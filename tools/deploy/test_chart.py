@@ -1,4 +1,4 @@
-"""Renders the Helm chart as docs/kubernetes.md says, and runs a node with the files of its pod.
+"""Renders the Helm chart as docs/kubernetes.md says, and runs the nodes with the files of its pod.
 
     test_chart.py QUORATE
 
@@ -13,7 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -25,6 +25,7 @@ from ports import free_port
 ROOT = Path(__file__).resolve().parents[2]
 QUORATE = Path(sys.argv[1]).resolve()
 HEALTH = free_port()
+ACCOUNTS = "Several accounts"
 MORE = {
     "policy": (ROOT / "crates/node/config/policy.toml").read_text(),
     "addressBook": '[payees]\nacme = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"\n',
@@ -36,8 +37,8 @@ def shell(command):
     return subprocess.check_output(["bash", "-ec", command], text=True, timeout=120)
 
 
-def from_page(start):
-    page = (ROOT / "docs/kubernetes.md").read_text().replace("\\\n", "")
+def from_page(start, section="Install"):
+    page = (ROOT / "docs/kubernetes.md").read_text().replace("\\\n", "").partition(f"## {section}\n")[2]
     return re.search(rf"^ *{start} (.*)", page, re.MULTILINE)[1]
 
 
@@ -64,21 +65,22 @@ def mount(objects, container):
         (mounts["config"] / name).write_text(text.replace('= "/', f'= "{Path.cwd()}/pod/'))
     for file in re.findall(r"--from-file=(\S+)", shell(f"echo {from_page('kubectl create secret')}")):
         shutil.copy(file, mounts["secret"])
-    shutil.rmtree("bob")
+    # The node must not find the workstation's files.
+    Path("bob").rename("workstation")
     return mounts
 
 
-def get(path):
-    connection = HTTPConnection("127.0.0.1", HEALTH, timeout=30)
+def get(path, health=HEALTH):
+    connection = HTTPConnection("127.0.0.1", health, timeout=30)
     connection.request("GET", path)
     answer = connection.getresponse()
     return answer.status, answer.read().decode()
 
 
 @contextmanager
-def running(config, is_as_wanted):
+def running(config, is_as_wanted, health=HEALTH, peers="peers"):
     # A log outside the volume stands in for the peers, who would remember the node's earlier start.
-    settings = [f"node.health_addr=127.0.0.1:{HEALTH}", "storage.coordinator=embedded", "storage.embedded_dir=peers"]
+    settings = [f"node.health_addr=127.0.0.1:{health}", "storage.coordinator=embedded", f"storage.embedded_dir={peers}"]
     command = [QUORATE, "run", "--config", config, "--listen-addr", "127.0.0.1:0", "--log-level", "off"]
     node, deadline, ready = subprocess.Popen(command + [f"--set={it}" for it in settings]), time.monotonic() + 120, ""
     try:
@@ -86,7 +88,7 @@ def running(config, is_as_wanted):
             assert time.monotonic() < deadline and node.poll() is None, ready
             time.sleep(0.1)
             with suppress(OSError):
-                _, ready = get("/ready")
+                _, ready = get("/ready", health)
         yield
     finally:
         node.kill()
@@ -146,6 +148,107 @@ def check_image() -> None:
         assert re.search(f"apt-get install .* {package}", last_stage), f"the image lacks {package}"
 
 
+def add_account() -> str:
+    """Follows the page's section on several accounts, and returns the arguments for `helm template`."""
+    Path("workstation").rename("bob")
+    shutil.copy("bob/config.toml", "stale.toml")
+    shell("quorate setup invite --account base --chain-id 8453 --rpc-url none")
+    shell(f"BASE_URL=http://127.0.0.1:{free_port()}; quorate setup join {from_page('quorate setup join', ACCOUNTS)}")
+    cluster_id = json.loads(shell("quorate setup finish bob.base.enrolment --json"))["cluster_id"]
+    shell(f"CLUSTER_ID={cluster_id}; quorate setup accept {from_page('quorate setup accept', ACCOUNTS)}")
+    added = from_page("helm upgrade quorate packaging/helm/quorate --reuse-values", ACCOUNTS)
+    return f"{from_page('helm install quorate')} {added}"
+
+
+def check_account_values(arguments: str) -> None:
+    def refusal(flags: str, given: str = arguments) -> str:
+        return shell(f"! helm template quorate {given} {flags} 2>&1")
+
+    assert "set accounts.base.setupConfig" in refusal("", from_page("helm install quorate"))
+    for flags, message in {
+        "--set-file setupConfig=stale.toml": "accounts.base is given, but accounts.all in setupConfig is []",
+        "--set-file setupConfig=bob/accounts/base/config.toml": "must be for the first account, ethereum",
+        "--set-file accounts.base.setupConfig=bob/config.toml": 'has accounts.name = "ethereum"',
+        "--set 'accounts.base.config.accounts.all={ethereum,base,btc}'": "pass the files of all accounts again",
+        "--set accounts.base.existingSecret=": "set accounts.base.existingSecret",
+        "--set accounts.base.existingSecret=quorate-bob": "give each account its own Secret",
+        "--set accounts.base.config.node.advertise_addr=bob.example.org:9000": "both advertise port 9000",
+        "--set accounts.base.polcy=text": "accounts.base.polcy is not a value of an account",
+    }.items():
+        said = refusal(flags)
+        assert message in said, said
+    print("the chart refuses accounts that do not match the configurations, or that share a Secret or a port")
+
+
+def mount_one_of_several(container, volumes, files) -> Path:
+    """Gives a container its own root, in which only the data volume is shared, and returns that root."""
+    root = Path(container["name"]).resolve()
+    for it in container["volumeMounts"]:
+        path, volume = Path(f"{root}{it['mountPath']}"), volumes.get(it["name"])
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if volume is None:
+            path.symlink_to(Path("volume").resolve())
+            continue
+        path.mkdir()
+        if "configMap" in volume:
+            for name, text in files[volume["configMap"]["name"]].items():
+                (path / name).write_text(text.replace('= "/', f'= "{root}/'))
+        sources = [{"name": volume["secret"]["secretName"]}] if "secret" in volume else []
+        for source in sources + [it["secret"] for it in volume.get("projected", {}).get("sources", [])]:
+            secret = files[source["name"]]
+            for item in source.get("items", [{"key": name, "path": name} for name in secret]):
+                (path / item["path"]).write_bytes(secret[item["key"]])
+                (path / item["path"]).chmod((volume.get("secret") or volume["projected"])["defaultMode"])
+    return root
+
+
+def check_accounts() -> None:
+    arguments = add_account()
+    check_account_values(arguments)
+    Path("more.json").write_text(json.dumps(MORE | {"accounts": {"base": {"addressBook": "[payees]\n"}}}))
+    shell(f"helm lint --strict --kube-version 1.30.0 {arguments}")
+    rendered = list(yaml.safe_load_all(shell(f"helm template quorate {arguments} -f more.json")))
+    objects = {it["kind"]: it for it in rendered}
+    files = {it["metadata"]["name"]: it["data"] for it in rendered if it["kind"] == "ConfigMap"}
+    for section in ("Install", ACCOUNTS):
+        name, words = shell(f"echo {from_page('kubectl create secret generic', section)}").split(" ", 1)
+        files[name] = {Path(it).name: Path(it).read_bytes() for it in re.findall(r"--from-file=(\S+)", words)}
+    shutil.rmtree("bob")
+    Path("volume").mkdir()
+
+    pod = objects["StatefulSet"]["spec"]["template"]["spec"]
+    ports = {port["name"]: port["containerPort"] for it in pod["containers"] for port in it["ports"]}
+    assert len(set(ports.values())) == 4, ports
+    targets = {it["port"]: ports[it["targetPort"]] for it in objects["Service"]["spec"]["ports"]}
+    volumes, configs, secrets = {it["name"]: it for it in pod["volumes"]}, [], []
+    for container, advertised in zip(pod["containers"], (9000, 9100), strict=True):
+        root = mount_one_of_several(container, volumes, files)
+        configs.append(Path(f"{root}{container['args'][-1]}"))
+        secrets.append({it.name: it.read_bytes() for it in (root / "etc/quorate/secret").iterdir()})
+        text = configs[-1].read_text()
+        assert f'listen_addr = "0.0.0.0:{targets[advertised]}"' in text and 'format = "json"' in text, text
+        for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
+            assert f'health_addr = "0.0.0.0:{ports[container[probe]["httpGet"]["port"]]}"' in text, text
+        assert ("3000000" in text) == ("policy.toml" in text) == (advertised == 9000), "these are not inherited"
+    shared = {name for name, _ in secrets[0].items() & secrets[1].items()}
+    assert shared == {"ca.crt", "bob.crt", "bob.key", "bob-clients-ca.crt", "bob-clients-ca.crl"}, shared
+
+    with ExitStack() as stack:
+        stack.enter_context(running(configs[0], lambda ready: "ids_unchecked" in ready, peers="peers-ethereum"))
+        stack.enter_context(running(configs[1], has_checked_ids, free_port(), "peers-base"))
+        deadline = time.monotonic() + 60
+        while not has_checked_ids(ready := get("/ready")[1]):
+            assert time.monotonic() < deadline, ready
+            time.sleep(0.1)
+    databases = {str(it.relative_to("volume")) for it in Path("volume").rglob("*.db")}
+    assert {"claims.db", "data/journal.db", "accounts/base/journal.db"} <= databases, databases
+    print("the nodes of two accounts share their claims and TLS files, and no signing key")
+
+
+def has_checked_ids(ready: str) -> bool:
+    return "not_in_service" not in ready and "ids_unchecked" not in ready
+
+
 def check():
     objects = render()
     check_values()
@@ -173,3 +276,4 @@ if __name__ == "__main__":
         os.environ.update(HOME=home, PATH=path)
         os.chdir(home)
         check()
+        check_accounts()

@@ -9,6 +9,8 @@ paths and addresses are replaced.
 A command begins with `NAME# ` for one trustee, or with `each# ` for the five founding trustees.
 What people do in between stands in comments: `<!-- alice sends FILE to each -->`, and
 `<!-- each funds WORDS -->` for the address that `setup accept` has printed after those words.
+
+As root, two more trustees then add a second account, by the steps of docs/accounts.md.
 """
 
 import json
@@ -27,6 +29,53 @@ from ports import free_port
 
 ROOT = Path(__file__).resolve().parents[2]
 FOUNDERS = ["alice", "bob", "carol", "dave", "erin"]
+# They have a small cluster of their own, because every node must restart when an account is added.
+WITH_ACCOUNTS = ["grace", "heidi"]
+TWO_ACCOUNTS = """
+```console
+grace,heidi# dpkg -i quorate_*.deb
+grace# quorate setup invite --cluster notary --trustees grace,heidi --threshold 2 --chain-id none
+```
+<!-- grace sends notary.invitation to heidi -->
+```console
+grace,heidi# quorate setup join notary.invitation --name $NAME --address $NAME.example.org:9000
+```
+<!-- heidi sends heidi.enrolment to grace -->
+```console
+grace# quorate setup finish grace.enrolment heidi.enrolment
+```
+<!-- grace sends notary.cluster to heidi -->
+```console
+grace,heidi# quorate setup accept notary.cluster --cluster-id $CLUSTER_ID
+grace,heidi# systemctl enable --now quorate
+grace,heidi# systemctl status quorate
+Status: "ready"
+grace# quorate setup invite --account deeds --first-account wills --chain-id none
+```
+<!-- grace sends notary.deeds.invitation to heidi -->
+```console
+grace,heidi# quorate setup join notary.deeds.invitation
+```
+<!-- heidi sends heidi.deeds.enrolment to grace -->
+```console
+grace# quorate setup finish *.deeds.enrolment
+```
+<!-- grace sends notary.deeds.cluster to heidi -->
+```console
+grace,heidi# quorate setup accept notary.deeds.cluster --cluster-id $CLUSTER_ID
+…systemctl enable --now quorate@deeds
+grace,heidi# systemctl restart quorate
+grace,heidi# systemctl enable --now quorate@deeds
+grace,heidi# systemctl status quorate
+Status: "ready"
+grace,heidi# systemctl status quorate@deeds
+Status: "ready"
+grace,heidi# quorate doctor
+0 bad, 0 with a warning, …
+grace# quorate doctor --config /etc/quorate/config.toml --all-accounts
+0 bad, …
+```
+"""
 PAYEE = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
 ONLY_LOOKS = re.compile(r"systemctl status|quorate (doctor|chain check|inbox|status|rules (diff|export))")
 difference = runpy.run_path(str(ROOT / "tools/session"))["difference"]
@@ -99,7 +148,7 @@ def check_restore(server):
     before = server.must(listing)
     server.must("grep '^policy = ' /etc/quorate/config.toml")
     server.must("quorate drain; flock -w 60 /var/lib/quorate/lock true")
-    server.must("rm -r /etc/quorate /var/lib/quorate .config /run/notify")
+    server.must("rm -r /etc/quorate /var/lib/quorate /var/lib/quorate-accounts .config")
     server.must("sed -i -E 's/^quorate:x:[0-9]+/quorate:x:4321/' /etc/passwd; dpkg -i quorate_*.deb")
     server.must("quorate restore first.age --identity backup.key")
     assert server.must(listing) == before
@@ -116,6 +165,28 @@ def check_installation(server):
     server.must(". /usr/share/bash-completion/completions/quorate; complete -p quorate")
     assert "was not restarted" in server.must("dpkg -i quorate_*.deb")
     server.must("dpkg --purge quorate; test ! -e /usr/bin/quorate; test -s /etc/quorate/$NAME-chain.key")
+
+
+def check_accounts(server):
+    """Checks a machine on which the nodes of two accounts run."""
+    assert server.must("stat -c '%U %a' /var/lib/quorate-accounts{,/deeds}") == "quorate 700\n" * 2
+    units = {}
+    for name, file in {"quorate": "quorate", "quorate@deeds": "quorate@"}.items():
+        units[name] = server.must(f"cat /lib/systemd/system/{file}.service").splitlines()
+        process = f"/proc/$(cat {name}.pid)"
+        assert server.must(f"awk '/^Uid:/ {{ print $2 }}' {process}/status") == server.must("id -u quorate")
+        # The stand-in for systemd has no sandbox, in which only the state directories would be writable.
+        (state,) = (it.partition("=")[2].split() for it in units[name] if it.startswith("StateDirectory="))
+        files = server.must(f"find {process}/fd -lname '/var/*' -printf '%l\\n' 2>/dev/null || true").split()
+        assert "/var/lib/quorate-accounts/claims.db" in files, files
+        assert {Path(it).parts[3] for it in files} == set(state), files
+    differing = {new.partition("=")[0]: new for old, new in zip(*units.values(), strict=True) if old != new}
+    assert differing.pop("EnvironmentFile").endswith("=-/etc/quorate/accounts/%i/environment")
+    assert set(differing) == {"Description", "Documentation", "AssertPathExists", "ExecStart", "StateDirectory"}
+    server.must("systemd-analyze verify --recursive-errors=no --man=no quorate@deeds.service")
+    assert "systemctl restart 'quorate@*'" in server.must("dpkg-query --control-show quorate postinst | sh -s configure")
+    assert "/var/lib/quorate-accounts were kept" in server.must("dpkg --purge quorate")
+    server.must("test -s /etc/quorate/accounts/deeds/$NAME-vote.key -a -s /var/lib/quorate-accounts/claims.db")
 
 
 def check_usb_override() -> None:
@@ -140,18 +211,21 @@ def main():
     with ExitStack() as stack:
         root = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp", ignore_cleanup_errors=True)))
         package = Path(subprocess.check_output([ROOT / "tools/deb", quorate, root, "-Znone"], text=True).strip())
-        servers = machines.start(["chain", *FOUNDERS, "frank"], root, stack, isolated)
+        servers = machines.start(["chain", *FOUNDERS, "frank", *WITH_ACCOUNTS], root, stack, isolated)
         for server in servers.values():
             (server.home / package.name).symlink_to(package)
         reader = Reader(servers, tools)
         try:
             reader.follow((ROOT / "docs/deploy.md").read_text())
+            if isolated:
+                reader.follow(TWO_ACCOUNTS)
         except AssertionError:
-            for log in root.glob("*/node.log"):
+            for log in root.glob("*/quorate*.log"):
                 print(log, *log.read_text().splitlines()[-10:], sep="\n")
             raise
         assert int(reader.rpc("eth_getBalance", PAYEE, "latest"), 16) == 3 * 10**15, "each payment arrives once"
         if isolated:
+            check_accounts(servers["heidi"])
             check_restore(servers["carol"])
             check_installation(servers["bob"])
     print(f"docs/deploy.md works, with a {'network namespace' if isolated else 'directory'} for each trustee")

@@ -25,6 +25,24 @@ config:
 policy: ""
 addressBook: ""
 
+# The accounts that were added with `quorate setup`, by name. The other values describe the first
+# account. Each account runs in a container of its own, in the same pod.
+accounts: {}
+#  base:
+#    # Required. Pass it with --set-file accounts.base.setupConfig=DIR/accounts/base/config.toml.
+#    setupConfig: ""
+#    # Required. A Secret with only this account's files. The TLS files come from the first Secret.
+#    existingSecret: ""
+#    # Only the sections `logging` and `mtls` are inherited from the first account's `config`.
+#    config: {}
+#    # These four are not inherited. The mounts refer to the pod's extraVolumes.
+#    policy: ""
+#    addressBook: ""
+#    env: []
+#    extraVolumeMounts: []
+#    # The default is the first account's resources.
+#    resources: {}
+
 service:
   # The other trustees must reach this Service by plain TCP, because the node terminates TLS itself.
   type: LoadBalancer

@@ -1,16 +1,20 @@
+{{- range $node := include "quorate.nodes" . | fromJsonArray }}
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  {{- include "quorate.metadata" . | nindent 2 }}
+  name: {{ .configMap | quote }}
+  {{- include "quorate.labels" $ | nindent 2 }}
 data:
   config.toml: |
-    {{- include "quorate.config" . | trim | nindent 4 }}
-  {{- with .Values.policy }}
+    {{- .text | trim | nindent 4 }}
+  {{- with .values.policy }}
   {{- with regexFind `(?m)^[ \t]*\w+_path *= *["'](\./)?[^/"'\n]+["']` . }}
-  {{- fail (print "the policy has " (trim .) ", which the pod cannot find: add the file to the Secret, and name it /etc/quorate/secret/FILE") }}
+  {{- fail (print (ternary "the " $node.prefix (empty $node.prefix)) "policy has " (trim .) ", which the pod cannot find: add the file to the Secret " $node.secret ", and name it /etc/quorate/secret/FILE") }}
   {{- end }}
   policy.toml: {{ toJson . }}
   {{- end }}
-  {{- with .Values.addressBook }}
+  {{- with .values.addressBook }}
   address-book.toml: {{ toJson . }}
   {{- end }}
+{{- end }}

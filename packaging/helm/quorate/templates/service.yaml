@@ -12,6 +12,8 @@ spec:
     {{- include "quorate.selector" . | nindent 4 }}
   # The health port has no authentication, so it is not part of this Service.
   ports:
-    - name: tls
-      port: {{ include "quorate.config" . | fromToml | dig "node" "advertise_addr" ":9000" | splitList ":" | last | int }}
-      targetPort: tls
+    {{- range include "quorate.nodes" . | fromJsonArray }}
+    - name: tls{{ .suffix }}
+      port: {{ .servicePort }}
+      targetPort: tls{{ .suffix }}
+    {{- end }}

@@ -1,3 +1,4 @@
+{{- $nodes := include "quorate.nodes" . | fromJsonArray -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -17,7 +18,9 @@ spec:
       labels:
         {{- include "quorate.selector" . | nindent 8 }}
       annotations:
-        checksum/config: {{ include "quorate.config" . | sha256sum | quote }}
+        {{- range $nodes }}
+        checksum/config{{ .suffix }}: {{ .text | sha256sum | quote }}
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -41,54 +44,73 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       containers:
-        - name: node
-          {{- with .Values.image }}
+        {{- /* All nodes are in one pod, because they share claims.db on the one volume. */}}
+        {{- range $nodes }}
+        - name: {{ .container }}
+          {{- with $.Values.image }}
           {{- if kindIs "float64" .tag }}{{ fail "image.tag must be a string: put it in quotes, or use --set-string" }}{{ end }}
           image: "{{ required "set image.repository" .repository }}{{ if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}"
           {{- end }}
           args: [run, --config, /etc/quorate/config/config.toml]
-          env: {{ toJson .Values.env }}
-          resources: {{ toJson .Values.resources }}
+          env: {{ toJson .values.env }}
+          resources: {{ toJson .values.resources }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
           ports:
-            - {name: tls, containerPort: 9000}
-            - {name: health, containerPort: 8080}
+            - {name: tls{{ .suffix }}, containerPort: {{ .tlsPort }}}
+            - {name: health{{ .suffix }}, containerPort: {{ .healthPort }}}
           # No probe asks /ready, which fails during a quarantine. A restart would begin the
           # quarantine again, and the other nodes need this one for PBFT meanwhile.
           startupProbe:
-            httpGet: {path: /health, port: health}
+            httpGet: {path: /health, port: health{{ .suffix }}}
             periodSeconds: 5
             failureThreshold: 360
           livenessProbe:
-            httpGet: {path: /health, port: health}
+            httpGet: {path: /health, port: health{{ .suffix }}}
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /health, port: health}
+            httpGet: {path: /health, port: health{{ .suffix }}}
             timeoutSeconds: 5
           volumeMounts:
             - {name: data, mountPath: /var/lib/quorate}
-            - {name: config, mountPath: /etc/quorate/config, readOnly: true}
-            - {name: secret, mountPath: /etc/quorate/secret, readOnly: true}
-            - {name: tmp, mountPath: /tmp}
-            {{- with .Values.extraVolumeMounts }}
+            - {name: config{{ .suffix }}, mountPath: /etc/quorate/config, readOnly: true}
+            - {name: secret{{ .suffix }}, mountPath: /etc/quorate/secret, readOnly: true}
+            - {name: tmp{{ .suffix }}, mountPath: /tmp}
+            {{- with .values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+        {{- end }}
       volumes:
-        - name: config
+        {{- range $nodes }}
+        - name: config{{ .suffix }}
           configMap:
-            name: {{ .Release.Name | quote }}
-        - name: secret
+            name: {{ .configMap | quote }}
+        - name: secret{{ .suffix }}
+          {{- if .sharedFiles }}
+          projected:
+            sources:
+              - secret:
+                  name: {{ .secret | quote }}
+              # Only the TLS files, so that this node cannot read the first account's signing keys.
+              - secret:
+                  name: {{ (first $nodes).secret | quote }}
+                  items:
+                    {{- range .sharedFiles }}
+                    - {key: {{ quote . }}, path: {{ quote . }}}
+                    {{- end }}
+          {{- else }}
           secret:
-            secretName: {{ required "set existingSecret" .Values.existingSecret | quote }}
+            secretName: {{ .secret | quote }}
+          {{- end }}
             # This is 0400. fsGroup adds the group's right to read.
             defaultMode: 256
-        - name: tmp
+        - name: tmp{{ .suffix }}
           emptyDir: {}
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
