@@ -26,7 +26,8 @@ pub(super) fn payee(number: u16) -> ChainAddress {
     address
 }
 
-/// A chain with the example's contract, on which a block is final two blocks later.
+/// A chain on which a block is final two blocks later. Its contract emits the example's event for
+/// every call and keeps the ether, so the event is the only one in a deposit's receipt.
 pub(super) fn source(arguments: &[&str]) -> Anvil {
     let arguments = arguments.iter().map(ToString::to_string).collect();
     let source = Anvil::start(&AnvilOptions {
@@ -35,10 +36,8 @@ pub(super) fn source(arguments: &[&str]) -> Anvil {
         chain_id: 900,
         arguments,
     });
-    let lines = include_str!("../../../../examples/bridge/vault.hex").lines();
-    let code: String = lines
-        .flat_map(|line| line.split('#').take(1).flat_map(str::split_whitespace))
-        .collect();
+    let code =
+        "345f526004357fe1fffcc4923d04b559f4d29a8bfc6cda04eb5b0d3c460751c2402c5c5cc9109c60205fa200";
     source.set_code(
         VAULT.parse().expect("an address"),
         &hex::decode(code).expect("code"),
@@ -78,7 +77,7 @@ pub(super) fn configure(dir: &Path, endpoints: [String; 2], policy: &str) {
 }
 
 #[test]
-fn the_example_pays_a_deposit_with_one_command() {
+fn the_example_pays_deposits_in_both_directions_and_no_top_up() {
     let home = Home::new();
     let mut example = home.command_of(concat!(
         env!("CARGO_MANIFEST_DIR"),
@@ -89,7 +88,7 @@ fn the_example_pays_a_deposit_with_one_command() {
         .output()
         .expect("Python");
     assert!(
-        String::from_utf8_lossy(&output.stdout).contains("The payee has 1.5 ether"),
+        String::from_utf8_lossy(&output.stdout).contains("The top-ups paid nothing"),
         "{output:?}"
     );
 }
