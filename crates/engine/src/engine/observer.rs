@@ -101,13 +101,15 @@ impl Engine {
     }
 
     /// Stops watching a collected ballot, unless its result still has to be checked. After a long
-    /// outage, a ballot is collected before the node's first look at the chain.
+    /// outage, a ballot can be collected before the node's first look at the chain, or before the
+    /// log has the node's report that the result was undone.
     pub(super) fn unwatch(&mut self, tx_id: &TxId) {
+        let has_result = self.state.observable(tx_id).is_some();
         if self.state.ballot(tx_id).is_none()
             && self
                 .locals
                 .get(tx_id)
-                .is_some_and(|it| it.is_idle() && (it.is_checked || !it.afterwards))
+                .is_some_and(|it| it.is_idle() && (it.is_checked || !has_result))
         {
             self.drop_local(tx_id);
         }
