@@ -38,6 +38,9 @@ pub(super) struct Counted {
     /// Whose votes are struck.
     pub(super) struck: BTreeSet<String>,
     pub(super) value: Option<Value>,
+    /// Whether an expired ballot with this id had a vote that was dated ahead. The log compares the
+    /// votes of an id with the next writer's clock, even if they belong to a new ballot by then.
+    follows_ahead: bool,
 }
 
 impl Counted {
@@ -71,7 +74,7 @@ impl Counted {
     /// Whether a vote was dated further ahead than the log accepts. If so, only the log's time
     /// shows from when the vote counts.
     pub(super) fn is_ahead(&self) -> bool {
-        self.votes.values().any(|vote| vote.ahead)
+        self.follows_ahead || self.votes.values().any(|vote| vote.ahead)
     }
 
     /// The time that ends it, once N − t + 1 members have voted.
@@ -90,6 +93,8 @@ pub(super) struct Ledger {
     pub(super) banned: BTreeSet<String>,
     /// Thousandths; a member that is not here has 1000.
     reputations: BTreeMap<String, u32>,
+    /// The ids whose last ballot expired with a vote that was dated ahead.
+    expired_ahead: BTreeSet<String>,
     /// The log has gaps, so nothing can be checked.
     broken: bool,
 }
@@ -121,6 +126,7 @@ impl Ledger {
                     Some(ballot) => ballot,
                     None => self.ballots.entry(tx_id.clone()).or_default(),
                 };
+                ballot.follows_ahead |= self.expired_ahead.remove(tx_id);
                 ballot.state = changed.to();
                 ballot.since_ms = event.time_ms;
                 let value = changed.value.as_ref();
@@ -166,7 +172,8 @@ impl Ledger {
                 }
             }
             Some(Event::Expired(_)) => {
-                self.ballots.remove(tx_id);
+                let ahead = self.ballots.remove(tx_id).filter(Counted::is_ahead);
+                self.expired_ahead.extend(ahead.map(|_| tx_id.clone()));
             }
             _ => {}
         }
