@@ -210,7 +210,7 @@ fn an_id_is_used_on_one_account(home: &Home) {
         ("INV-0101", "inv-101, which is OPEN"),
     ] {
         has(
-            &says(home, 0, &request(similar, "solana")),
+            &says(home, 0, &format!("{} --yes", request(similar, "solana"))),
             &[&format!("letter case from {of} on the account anvil")],
         );
     }
