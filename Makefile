@@ -15,7 +15,7 @@ SLOW := gossip_network:: two_hundred_members
 #: To try Quorate: build demo dev bridge sim cluster cluster-down help
 #: For every contributor: quick test verify fix
 #: For changes to the protocol: hunt soak fuzz limits mutants spec spec-full spec-mutants load-test
-#: For changes to payments: invoices spreadsheet libreoffice bridge-load
+#: For changes to payments: invoices spreadsheet libreoffice bridge-load solana-validator
 #: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate vectors descriptor
 #: For changes to pages, monitoring and packaging: browser trace scrape deploy-test
 #: For maintainers who make a release: nightly test-full upgrade-test deny sbom release
@@ -315,6 +315,12 @@ bench-chain: ## Measure payments a minute from one Ethereum account, in bundles 
 bench-bitcoin: ## Measure the size of 500 payments in bitcoin, and a node's memory while it scans full blocks
 	@tools/setup bitcoin
 	cargo test --workspace --locked --test cli -- --ignored --nocapture bitcoin::bench
+
+.PHONY: solana-validator
+solana-validator: ## Run Solana's tests on the `solana-test-validator` in PATH instead of LiteSVM
+	@tools/setup test
+	program=$$(command -v solana-test-validator) || { echo "Install solana-test-validator 4.2 or later." >&2; exit 1; }; \
+		SOLANA_TEST_VALIDATOR=$$program cargo test --workspace --locked --test cli -- --test-threads 1 on_solana multisig::solana::
 
 .PHONY: bench-chains
 bench-chains: ## Measure the payments a minute, the memory and the idle requests on Cosmos and Solana (10 minutes)

@@ -1,6 +1,7 @@
 // Adds what LiteSVM lacks: slots, blockhashes, finality and history. Every slot has a block, and the
 // chain never forks. A transaction waits for the next slot, so two rivals can both pass the preflight.
 import { createHash, randomBytes } from "node:crypto";
+import { FAUCET } from "./faucet.mjs";
 import { Journal } from "./journal.mjs";
 import { Runtime } from "./runtime.mjs";
 import { SYSTEM, parse, toBase58 } from "./transaction.mjs";
@@ -69,6 +70,7 @@ export class Chain {
       this.#times.push({ slot: 0, time: now() });
       this.#journal.append({ genesis: this.genesis, ...this.#times[0] });
     }
+    if (!this.account(FAUCET)) this.runtime.set(FAUCET, { lamports: `${2n ** 62n}`, owner: SYSTEM, executable: false, data: "" });
     this.advance(RECORDED + finality);
   }
 
@@ -76,8 +78,12 @@ export class Chain {
     return Math.max(0, this.slot - this.#finality);
   }
 
-  /** @param {number} slot */
-  blockhash(slot) {
+  /** @param {number} bytes */
+  rent(bytes) {
+    return this.runtime.rent(bytes);
+  }
+
+  blockhash(slot = this.slot) {
     return toBase58(createHash("sha256").update(`${this.genesis} ${slot}`).digest());
   }
 

@@ -1,9 +1,10 @@
 // The methods with which tests control the chain. The methods for tokens add slots until their
 // result is final. A restart resets the least price, the hold and the counts of requests.
+import { invalidParams } from "./errors.mjs";
 import { addressOf, integerOf } from "./params.mjs";
 
 /**
- * @param {import("./chain.mjs").Chain} chain
+ * @param {import("./chain.mjs").Chain | import("./validator.mjs").Validator} chain
  * @param {import("./faucet.mjs").Faucet} faucet
  * @param {Record<string, number>} requests
  * @returns {import("./methods.mjs").Methods}
@@ -30,6 +31,7 @@ export function controlsOf(chain, faucet, requests) {
 
     /** Adds slots at once, and returns the newest slot. */
     test_advance(slots) {
+      if (!("advance" in chain)) throw invalidParams("a validator makes its own slots");
       const count = Number(integerOf(slots, 1n << 32n));
       if (count) chain.advance(count);
       return chain.slot;

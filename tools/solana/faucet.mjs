@@ -1,20 +1,23 @@
 // Gives out SOL and tokens with real transactions. One key pays for them, and is every authority of
-// every mint. That key follows from the genesis hash, so it is not secret.
-import { createHash, createPrivateKey, createPublicKey, randomBytes, sign } from "node:crypto";
+// every mint. That key is fixed, so it is not secret.
+import { createPrivateKey, createPublicKey, randomBytes, sign } from "node:crypto";
 import { getCreateAccountWithSeedInstruction, getTransferSolInstruction } from "@solana-program/system";
 import * as token from "@solana-program/token";
 import * as kit from "@solana/kit";
 import { RpcError, describe, invalidParams } from "./errors.mjs";
 import { addressOf, integerOf } from "./params.mjs";
-import { SYSTEM, fromBase58, parse, toBase58 } from "./transaction.mjs";
+import { fromBase58, parse, toBase58 } from "./transaction.mjs";
 
-const TOKEN_2022 = kit.address("TokenzQdBNbLqP5VEhdkAS6EPFLC1PHnBqCXEpPxuEb");
+export const TOKEN_2022 = kit.address("TokenzQdBNbLqP5VEhdkAS6EPFLC1PHnBqCXEpPxuEb");
 const MEMO = kit.address("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr");
 /** @type {string[]} */
 export const TOKEN_PROGRAMS = [token.TOKEN_PROGRAM_ADDRESS, TOKEN_2022];
 
 /** The PKCS #8 encoding of an Ed25519 key begins with these bytes. */
 const PKCS8 = Buffer.from("302e020100300506032b657004220420", "hex");
+const KEY = createPrivateKey({ key: Buffer.concat([PKCS8, Buffer.alloc(32, "faucet")]), format: "der", type: "pkcs8" });
+/** A chain must give this address its SOL. */
+export const FAUCET = kit.address(toBase58(createPublicKey(KEY).export({ format: "der", type: "spki" }).subarray(-32)));
 
 /** @typedef {{basisPoints: number, maximum?: number | string}} TransferFee */
 /**
@@ -41,23 +44,17 @@ function extensionsOf({ transferFee, transferHook, scaledUiAmount, defaultFrozen
 
 export class Faucet {
   #chain;
-  #key;
-  #signer;
+  #signer = kit.createNoopSigner(FAUCET);
 
-  /** @param {import("./chain.mjs").Chain} chain */
+  /** @param {import("./chain.mjs").Chain | import("./validator.mjs").Validator} chain */
   constructor(chain) {
-    const seed = createHash("sha256").update(`${chain.genesis} faucet`).digest();
     this.#chain = chain;
-    this.#key = createPrivateKey({ key: Buffer.concat([PKCS8, seed]), format: "der", type: "pkcs8" });
-    const address = kit.address(toBase58(createPublicKey(this.#key).export({ format: "der", type: "spki" }).subarray(-32)));
-    this.#signer = kit.createNoopSigner(address);
-    if (!chain.account(address)) chain.runtime.set(address, { lamports: `${2n ** 62n}`, owner: SYSTEM, executable: false, data: "" });
   }
 
   /** The transfer lands in the next slot, like any other. @param {kit.Address} destination @param {bigint} amount */
-  airdrop(destination, amount) {
-    const transaction = parse(this.#signed([getTransferSolInstruction({ source: this.#signer, destination, amount })]));
-    this.#chain.send(transaction, true);
+  async airdrop(destination, amount) {
+    const transaction = parse(await this.#signed([getTransferSolInstruction({ source: this.#signer, destination, amount })]));
+    await this.#chain.send(transaction, true);
     return transaction.signatures[0];
   }
 
@@ -68,11 +65,11 @@ export class Faucet {
     const programAddress = options.token2022 || extensions.length ? TOKEN_2022 : token.TOKEN_PROGRAM_ADDRESS;
     // Extensions follow the padding and the account's type, and each has a header of four bytes.
     const space = extensions.length ? extensions.reduce((sum, it) => sum + 4 + it.bytes, 166) : 82;
-    const [seed, amount] = [randomBytes(16).toString("hex"), this.#chain.runtime.rent(space)];
+    const [seed, amount] = [randomBytes(16).toString("hex"), await this.#chain.rent(space)];
     const mint = await kit.createAddressWithSeed({ baseAddress: authority, seed, programAddress });
     const decimals = Number(integerOf(options.decimals ?? 6, 255n));
     const accounts = [{ address: mint, role: kit.AccountRole.WRITABLE }];
-    this.#finish([
+    await this.#finish([
       getCreateAccountWithSeedInstruction({ payer: this.#signer, newAccount: mint, base: authority, seed, amount, space, programAddress }),
       ...extensions.map((it) => ({ programAddress, accounts, data: Uint8Array.from(it.data) })),
       token.getInitializeMint2Instruction({ mint, decimals, mintAuthority: authority, freezeAuthority: authority }, { programAddress }),
@@ -82,47 +79,46 @@ export class Faucet {
 
   /** @param {kit.Address} mint @param {kit.Address} owner @param {bigint} amount */
   async mintTo(mint, owner, amount) {
-    const { account, program } = await this.#open(mint, owner);
-    this.#finish([token.getMintToInstruction({ mint, token: account, mintAuthority: this.#signer, amount }, program)]);
+    const { account, program, create } = await this.#find(mint, owner);
+    await this.#finish([create, token.getMintToInstruction({ mint, token: account, mintAuthority: this.#signer, amount }, program)]);
     return account;
   }
 
   /** @param {kit.Address} mint @param {kit.Address} owner @param {boolean} freezes */
   async setFrozen(mint, owner, freezes) {
-    const { account, program } = await this.#open(mint, owner);
-    const isFrozen = Buffer.from(this.#chain.account(account)?.data ?? "", "base64")[108] === 2;
+    const { account, program, create } = await this.#find(mint, owner);
+    if (!(await this.#chain.account(account))?.data) await this.#finish([create]);
+    const isFrozen = Buffer.from((await this.#chain.account(account))?.data ?? "", "base64")[108] === 2;
     const instruction = freezes ? token.getFreezeAccountInstruction : token.getThawAccountInstruction;
-    if (isFrozen !== freezes) this.#finish([instruction({ account, mint, owner: this.#signer }, program)]);
+    if (isFrozen !== freezes) await this.#finish([instruction({ account, mint, owner: this.#signer }, program)]);
     return account;
   }
 
-  /** Creates an owner's associated token account unless it exists. @param {kit.Address} mint @param {kit.Address} owner */
-  async #open(mint, owner) {
-    const found = this.#chain.account(mint)?.owner ?? "";
+  /** Finds an owner's associated token account, and the instruction that creates it if necessary. @param {kit.Address} mint @param {kit.Address} owner */
+  async #find(mint, owner) {
+    const found = (await this.#chain.account(mint))?.owner ?? "";
     if (!TOKEN_PROGRAMS.includes(found)) throw invalidParams(`${mint} is not a mint: create one with test_createMint`);
     const tokenProgram = kit.address(found);
     const [ata] = await token.findAssociatedTokenPda({ mint, owner, tokenProgram });
-    if (!this.#chain.account(ata)?.data) {
-      this.#finish([token.getCreateAssociatedTokenIdempotentInstruction({ payer: this.#signer, ata, owner, mint, tokenProgram })]);
-    }
-    return { account: ata, program: { programAddress: tokenProgram } };
+    const create = token.getCreateAssociatedTokenIdempotentInstruction({ payer: this.#signer, ata, owner, mint, tokenProgram });
+    return { account: ata, program: { programAddress: tokenProgram }, create };
   }
 
   /** @param {kit.Instruction[]} instructions */
-  #finish(instructions) {
-    const landed = this.#chain.finish(this.#signed(instructions));
+  async #finish(instructions) {
+    const landed = await this.#chain.finish(await this.#signed(instructions));
     if (!landed) throw new RpcError(-32603, "The faucet's transaction did not land.");
     if (landed.err) throw new RpcError(-32002, `The faucet's transaction failed: ${describe(landed.err)}`, { logs: landed.logs });
   }
 
   /** @param {kit.Instruction[]} instructions */
-  #signed(instructions) {
+  async #signed(instructions) {
     const { address } = this.#signer;
     // A random memo keeps two equal requests in one slot from being duplicates.
     const memo = { programAddress: MEMO, data: Buffer.from(randomBytes(8).toString("hex")) };
-    const lifetimeConstraint = { blockhash: kit.blockhash(this.#chain.blockhash(this.#chain.slot)), lastValidBlockHeight: 0n };
+    const lifetimeConstraint = { blockhash: kit.blockhash(await this.#chain.blockhash()), lastValidBlockHeight: 0n };
     const message = { version: /** @type {const} */ (0), feePayer: { address }, lifetimeConstraint, instructions: [...instructions, memo] };
     const bytes = Buffer.from(kit.compileTransaction(message).messageBytes);
-    return Buffer.concat([Buffer.from([1]), sign(null, bytes, this.#key), bytes]);
+    return Buffer.concat([Buffer.from([1]), sign(null, bytes, KEY), bytes]);
   }
 }

@@ -4,6 +4,9 @@
 //
 // The runtime and the token programs are real, and come from LiteSVM. The slots and the JSON-RPC
 // methods are our imitation of Agave. controls.mjs has the methods that tests use.
+//
+// If SOLANA_TEST_VALIDATOR names the program `solana-test-validator`, that validator is the chain
+// instead, and answers Solana's own methods.
 import { createServer } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { parseArgs } from "node:util";
@@ -13,6 +16,7 @@ import { RpcError, invalidParams } from "./errors.mjs";
 import { Faucet } from "./faucet.mjs";
 import { toJson } from "./journal.mjs";
 import { methodsOf } from "./methods.mjs";
+import { Validator } from "./validator.mjs";
 
 /** Agave's limit for a request. */
 const MOST_BYTES = 50 * 1024;
@@ -42,11 +46,12 @@ const server = createServer({ keepAliveTimeout: 120_000 });
 server.on("error", (error) => die(`cannot listen on port ${flags.port}: ${error.message}`));
 await new Promise((resolve) => server.listen(flags.port, "127.0.0.1", () => resolve(null)));
 
-const chain = new Chain(flags.home, flags.finality);
+const program = process.env.SOLANA_TEST_VALIDATOR;
+const chain = program ? new Validator(program, flags.home, flags.slotMs, die) : new Chain(flags.home, flags.finality);
 const faucet = new Faucet(chain);
 /** @type {Record<string, number>} */
 const requests = {};
-const methods = { ...methodsOf(chain, faucet), ...controlsOf(chain, faucet, requests) };
+const methods = { ...(chain instanceof Chain ? methodsOf(chain, faucet) : chain.methods(faucet)), ...controlsOf(chain, faucet, requests) };
 
 /** @param {RpcError} error @param {unknown} id */
 const failure = ({ code, message, data }, id = null) => ({ jsonrpc: "2.0", error: { code, message, data }, id });
@@ -56,6 +61,7 @@ async function answer(call) {
   const { jsonrpc, id = null, method, params } = call ?? {};
   try {
     if (jsonrpc !== "2.0" || typeof method !== "string") throw new RpcError(-32600, "Invalid request");
+    if (!Object.hasOwn(methods, method) && chain instanceof Validator) return await chain.forward(call);
     if (!Object.hasOwn(methods, method)) throw new RpcError(-32601, "Method not found");
     if (!Array.isArray(params ?? [])) throw invalidParams("`params` should be an array");
     if (!method.startsWith("test_")) requests[method] = (requests[method] ?? 0) + 1;
@@ -86,5 +92,5 @@ server.on("request", async (request, response) => {
   else if (body.length > MOST_BYTES) response.writeHead(413).end();
   else response.setHeader("content-type", "application/json; charset=utf-8").end(toJson(await answerAll(body)));
 });
-setInterval(() => chain.advance(1), flags.slotMs);
+if (chain instanceof Chain) setInterval(() => chain.advance(1), flags.slotMs);
 console.log(`listening on http://127.0.0.1:${/** @type {import("node:net").AddressInfo} */ (server.address()).port}`);
