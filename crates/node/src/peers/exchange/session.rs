@@ -260,7 +260,13 @@ async fn write(
                     return;
                 }
             }
-            () = waiting.closing.cancelled() => return,
+            () = waiting.closing.cancelled() => {
+                // Another thread may have queued the goodbye after the branch above was polled.
+                frames.extend(std::iter::from_fn(|| waiting.frames.try_recv().ok()));
+                if frames.is_empty() {
+                    return;
+                }
+            }
             () = outgoing.closed() => return,
         }
         tokio::select! {
@@ -317,7 +323,7 @@ mod tests {
         writer: tokio::task::JoinHandle<()>,
     }
 
-    fn bench() -> Bench {
+    fn sessions() -> (Arc<Sessions>, mpsc::Receiver<Message>) {
         let (mailbox, messages) = Mailbox::new();
         let sessions = Arc::new(Sessions::new(
             NodeId::new("node1").unwrap(),
@@ -333,6 +339,11 @@ mod tests {
             NonZeroU32::MIN,
             CancellationToken::new(),
         ));
+        (sessions, messages)
+    }
+
+    fn bench() -> Bench {
+        let (sessions, messages) = sessions();
         let (queue, waiting) = queue();
         let (outgoing, sent) = mpsc::channel(ENCODED);
         let writer = tokio::spawn(write(sessions, StreamId(1), waiting, outgoing));
@@ -393,6 +404,20 @@ mod tests {
         assert!(matches!(last.body, Some(frame::Body::Goodbye(_))));
         assert!(bench.sent.recv().await.is_none());
         bench.writer.await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_goodbye_that_is_queued_while_the_writer_polls_is_sent() {
+        let (sessions, _messages) = sessions();
+        for round in 0..20_000_u32 {
+            let (queue, waiting) = queue();
+            let (outgoing, mut sent) = mpsc::channel(ENCODED);
+            tokio::spawn(write(sessions.clone(), StreamId(1), waiting, outgoing));
+            // Varies the moment at which the stream is closed.
+            (0..round % 1000).for_each(|_| std::hint::spin_loop());
+            queue.close(Goodbye::default());
+            assert!(sent.recv().await.is_some(), "lost in round {round}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
