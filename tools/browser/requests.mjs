@@ -185,6 +185,34 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await inspect(page, "balances");
   });
 
+  await t.test("a batch is reviewed call by call, and a mistake in a call is named", async () => {
+    await follow("New request");
+    await follow("Call a contract, or upload a Transaction Builder file");
+    const form = page.locator("#call");
+    await form.getByLabel("Id", { exact: true }).fill("call-1");
+    await form.getByLabel(/^Contract/).fill("USDC");
+    await form.getByLabel(/^Function/).fill("approve(address,uint256)");
+    await form.getByLabel(/^Arguments/).fill(`${ACME},many`);
+    await press("Review");
+    await sees(".notice.bad", "many");
+    await inspect(page, "calls");
+
+    const call = (name, type, value) => ({
+      to: TOKEN,
+      value: "0",
+      contractMethod: { name, inputs: [{ name: "to", type: "address" }, { name: "what", type }] },
+      contractInputsValues: { to: ACME, what: value },
+    });
+    const transactions = [call("transfer", "uint256", "5000000"), call("label", "string", MARKUP), { to: ACME, value: "1000000000000000" }];
+    const buffer = Buffer.from(JSON.stringify({ chainId: "31337", transactions }));
+    await page.locator("#batch").getByLabel("Id", { exact: true }).fill("batch-1");
+    await page.getByLabel("Transaction Builder file").setInputFiles({ name: "batch.json", mimeType: "application/json", buffer });
+    await press("Request its calls");
+    await sees("main", /5 USDC to acme.*The requester claims.*label.*the account loses 0.001 ETH/);
+    assert.equal(await page.locator("img").count(), 0);
+    await inspect(page, "review-batch");
+  });
+
   await t.test("the inbox shows a direct ballot, and a change of rules in words", async () => {
     await follow("Inbox");
     await home.run(`vote direct-1 --call ${ACME} --amount 0.1ether --node node2`);

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
-use quorate_protocol::payment::{Token, Transfer};
+use quorate_protocol::payment::{Address, Token, Transfer};
 pub use quorate_protocol::settlement::ChainTransaction;
-use quorate_protocol::{Rules, Value};
+use quorate_protocol::{Rules, TxId, Value};
 
 /// A block.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,6 +141,35 @@ pub struct Inspection {
     pub decimals: Option<u32>,
     /// What the payment costs beside its amount and its fee, as a sentence.
     pub cost: String,
+}
+
+/// What a simulation of contract calls has shown.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Trial {
+    /// Why the calls would fail, or would pay nothing. No node votes for such a batch.
+    pub failure: Option<Doubt>,
+    /// What else a trustee should know.
+    pub warnings: Vec<Doubt>,
+    /// The gas that the calls take, unless they revert.
+    pub gas: Option<u64>,
+    /// The balances and allowances that change.
+    pub changes: Vec<Change>,
+    /// A sentence that says what was compared. It is empty if nothing was.
+    pub scope: String,
+}
+
+/// A balance or an allowance of the account before and after some calls. A larger amount than
+/// these fields hold is `u128::MAX`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// The asset.
+    pub token: Token,
+    /// Who may take the tokens, if this is an allowance.
+    pub spender: Option<Address>,
+    /// The amount before.
+    pub before: u128,
+    /// The amount after.
+    pub after: u128,
 }
 
 /// The wallet that pays for gas.
@@ -277,6 +306,30 @@ pub trait Chain: Send + Sync + 'static {
     /// [`ChainError::Unavailable`] when no endpoint simulates it.
     async fn simulate(&self, _value: &Value) -> Result<Option<Doubt>, ChainError> {
         Ok(None)
+    }
+
+    /// Simulates a contract call, or a batch with its `calls`. With `tokens`, it also compares the
+    /// account's balances of them, and of the contracts that are called.
+    ///
+    /// # Errors
+    /// [`ChainError::Unavailable`] when no endpoint simulates it.
+    async fn try_calls(
+        &self,
+        _value: &Value,
+        _calls: &[u8],
+        _tokens: Option<&[Address]>,
+    ) -> Result<Trial, ChainError> {
+        Err(ChainError::Settings(
+            "this chain has no contract calls".into(),
+        ))
+    }
+
+    /// Whether an earlier cluster that owned the account has used the payment marker of this id.
+    ///
+    /// # Errors
+    /// [`ChainError::Unavailable`].
+    async fn was_paid_earlier(&self, _marker: &TxId) -> Result<bool, ChainError> {
+        Ok(false)
     }
 
     /// Inspects each of these payments. The answer is empty if the chain has nothing to say.

@@ -1,5 +1,5 @@
 //! Describes the functions and events of contracts, so that a policy can set conditions on them
-//! without knowing a chain's types.
+//! and a review can show them, without knowing a chain's types.
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -8,8 +8,10 @@ use std::sync::Arc;
 use quorate_engine::policy::Word;
 use quorate_http::Endpoint;
 use quorate_protocol::payment::{Address, Denomination, PaymentFormat};
+use quorate_protocol::wire::CallsOrder;
+use quorate_protocol::{Rules, Value};
 
-use crate::api::ChainError;
+use crate::api::{ChainError, Doubt};
 use crate::source::DepositSource;
 
 /// A function or an event.
@@ -85,8 +87,39 @@ pub struct Watch {
     pub mints: bool,
 }
 
+/// Calls that were encoded from what a person has written.
+#[derive(Clone, Debug, Default)]
+pub struct Encoded {
+    /// The calls as a batch has them.
+    pub calls: Vec<u8>,
+    /// The value of the one call, if the order is not a batch.
+    pub single: Option<Value>,
+    /// The functions that the order names, as `Attachment.functions` has them.
+    pub functions: Vec<String>,
+    /// What is doubtful about the order.
+    pub warnings: Vec<Doubt>,
+}
+
 /// The notation of a chain's contracts. A `String` error is a human-readable reason.
 pub trait Contracts: Sync {
+    /// Encodes an order whose contracts are given as addresses.
+    ///
+    /// # Errors
+    /// A stable reason, and a text that names each call and argument that is wrong.
+    fn encode(&self, rules: &Rules, order: &CallsOrder) -> Result<Encoded, Doubt>;
+
+    /// The functions that every node knows, with the names of their parameters.
+    fn built_in(&self) -> &'static [&'static str];
+
+    /// The arguments as text, if `data` is exactly the encoding of a call of this function. `name`
+    /// writes an address.
+    fn arguments(
+        &self,
+        function: &Signature,
+        data: &[u8],
+        name: &dyn Fn(&Address) -> String,
+    ) -> Option<Vec<String>>;
+
     /// Parses a text such as `transfer(address to, uint256 amount)`.
     fn function(&self, text: &str) -> Result<Signature, String>;
 

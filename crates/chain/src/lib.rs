@@ -19,8 +19,8 @@ pub mod source;
 pub mod suite;
 
 pub use api::{
-    Block, BlockTransaction, Chain, ChainError, ChainTransaction, Cost, Doubt, Inspection,
-    Ownership, Report, Trouble, TroubleKind, Wallet,
+    Block, BlockTransaction, Chain, ChainError, ChainTransaction, Change, Cost, Doubt, Inspection,
+    Ownership, Report, Trial, Trouble, TroubleKind, Wallet,
 };
 pub use none::NoChain;
 pub use poller::Poller;

@@ -101,6 +101,7 @@ pub fn delivery(nonce: u64, payload: &[u8]) -> ChainAsk {
         call: payload.to_vec(),
         gas: 0,
         changes_owners: false,
+        is_batch: false,
     })
 }
 

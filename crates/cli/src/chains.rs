@@ -261,7 +261,7 @@ pub(crate) fn confirm_threshold(rules: &Rules, yes: bool, out: Out) -> Outcome {
 pub(crate) fn creation_step(rules: &Rules, config: &dyn Display) -> Option<String> {
     let command = match rules.exclusion() {
         Some(Exclusion::Marker) => "chain create",
-        None if rules.settlement().account().is_some() => "safe create",
+        None if rules.settlement().account().is_some() && !rules.chain().adopted => "safe create",
         _ => return None,
     };
     (rules.epoch() == 1).then(|| format!("quorate {command} --config {config}"))

@@ -10,6 +10,7 @@ use quorate_bitcoin_commands::{BitcoinTerms, Network};
 use quorate_chains::genesis::GenesisParams;
 use quorate_crypto::Ed25519Verifier;
 use quorate_engine::PROTOCOL_VERSION;
+use quorate_ethereum_commands::adopt::AdoptedSafe;
 use quorate_ethereum_commands::init::{network_name, target};
 use quorate_protocol::ids::check_cluster_name;
 use quorate_protocol::rules::{FIRST_PROTOCOL, LEAST_NAMED_PROTOCOL, Member, open_member};
@@ -132,6 +133,8 @@ pub(crate) struct Terms {
     /// Releases before protocol 9 refuse an invitation that has this field.
     #[serde(default, deserialize_with = "supported")]
     pub(crate) first_protocol: Option<u32>,
+    /// The existing Safe that the cluster adopts, if any.
+    pub(crate) safe: Option<AdoptedSafe>,
 }
 
 /// Refuses a version that this release cannot run, before the trustee has created any keys.
@@ -154,7 +157,15 @@ impl Terms {
     pub(crate) fn params(&self, of: &Invitation) -> GenesisParams {
         let defaults = GenesisParams::new(&of.cluster, self.threshold);
         let chain = match (of.chain_id, &of.bitcoin, &of.network) {
-            (Some(chain_id), ..) => target(chain_id, self.call_gas.unwrap_or_default()),
+            (Some(chain_id), ..) => {
+                let mut chain = target(chain_id, self.call_gas.unwrap_or_default());
+                if let Some(safe) = &self.safe {
+                    // The owners' transaction and the trustees' acceptance take one nonce each.
+                    (chain.adopted, chain.first_nonce) = (true, u64::from(safe.nonce) + 2);
+                    chain.account = safe.address.to_lowercase();
+                }
+                chain
+            }
             (None, Some(bitcoin), _) => bitcoin.target(),
             (None, None, Some(network)) => network.target(),
             (None, None, None) => ChainTarget {
@@ -255,6 +266,10 @@ impl Invitation {
             (None, Some(bitcoin), _) => format!("pays on {bitcoin}"),
             (None, None, Some(network)) => format!("pays on {network}"),
             (None, None, None) => "issues decision certificates and pays on no chain".into(),
+        };
+        let pays = match self.terms.as_ref().and_then(|it| it.safe.as_ref()) {
+            Some(safe) => format!("{pays}, from the existing Safe {}", safe.address),
+            None => pays,
         };
         let pays = match &self.account {
             Some(AccountNames { name, first }) => {

@@ -12,7 +12,9 @@ use std::path::Path;
 use std::process::Stdio;
 
 use crate::common::chain::Chain;
+use crate::common::trustee::CONFIG;
 use crate::common::{Dev, Home, Running, until, until_streams};
+use crate::ethereum::team::Team;
 use quorate_testkit::servers::Postgres;
 use serde_json::Value;
 
@@ -396,6 +398,7 @@ fn with_ethereum(seen: &mut Seen) {
         ],
     );
     with_requests(home, seen, payee);
+    with_an_existing_safe(&dev, seen);
     // What is on the chain already cannot be given up.
     Chain::of(&dev).stand_still();
     let pay = [
@@ -515,6 +518,44 @@ fn with_rules_and_pages(seen: &mut Seen) {
 }
 
 /// A command that is not run here could change its fields unseen.
+fn with_an_existing_safe(dev: &Dev, seen: &mut Seen) {
+    let url = dev.ready()["chain"]["rpc_url"]
+        .as_str()
+        .expect("a URL")
+        .to_owned();
+    let mut team = Team::with_safe(url, 31337, &["1.4.1"]);
+    team.set_up(drop);
+    let mut last = &team.trustees[0];
+    for it in &team.trustees {
+        if it.name != last.name {
+            last.send("signed.json", it);
+        }
+        let args = [
+            "--config",
+            CONFIG,
+            "--file",
+            "signed.json",
+            "--output",
+            "out.json",
+            "--from-block",
+            "1",
+            "--remove-modules-and-guards",
+            "--yes",
+        ];
+        seen.run(&it.home, "safe adopt", &args);
+        last = it;
+    }
+    let file = serde_json::from_str(&last.read("out.json")).expect("JSON");
+    team.execute(&file).expect("the handover");
+    let token = team.token.to_string();
+    let warned = last.try_run(&format!(
+        "safe leave --config {CONFIG} --owners {token} --threshold 1 --file left.json"
+    ));
+    assert!(warned.stderr.contains("is a contract"), "{}", warned.stderr);
+    let args = ["--config", CONFIG, "--owners", &token, "-t", "1", "--yes"];
+    seen.run(&last.home, "safe leave", &args);
+}
+
 fn none_is_missing(home: &Home, seen: &Seen) {
     let surface = home.run(&["surface"]).expect(0).json();
     let commands = surface["commands"].as_array().expect("commands");

@@ -49,6 +49,7 @@ fn approvals_are_those_that_the_safe_took() {
             account,
             call_gas: payment["call_gas"].as_u64().unwrap(),
             template: None,
+            adopted_at: None,
         };
         let again = text(&payment["again"]);
         let call = Call {
@@ -59,11 +60,14 @@ fn approvals_are_those_that_the_safe_took() {
         };
         let tx_id = TxId::new(text(&payment["tx_id"])).unwrap();
         let value = Value::data(&call.to_value()).unwrap();
-        let message = safe.message(&safe.payment(&Reservation {
-            account: account.to_lower(),
-            nonce: payment["nonce"].as_u64().unwrap(),
-            payload: safe.payload(&tx_id, &value).unwrap(),
-        }));
+        let message = safe.message(&safe.payment(
+            &Reservation {
+                account: account.to_lower(),
+                nonce: payment["nonce"].as_u64().unwrap(),
+                payload: safe.payload(&tx_id, &value).unwrap(),
+            },
+            &[],
+        ));
         assert_eq!(keccak(&[&message]).to_vec(), bytes(&payment["hash"]));
         let mut signers = 0;
         for approval in bytes(&payment["approvals"]).chunks(65) {

@@ -28,7 +28,7 @@ fn mine(world: &mut ByHand) {
 /// Whoever has t approvals of the payment sends it.
 fn pay_by_hand(world: &mut ByHand, id: &TxId) {
     let reservation = world.log().ballot(id).unwrap().reservation.clone().unwrap();
-    world.owners_send(|safe| safe.payment(&reservation));
+    world.owners_send(|safe| safe.payment(&reservation, &[]));
 }
 
 fn payment() -> Value {

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod approvals;
+mod batches;
 mod chain;
 mod crash;
 mod decide;

@@ -94,7 +94,10 @@ fn the_balance_goes_to_submitted_payments_first_and_then_to_each_request_that_fi
     );
     let covered = |next_nonce, balance: Option<Result<u128, String>>| {
         let balances = balance.map(|it| (None, it)).into_iter().collect();
-        let funding = engine.claims(next_nonce).unwrap().allot(&balances);
+        let funding = engine
+            .claims(next_nonce)
+            .unwrap()
+            .allot(&balances, &Default::default());
         all.map(|(id, _)| matches!(funding[&tx(id)], Funding::Covered { .. }))
     };
     assert_eq!(covered(0, Some(Ok(10))), [false, true, false, true]);
@@ -112,7 +115,7 @@ fn a_request_expires_while_it_waits_for_money_and_is_not_paid_afterwards() {
     say_until(&mut world, &BY_THREE, "rent", &wei(5), expires_ms);
     let claims = world.engine(0).claims(0).unwrap();
     let report_balance = |world: &mut ByHand, balance| {
-        let funding = claims.allot(&[(None, Ok(balance))].into());
+        let funding = claims.allot(&[(None, Ok(balance))].into(), &Default::default());
         (0..4).for_each(|i| world.feed(i, Event::Funding(funding.clone())));
         world.run(90_000);
     };

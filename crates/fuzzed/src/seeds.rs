@@ -97,6 +97,7 @@ impl Material {
         wire::DecisionProof {
             votes: self.votes.clone(),
             decisions: self.decisions.clone(),
+            calls: Vec::new(),
         }
     }
 
@@ -267,6 +268,7 @@ impl Material {
         let justification = wire::DecisionProof {
             votes: cluster.of_threshold(|c, i| c.vote(i, &tx_id, value.clone(), NOW)),
             decisions: cluster.of_threshold(|c, i| c.decision(i, &tx_id, &value, None)),
+            calls: Vec::new(),
         };
         let mut chain = self.chain();
         let one = chain.encode_to_vec();

@@ -46,7 +46,7 @@ const MAX_BODY_LEN: usize = 64 * 1024;
 
 /// The paths that take long lists or a spreadsheet. Their bodies are read only after the caller
 /// is authenticated, so that strangers cannot fill the gateway's memory.
-const BULK_PATHS: [&str; 7] = [
+const BULK_PATHS: [&str; 8] = [
     "/v1/requests",
     "/v1/requests/review",
     "/v1/requests/answers",
@@ -54,6 +54,7 @@ const BULK_PATHS: [&str; 7] = [
     "/review",
     "/confirm",
     "/upload",
+    "/calls",
 ];
 
 /// The most bytes in a body for those paths. The form that confirms 20,000 payments fits.

@@ -8,10 +8,14 @@ use quorate_protocol::wire::{ItemError, Payment, Warning};
 use crate::{id, listed};
 
 /// The reasons that could change a decision, in the order in which a review shows them.
-const DECISIVE: [&str; 26] = [
+const DECISIVE: [&str; 32] = [
     "OTHER_ACCOUNT",
     "REPLACEMENT",
     "ACCOUNT_BLOCKED",
+    "ANSWERS_FALSE",
+    "FALSE_FUNCTION",
+    "BATCH_HELD",
+    "PAID_BY_EARLIER_CLUSTER",
     "UNPAYABLE_PAYEE",
     "UNPAYABLE_TOKEN",
     "WRONG_DECIMALS",
@@ -24,6 +28,8 @@ const DECISIVE: [&str; 26] = [
     "HIDDEN_CELLS",
     "UNREAD_PAYMENT",
     "NUMBER_FORMAT",
+    "DATA_OVERRIDES",
+    "FILE_WITHOUT_CHAIN",
     "LOOKALIKE_PAYEE",
     "FORMER_ADDRESS",
     "APPROVAL_REVOKED",

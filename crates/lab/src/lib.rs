@@ -43,7 +43,7 @@ impl Command {
     /// Runs the command.
     pub async fn run(self, out: Out) -> Outcome {
         match self {
-            Self::Demo(args) => commands::demo::run(args, out).await,
+            Self::Demo(args) => Box::pin(commands::demo::run(args, out)).await,
             Self::Dev(args) => dev::run(args, out).await,
             Self::Pbft(args) => pbft::run(args, out).await,
             Self::Sim(args) => sim::run(args, out).await,

@@ -207,6 +207,7 @@ async fn send_past(ledger: &Ledger, nonce: u64) {
         call: b"mine".to_vec(),
         gas: 0,
         changes_owners: false,
+        is_batch: false,
     };
     assert_eq!(
         ledger.ask(ChainAsk::Deliver(delivery)).await,

@@ -9,6 +9,7 @@ use litemap::LiteMap;
 use crate::choice::{Choice, Value};
 use crate::ids::{NodeId, TxId};
 use crate::rules::Rules;
+use crate::rules::batches::calls_of;
 use crate::rules::settlement::{Approved, Delivery};
 use crate::statement::{AbortBody, DecisionBody, ObservationBody, OperatorActBody, Vote};
 use crate::wire::{
@@ -82,6 +83,8 @@ pub struct Ballot {
     pub value: Option<Value>,
     /// If the ballot is a try of a request, the only value that it accepts.
     pub requested: Option<Value>,
+    /// What came with that request.
+    pub attachment: Option<Arc<wire::Attachment>>,
     /// The reservation in force, from SUBMITTED on.
     pub reservation: Option<wire::Reservation>,
     /// t votes and t decisions, once they are in the log.
@@ -162,6 +165,11 @@ pub fn is_aborted(state: BallotState) -> bool {
 }
 
 impl Ballot {
+    /// The calls of the batch that this ballot decides. They are empty for any other value.
+    pub fn calls(&self) -> &[u8] {
+        calls_of(self.attachment.as_deref())
+    }
+
     /// Whether votes can still change the state, which is the case in COLLECTING and
     /// THRESHOLD_REACHED.
     pub fn is_open(&self) -> bool {
@@ -393,7 +401,7 @@ impl Ballot {
     pub fn delivery(&self) -> Option<Delivery> {
         let approved = match self.given_up {
             true => Approved::Cancellation(&self.cancellation),
-            false => Approved::Payment(&self.certificate.as_ref()?.decisions),
+            false => Approved::Payment(self.certificate.as_ref()?),
         };
         let (rules, reservation) = (&self.rules, self.reservation.as_ref()?);
         rules.settlement().delivery(rules, reservation, approved)

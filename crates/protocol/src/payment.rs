@@ -140,9 +140,34 @@ pub struct Action {
     pub call: Option<ContractCall>,
     /// The earlier transaction whose payment marker it uses instead of its own.
     pub again: Option<TxId>,
+    /// The batch, if the value is one. Its kind is then [`Kind::Call`], and it pays nothing itself.
+    pub batch: Option<Box<Batch>>,
+}
+
+/// Several calls that are made together.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Batch {
+    /// The hash by which the value names the calls.
+    pub hash: [u8; 32],
+    /// The gas that the calls get together.
+    pub gas: u64,
+    /// What each call does. It is empty if the calls are not known, and no policy allows that.
+    pub calls: Vec<Action>,
 }
 
 impl Action {
+    /// The calls of a batch, or else the action itself.
+    pub fn parts(&self) -> &[Self] {
+        self.batch
+            .as_ref()
+            .map_or(std::slice::from_ref(self), |it| &it.calls)
+    }
+
+    /// The payments, if the action does nothing else. Any other call could also bring money in.
+    pub fn transfers(&self) -> Option<Vec<Transfer>> {
+        self.parts().iter().map(Self::transfer).collect()
+    }
+
     /// An action that pays nothing.
     pub fn plain(kind: Kind) -> Self {
         Self {
@@ -153,6 +178,7 @@ impl Action {
             memo: String::new(),
             call: None,
             again: None,
+            batch: None,
         }
     }
 
@@ -212,4 +238,9 @@ pub trait PaymentFormat: fmt::Debug + Send + Sync {
 
     /// What a value does, or `None` if it neither pays nor calls anything.
     fn decode(&self, value: &Value) -> Option<Action>;
+
+    /// What each call of a batch does. The list is empty if the bytes are not valid calls.
+    fn decode_calls(&self, _calls: &[u8]) -> Vec<Action> {
+        Vec::new()
+    }
 }

@@ -7,7 +7,7 @@
 //! | proof | under the last rules of its chain |
 //! |---|---|
 //! | rules chain | the genesis' digest is the cluster id; every later document was decided by the epoch before as `rules:<epoch>:<try>`, and on Ethereum seen confirmed by t |
-//! | certificate | t votes for one value, t decisions for that value and one reservation |
+//! | certificate | t votes for one value, t decisions for that value and one reservation, and the calls of a batch |
 //! | abort proof | t abort statements for one transaction |
 //! | evidence | what [`convict`] accepts |
 //! | accusation proof | t members accuse one other member |
@@ -319,7 +319,7 @@ pub fn verify_decision_proof(
             ));
         }
     }
-    check_reservation(decided, rules)?;
+    check_reservation(decided, &proof.calls, rules)?;
     Ok(Decided {
         tx_id: decided.tx_id.clone(),
         value: decided.value.clone(),
@@ -328,7 +328,11 @@ pub fn verify_decision_proof(
     })
 }
 
-fn check_reservation(decided: &DecisionBody, rules: &Rules) -> Result<(), ProofError> {
+fn check_reservation(
+    decided: &DecisionBody,
+    calls: &[u8],
+    rules: &Rules,
+) -> Result<(), ProofError> {
     let DecisionBody {
         tx_id,
         value,
@@ -336,6 +340,9 @@ fn check_reservation(decided: &DecisionBody, rules: &Rules) -> Result<(), ProofE
     } = decided;
     if tx_id.is_rules() {
         let next = rules.epoch() + 1;
+        if !calls.is_empty() {
+            return incomplete("a change of rules cannot have the calls of a batch");
+        }
         if tx_id.rules_change().is_none_or(|(epoch, _)| epoch != next) {
             return incomplete(format!(
                 "{tx_id} cannot be decided in epoch {}: a change of rules must be named \
@@ -360,7 +367,10 @@ fn check_reservation(decided: &DecisionBody, rules: &Rules) -> Result<(), ProofE
     if reservation.nonce < rules.chain().first_nonce {
         return incomplete("the reservation's nonce is below the first nonce in the rules");
     }
-    if reservation.payload != rules.payload(tx_id, value) {
+    rules
+        .check_calls(value, calls)
+        .or_else(|why| incomplete(why.0))?;
+    if reservation.payload != rules.payload_with(tx_id, value, calls) {
         return incomplete("the reservation's payload is not what the rules give for the value");
     }
     Ok(())

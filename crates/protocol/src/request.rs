@@ -1,12 +1,14 @@
 //! A [`Request`] asks the trustees to approve a value at their own pace. [`Requested`] holds
 //! everything that the replicated log says about the requests for one transaction id.
 
+use std::sync::Arc;
+
 use litemap::LiteMap;
 
 use crate::choice::Value;
 use crate::ids::{NodeId, TxId};
 use crate::rules::settlement::UnusableValue;
-use crate::wire::RequestAct;
+use crate::wire::{Attachment, RequestAct};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
@@ -21,6 +23,12 @@ pub const MAX_OPEN_REQUESTS: usize = 20_000;
 
 /// The most open requests of one member for one transaction id.
 pub const MAX_COMPETING: usize = 8;
+
+/// The most bytes that are attached to the open requests of one member.
+pub const MAX_ATTACHED_LEN: usize = 4 << 20;
+
+/// The most characters of all functions that one request claims to call.
+pub const MAX_FUNCTIONS_LEN: usize = 8 << 10;
 
 /// A trustee's latest answer to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +49,8 @@ pub struct Request {
     pub digest: [u8; 32],
     /// The requested value.
     pub value: Value,
+    /// What came with the request.
+    pub attachment: Option<Arc<Attachment>>,
     /// The requester's description.
     pub memo: String,
     /// The member that made the request.
@@ -125,6 +135,24 @@ pub enum RequestError {
          that supports it: `quorate info` says which trustees have not"
     )]
     NotUpgraded,
+    /// The cluster does not use protocol 9 yet.
+    #[error(
+        "batches of calls need protocol version 9, which starts when every trustee has started a \
+         node that supports it: `quorate info` says which trustees have not"
+    )]
+    NoBatches,
+    /// The claimed functions are too long, or are not plain text.
+    #[error(
+        "the functions of a request may have {MAX_FUNCTIONS_LEN} printable ASCII characters in \
+         all, and no spaces"
+    )]
+    Functions,
+    /// The member's open requests have too many attached bytes.
+    #[error(
+        "the calls of this trustee's open requests may take 4 MiB in all: wait until some are \
+         paid or have expired"
+    )]
+    TooManyCalls,
     /// The chain cannot use the value.
     #[error(transparent)]
     Value(#[from] UnusableValue),
@@ -161,12 +189,13 @@ impl RequestError {
     /// A stable, upper-case reason for machines.
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::NotUpgraded => "UPGRADE_PENDING",
+            Self::NotUpgraded | Self::NoBatches => "UPGRADE_PENDING",
+            Self::Functions => "BAD_FUNCTION",
             Self::Value(_) => "NO_PAYLOAD",
             Self::TooLarge => "CALL_TOO_LARGE",
             Self::Expiry => "BAD_EXPIRY",
             Self::IdUsed(_) => "ID_USED",
-            Self::TooMany => "TOO_MANY_REQUESTS",
+            Self::TooMany | Self::TooManyCalls => "TOO_MANY_REQUESTS",
             Self::Unknown(_) => "UNKNOWN_REQUEST",
             Self::OtherApproval(_) => "OTHER_APPROVAL",
             Self::Banned(_) => "BANNED",

@@ -4,6 +4,7 @@
 //! [`crate::proof::verify_rules`] verifies the later epochs.
 
 pub mod attempt;
+pub mod batches;
 mod change;
 mod file;
 pub mod multisig;
@@ -306,7 +307,9 @@ impl Rules {
             next.check_succession(old)?;
         }
         let moves = (&old.chain_id, &old.cosmos) != (&new.chain_id, &new.cosmos)
-            || old.account != new.account && !follows_members;
+            || old.account != new.account && !follows_members
+            || old.adopted != new.adopted
+            || old.adopted && old.first_nonce != new.first_nonce;
         if old.kind != new.kind || moves && self.settlement.has_owners() {
             return wrong("chain", "the chain and the paying account must not change");
         }

@@ -176,6 +176,11 @@ pub trait Body: Sized {
     fn approves(&self, _rules: &Rules) -> Result<Option<Vec<u8>>, StatementError> {
         Ok(None)
     }
+
+    /// Whether it is about a batch of calls, which nodes before protocol 9 verify differently.
+    fn is_about_batch(&self, _rules: &Rules) -> bool {
+        false
+    }
 }
 
 /// A statement that was opened: well-formed, by a member, and verified.

@@ -53,6 +53,7 @@ fn the_account_and_what_it_is_told_are_as_the_safe_has_them() {
             account,
             call_gas: payment["call_gas"].as_u64().unwrap(),
             template: None,
+            adopted_at: None,
         };
         let again = payment["again"].as_str().unwrap();
         let call = Call {
@@ -70,7 +71,7 @@ fn the_account_and_what_it_is_told_are_as_the_safe_has_them() {
                 .payload(&tx(payment["tx_id"].as_str().unwrap()), &value)
                 .unwrap(),
         };
-        let pays = safe.payment(&reservation);
+        let pays = safe.payment(&reservation, &[]);
         assert_eq!(pays.gas, payment["safe_tx_gas"].as_u64().unwrap());
         assert_eq!(safe.hash(&pays).to_vec(), bytes(&payment["hash"]));
         let approvals = bytes(&payment["approvals"]);
@@ -81,6 +82,7 @@ fn the_account_and_what_it_is_told_are_as_the_safe_has_them() {
         account,
         call_gas: 100_000,
         template: None,
+        adopted_at: None,
     };
     let cancels = safe.cancellation(5);
     assert_eq!(
@@ -196,6 +198,7 @@ fn certificate(cluster: &Cluster, value: &Value) -> wire::DecisionProof {
     wire::DecisionProof {
         votes: cluster.of_threshold(|c, i| c.vote(i, &tx_id, value.clone(), NOW)),
         decisions: cluster.of_threshold(|c, i| c.decision(i, &tx_id, value, Some(&reservation))),
+        calls: Vec::new(),
     }
 }
 

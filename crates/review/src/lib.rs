@@ -19,3 +19,6 @@ pub use session::{
     Answered, Interrupted, Pick, Session, Skipped, exact, is_open, is_paid, is_unconfirmed,
     transaction_hash,
 };
+
+/// The largest Transaction Builder file that a node reads. A much larger one would not reach it.
+pub const MAX_BATCH_FILE_LEN: usize = 1 << 20;

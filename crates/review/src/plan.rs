@@ -205,7 +205,13 @@ fn obstacle(act: RequestAct, is_file: bool, review: &ItemReview) -> Option<ItemE
         )));
     }
     if !review.others.is_empty() {
-        let line = |it: &Payment| format!("\n    requested: {}", it.description);
+        let line = |it: &Payment| {
+            format!(
+                "\n    requested: {}{}",
+                it.description,
+                first_difference(own, it)
+            )
+        };
         let (own, others) = (
             &own.description,
             review.others.iter().map(line).collect::<String>(),
@@ -217,6 +223,31 @@ fn obstacle(act: RequestAct, is_file: bool, review: &ItemReview) -> Option<ItemE
     }
     Some(match own.request {
         Some(_) => refusal("ENDED", format!("the request has ended as {}", own.status)),
-        None => refusal("NOT_REQUESTED", "this value has no open request"),
+        None => refusal(
+            "NOT_REQUESTED",
+            "this id has no open request: check its spelling in `quorate inbox`",
+        ),
     })
+}
+
+/// Names the first call in which a requested batch differs from the expected one.
+fn first_difference(expected: &Payment, requested: &Payment) -> String {
+    if expected.gas == 0 || requested.gas == 0 {
+        return String::new();
+    }
+    let call = |of: &Payment, at: usize| match of.calls.get(at) {
+        Some(it) if it.claim.is_empty() => it.description.clone(),
+        Some(it) => format!("{} (unverified: {})", it.description, it.claim),
+        None => "no such call".to_owned(),
+    };
+    let mut places = 0..expected.calls.len().max(requested.calls.len());
+    match places.find(|at| call(expected, *at) != call(requested, *at)) {
+        Some(at) => format!(
+            "\n    call {} differs\n      expected:  {}\n      requested: {}",
+            at + 1,
+            call(expected, at),
+            call(requested, at)
+        ),
+        None => "\n    its gas or its payment marker differs, so review it by its id".to_owned(),
+    }
 }

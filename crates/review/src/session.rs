@@ -4,9 +4,9 @@ use quorate_client::{Client, Error};
 use quorate_invoice::warning::item_error;
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{
-    AnswerRequestsRequest, AnswerResult, ApproveUnlessDeclinedRequest, CreateRequestsRequest,
-    CreateRequestsResponse, ItemError, Payment, RequestAct, RequestItem, RequestName,
-    ReviewRequest, ReviewResponse, Submission,
+    AnswerRequestsRequest, AnswerResult, ApproveUnlessDeclinedRequest, AttachedValue,
+    CreateRequestsRequest, CreateRequestsResponse, ItemError, Payment, RequestAct, RequestItem,
+    RequestName, ReviewRequest, ReviewResponse, Submission,
 };
 use tonic::{Code, Status};
 
@@ -44,9 +44,15 @@ pub fn transaction_hash(submission: &Submission) -> Option<String> {
 
 /// The item for exactly the reviewed bytes, which no later change of the address book can alter.
 pub fn exact(payment: &Payment, memo: &str) -> RequestItem {
+    // The node has the attachment of a request that is open.
+    let attachment = payment.attachment.clone().filter(|_| !is_open(payment));
+    let value = payment.value.clone();
     RequestItem {
         tx_id: payment.tx_id.clone(),
-        what: payment.value.clone().map(What::Value),
+        what: match attachment {
+            None => value.map(What::Value),
+            attachment => Some(What::Attached(AttachedValue { value, attachment })),
+        },
         memo: memo.to_owned(),
     }
 }
@@ -128,6 +134,14 @@ impl Session<'_> {
                     .any(|it| it.payment.is_none() && it.error.is_none())
             {
                 return Err(Status::data_loss("the node has not reviewed every item").into());
+            }
+            if part.protocol == 0
+                && chunk
+                    .iter()
+                    .any(|it| matches!(it.what, Some(What::Calls(_))))
+            {
+                let why = "this node is too old to encode contract calls and batches: upgrade it";
+                return Err(Status::failed_precondition(why).into());
             }
             all.reviews.extend(part.reviews);
             // The totals and their warnings already include the earlier parts.

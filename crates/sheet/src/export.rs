@@ -1,6 +1,6 @@
 //! Writes payments as CSV, one line at a time.
 
-use quorate_protocol::wire::{ListPaymentsResponse, Payment};
+use quorate_protocol::wire::{CallReview, ListPaymentsResponse, Payment};
 
 /// The headings of the export.
 pub const EXPORT_COLUMNS: [&str; 12] = [
@@ -35,7 +35,32 @@ pub fn export_entries(page: ListPaymentsResponse) -> impl Iterator<Item = Paymen
         block_number: 0,
         ..it
     });
-    page.payments.into_iter().chain(notes)
+    page.payments.into_iter().flat_map(rows).chain(notes)
+}
+
+/// A batch has one row for each call, so that the amounts of an export add up to what was paid.
+fn rows(mut payment: Payment) -> Vec<Payment> {
+    if payment.gas == 0 || payment.calls.is_empty() {
+        return vec![payment];
+    }
+    (payment.attachment, payment.warnings) = (None, Vec::new());
+    let calls = std::mem::take(&mut payment.calls).into_iter();
+    let row = |call: CallReview| Payment {
+        description: match &*call.claim {
+            "" => format!("call {} of a batch: {}", call.number, call.description),
+            claim => format!(
+                "call {} of a batch: {} (unverified: {claim})",
+                call.number, call.description
+            ),
+        },
+        payee: call.payee,
+        payee_name: call.payee_name,
+        asset: call.asset,
+        token: call.token,
+        amount: call.amount,
+        ..payment.clone()
+    };
+    calls.map(row).collect()
 }
 
 /// The line of one payment. No cell of it can become a spreadsheet formula.

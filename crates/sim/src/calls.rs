@@ -1,11 +1,13 @@
 //! Turns a plan's votes into Ethereum calls or Bitcoin payments. Each ballot pays its own payee, so
 //! the payments to a payee show how often that ballot was paid.
 
+use std::sync::Arc;
+
 use bitcoin::TxOut;
 use prost::Message as _;
 use quorate_ethereum_rules::SafeRules as _;
-use quorate_ethereum_rules::{Amount, Call, ChainAddress};
-use quorate_protocol::wire::{BitcoinPayment, ChainKind};
+use quorate_ethereum_rules::{Amount, Batch, Call, ChainAddress, keccak};
+use quorate_protocol::wire::{Attachment, BitcoinPayment, ChainKind};
 use quorate_protocol::{Choice, Rules, TxId, Value};
 
 use crate::tx::Tx;
@@ -29,7 +31,9 @@ pub(crate) fn choice(rules: &Rules, tx_id: &TxId, choice: Choice) -> Choice {
     }
     let (amount, data) = match &choice {
         Choice::Value(Value::Number(amount)) => (*amount, Vec::new()),
-        Choice::Value(value @ Value::Data(data)) if Call::read(value).is_err() => {
+        Choice::Value(value @ Value::Data(data))
+            if Call::read(value).is_err() && Batch::read(value).is_none() =>
+        {
             (0, data.to_vec())
         }
         _ => return choice,
@@ -42,6 +46,72 @@ pub(crate) fn choice(rules: &Rules, tx_id: &TxId, choice: Choice) -> Choice {
     };
     // One that is too long for a value stays what it is, and is refused.
     Value::data(&call.to_value()).map_or(choice, Choice::Value)
+}
+
+/// Added to a requested amount, this asks for a batch that pays the amount in two calls.
+pub(crate) const BATCH: u64 = 1 << 40;
+
+/// The least gas of a batch. The gas above it is the amount, so that a value alone tells its calls.
+const BASE_GAS: u64 = 100_000;
+
+/// The value that is requested for a number, and its attachment.
+pub(crate) fn requested(
+    rules: &Rules,
+    tx_id: &TxId,
+    of: u64,
+) -> Option<(Value, Option<Arc<Attachment>>)> {
+    let amount = of % BATCH;
+    match rules.settlement().batches().filter(|_| of >= BATCH) {
+        Some(batches) => {
+            let (calls, functions) = (in_two(tx_id, amount), Vec::new());
+            let value = batches.value(&calls, BASE_GAS + amount).ok()?;
+            Some((value, Some(Attachment { calls, functions }.into())))
+        }
+        None => Some((
+            choice(rules, tx_id, Value::Number(amount).into())
+                .value()?
+                .clone(),
+            None,
+        )),
+    }
+}
+
+fn in_two(tx_id: &TxId, amount: u64) -> Vec<u8> {
+    let call = |amount: u64| Call {
+        to: payee(tx_id),
+        amount: Amount(amount.into()),
+        data: Vec::new(),
+        again: None,
+    };
+    [
+        call(amount / 2).packed(),
+        call(amount - amount / 2).packed(),
+    ]
+    .concat()
+}
+
+/// What a batch of [`requested`] pays in all.
+pub(crate) fn batch_amount(value: &Value) -> Option<u64> {
+    Some(Batch::read(value)?.ok()?.gas - BASE_GAS)
+}
+
+/// The calls of such a batch. They are empty for any other value.
+pub(crate) fn batch_calls(tx_id: &TxId, value: &Value) -> Vec<u8> {
+    batch_amount(value)
+        .map(|it| in_two(&tx_id.user_id(), it))
+        .unwrap_or_default()
+}
+
+/// The payload that the log must have reserved for a batch which the chain has executed. It is
+/// derived from the documented format, and not with the product's code.
+pub(crate) fn batch_payload(marker: &[u8], amount: u64, multi_send: &[u8]) -> Vec<u8> {
+    [
+        marker,
+        &[2],
+        &(BASE_GAS + amount).to_be_bytes(),
+        &keccak(&[multi_send]),
+    ]
+    .concat()
 }
 
 /// A number becomes the amount. A small number gets 1,000 satoshis more, so that it is not dust.
@@ -98,6 +168,9 @@ pub(crate) fn again(value: &Value) -> Option<(u64, Tx)> {
 pub(crate) fn words(value: &Value) -> String {
     if let Some(output) = output(value) {
         return format!("{} sat", output.value.to_sat());
+    }
+    if let Some(amount) = batch_amount(value) {
+        return format!("{amount} in a batch");
     }
     let Ok(call) = Call::read(value) else {
         return value.to_string();

@@ -164,6 +164,7 @@ impl Script {
         let proof = DecisionProof {
             votes: self.cluster.of_threshold(vote),
             decisions: self.cluster.of_threshold(decision),
+            calls: Vec::new(),
         };
         let event = Event::Certified(Certified { proof: Some(proof) });
         self.entry(Some(tx_id), vec![event])

@@ -59,7 +59,7 @@ enum Command {
         #[arg(long, value_name = "FILE")]
         rules: Option<PathBuf>,
     },
-    Explain(explain::ExplainArgs),
+    Explain(Box<explain::ExplainArgs>),
     Replay(replay::ReplayArgs),
     Unpaid(unpaid::UnpaidArgs),
 }
@@ -132,7 +132,7 @@ fn about_rules(policy: &Policy) -> Option<String> {
         action,
         clients: None,
         now_ms: clock_ms(),
-        signals: &Vec::new,
+        signals: &|_| Vec::new(),
     });
     (*ruling.verdict == Verdict::Refuse).then(|| {
         let why = policy.view(ruling).message;
@@ -181,7 +181,7 @@ pub(crate) async fn run(args: PolicyArgs, out: Out) -> Outcome {
             warn(out, &loaded);
             Ok(())
         }
-        Command::Explain(args) => explain::run(args, out).await,
+        Command::Explain(args) => explain::run(*args, out).await,
         Command::Replay(args) => replay::run(args, out).await,
         Command::Unpaid(args) => Box::pin(unpaid::run(args, out)).await,
     }

@@ -1,7 +1,9 @@
 //! Tests payments on Ethereum with the commands that users run, and tests that the data of earlier
 //! versions can be opened. The same trustees also run on the embedded ledger and without a chain.
 
+mod adoption;
 mod answers;
+mod batches;
 mod bridge;
 mod cluster;
 mod dev;
@@ -20,5 +22,6 @@ mod rolling;
 mod spreadsheet;
 mod stored;
 mod stored_ids;
+pub(crate) mod team;
 mod trustees;
 mod watchers;

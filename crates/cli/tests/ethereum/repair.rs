@@ -285,7 +285,7 @@ fn the_new_owners_cancel_what_waits_behind_a_revived_handover() {
     let nodes = cluster.start();
     let first = attempt("rules:2:1");
     // A marker that is already set makes the first attempt fail.
-    let marker = Mark::of_handover(2, &[0; 32]).slot(&cluster.account);
+    let marker = Mark::named(b"rules:2", [0; 32]).slot(&cluster.account);
     anvil.set_storage(COURIER.address, &marker, &abi::number(1_u8));
     let data = hex::decode(&first["transaction"]["data"].as_str().unwrap()[2..]).unwrap();
     let send = || {
@@ -366,6 +366,7 @@ async fn use_nonce(home: &Home, nonce: u64) {
         call: b"stranger".to_vec(),
         gas: 0,
         changes_owners: false,
+        is_batch: false,
     };
     assert_eq!(
         ledger.ask(ChainAsk::Deliver(delivery)).await,

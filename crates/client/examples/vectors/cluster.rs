@@ -406,6 +406,7 @@ impl Cluster {
         wire::DecisionProof {
             votes: self.votes(tx_id.as_str(), value),
             decisions,
+            calls: Vec::new(),
         }
     }
 

@@ -5,6 +5,7 @@
 //! each of Bitcoin and Solana, with Rust's verdicts.
 
 mod attempts;
+mod batches;
 mod bitcoin;
 mod calls;
 mod case;
@@ -34,6 +35,8 @@ fn main() -> Result<()> {
         bitcoin::cases(),
         cosmos::cases(),
         solana::cases(),
+        batches::cases(),
+        batches::adoptions(),
     ]
     .concat();
     let (dir, proofs, calls, bitcoin, solana) = match args.as_slice() {

@@ -57,8 +57,10 @@ pub enum Funding {
         /// What earlier payments need.
         taken: u128,
     },
-    /// The balance could not be read, for this reason.
+    /// The balance could not be read, or a batch could not be simulated, for this reason.
     Unknown(String),
+    /// The simulation of a batch speaks against it, for this reason.
+    Fails(String),
 }
 
 /// A client that makes or answers a request.

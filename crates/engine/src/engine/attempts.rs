@@ -369,6 +369,7 @@ impl Engine {
             call: attempt.rules.settlement().attempts()?.assemble(attempt)?,
             gas: 0,
             changes_owners: attempt.is_handover,
+            is_batch: false,
         };
         self.ask_chain(now, step, ChainAsk::Deliver(delivery));
         Some(())

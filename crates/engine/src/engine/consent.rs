@@ -4,6 +4,10 @@
 //! request, the record or the policy changes, and once more before the vote. So a stricter policy
 //! also takes back the approvals that an earlier one has allowed.
 
+use std::cell::LazyCell;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
 use quorate_protocol::request::{Request, Requested};
 use quorate_protocol::statement::{RequestBody, request_digest};
 use quorate_protocol::wire::{PolicyRuling, RequestAct};
@@ -12,10 +16,10 @@ use quorate_protocol::{TxId, Value};
 
 use super::Engine;
 use crate::api::{Approver, Caller, Consent, Consents, Now, Record, Reject};
-use crate::policy::{Hold, Verdict};
+use crate::policy::{Action, Hold, Ruling, Verdict};
 
-/// Whether the policy lets the trustee approve a request.
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// Whether the policy lets the trustee approve a request. A greater value is stricter.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Grant {
     Yes,
     /// From this wall-clock time on.
@@ -186,56 +190,86 @@ impl Engine {
     fn grant(
         &self,
         now_ms: u64,
-        asked: (&TxId, &Value),
+        (tx_id, value): (&TxId, &Value),
+        consent: &Consent,
+    ) -> Option<(Grant, PolicyRuling)> {
+        self.policy()?;
+        self.grant_for(now_ms, (tx_id, &self.state.action(tx_id, value)), consent)
+    }
+
+    fn grant_for(
+        &self,
+        now_ms: u64,
+        (tx_id, action): (&TxId, &Action),
         consent: &Consent,
     ) -> Option<(Grant, PolicyRuling)> {
         let policy = self.policy()?;
-        let rule = |clients| self.with_case(now_ms, asked, clients, |case| policy.rule(case));
-        let clients = consent.clients();
-        let mut ruling = rule(Some(&clients));
-        let is_replacement = self.is_replacement(asked.0);
-        if is_replacement && *ruling.verdict == Verdict::Approve {
-            ruling.verdict = &Verdict::Allow;
-        }
-        let mut view = policy.view(ruling);
-        let grant = match ruling.verdict {
-            Verdict::Allow if consent.approvers.is_empty() => Grant::Wanting,
-            Verdict::Approve | Verdict::Allow => Grant::Yes,
-            Verdict::Hold(hold) => {
-                let (grant, words) = consent.held(hold, now_ms);
-                view.message += &words;
-                grant
+        let rule = |clients| self.with_case(now_ms, action, clients, |case| policy.rulings(case));
+        let (clients, best) = (consent.clients(), LazyCell::new(|| rule(None)));
+        let is_replacement = self.is_replacement(tx_id);
+        let judge = |(at, mut ruling): (usize, Ruling<'_>)| {
+            if is_replacement && *ruling.verdict == Verdict::Approve {
+                ruling.verdict = &Verdict::Allow;
             }
-            Verdict::Refuse => match rule(None) {
-                best if *best.verdict == Verdict::Refuse => Grant::Never,
-                mut best if consent.approvers.is_empty() => {
-                    if *best.verdict == Verdict::Approve {
-                        best.verdict = &Verdict::Allow;
-                    }
-                    view = policy.view(best);
-                    view.message += ", but not for every client";
-                    Grant::Wanting
+            let mut view = policy.view(ruling);
+            let grant = match ruling.verdict {
+                Verdict::Allow if consent.approvers.is_empty() => Grant::Wanting,
+                Verdict::Approve | Verdict::Allow => Grant::Yes,
+                Verdict::Hold(hold) => {
+                    let (grant, words) = consent.held(hold, now_ms);
+                    view.message += &words;
+                    grant
                 }
-                _ => Grant::No,
-            },
+                Verdict::Refuse => match best[at] {
+                    best if *best.verdict == Verdict::Refuse => Grant::Never,
+                    mut best if consent.approvers.is_empty() => {
+                        if *best.verdict == Verdict::Approve {
+                            best.verdict = &Verdict::Allow;
+                        }
+                        view = policy.view(best);
+                        view.message += ", but not for every client";
+                        Grant::Wanting
+                    }
+                    _ => Grant::No,
+                },
+            };
+            (grant, view)
         };
-        if is_replacement && !consent.has_person() && !matches!(grant, Grant::No | Grant::Never) {
+        // A batch has several rulings. The strictest decides, and every hold that remains is named.
+        let mut all = Vec::from_iter(rule(Some(&clients)).into_iter().enumerate().map(judge));
+        all.sort_by_key(|(grant, it)| (Reverse(*grant), it.result != "hold", it.result != "allow"));
+        let mut all = all.into_iter();
+        let (grant, mut view) = all.next()?;
+        let mut named = BTreeSet::from([view.rule.clone()]);
+        for (other, it) in all.filter(|_| grant < Grant::No) {
+            if other != Grant::Yes && it.result == "hold" && named.insert(it.rule) {
+                view.message += &format!(". Also, {}", it.message);
+            }
+        }
+        if is_replacement && !consent.has_person() && grant < Grant::No {
             view.message += ". It replaces a failed payment, so a person must approve it";
             return Some((Grant::Wanting, view));
         }
         Some((grant, view))
     }
 
-    /// What the policy says about a value as a request, with the approvals that it has so far.
-    pub fn ruling(&self, now_ms: u64, tx_id: &TxId, value: &Value) -> Option<PolicyRuling> {
+    /// What the policy says about a value as a request, with the approvals that it has so far. The
+    /// caller gives its action, because the log does not have the calls of a batch that is new.
+    pub fn ruling(
+        &self,
+        now_ms: u64,
+        tx_id: &TxId,
+        (value, action): (&Value, &Action),
+    ) -> Option<PolicyRuling> {
+        self.policy()?;
         let request = self
-            .policy()
-            .and(self.state.requested(tx_id))
+            .state
+            .requested(tx_id)
             .and_then(|it| it.of_value(value));
         let consent = request
             .map(|it| self.consent(tx_id, it))
             .unwrap_or_default();
-        Some(self.grant(now_ms, (tx_id, value), &consent)?.1)
+        Some(self.grant_for(now_ms, (tx_id, action), &consent)?.1)
     }
 
     /// Whether a request waits for the answer of a watcher or a callback.
@@ -318,15 +352,23 @@ impl Engine {
             || consent.needs_person() && self.is_answering(&said.tx_id)
     }
 
-    /// Whether a person's approval has no part in the hold that a rule imposes.
-    fn ignores(&self, rule: &str, consent: &Consent, client: &str) -> bool {
-        let rule = self
-            .policy()
-            .and_then(|policy| policy.rules.iter().find(|it| it.name == rule));
+    /// Whether a person's approval has no part in any rule that applies, because all are holds.
+    fn ignores(&self, now_ms: u64, said: &RequestBody, consent: &Consent, client: &str) -> bool {
         // A program is asked until its approval is stored.
-        !is_program(client) && rule.is_some_and(|rule| {
-            matches!(&rule.verdict, Verdict::Hold(hold) if consent.excludes(hold, client).is_some())
-                && !rule.clients.as_ref().is_some_and(|it| it.contains(client))
+        let Some(policy) = self.policy().filter(|_| !is_program(client)) else {
+            return false;
+        };
+        let (action, clients) = (
+            self.state.action(&said.tx_id, &said.value),
+            consent.clients(),
+        );
+        let rulings = self.with_case(now_ms, &action, Some(&clients), |it| policy.rulings(it));
+        rulings.iter().all(|ruling| {
+            let rule = policy.rules.iter().find(|it| it.name == ruling.rule);
+            rule.is_some_and(|rule| {
+                matches!(&rule.verdict, Verdict::Hold(hold) if consent.excludes(hold, client).is_some())
+                    && !rule.clients.as_ref().is_some_and(|it| it.contains(client))
+            })
         })
     }
 
@@ -364,7 +406,7 @@ impl Engine {
         // A replacement needs a person even if its hold names only programs.
         if is_enforced
             && !self.is_replacement(&said.tx_id)
-            && self.ignores(&ruling.rule, consent, &client)
+            && self.ignores(now.wall_ms, said, consent, &client)
         {
             *consent = before;
         }

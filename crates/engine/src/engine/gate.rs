@@ -16,7 +16,7 @@ use super::clients::unavailable;
 use super::limits::Counted;
 use super::local::Journal;
 use crate::api::{Effect, Mandate, Now, PolicyRecords, Record, Reject, Ruled, Trust};
-use crate::policy::{Case, Policy, Signal, Verdict};
+use crate::policy::{Action, Case, Policy, Signal, Verdict};
 use crate::signals::Habits;
 
 /// How many refused votes are remembered, so that the node can abstain if their ballots start.
@@ -96,20 +96,19 @@ impl Engine {
     }
 
     /// What is unusual about a value.
-    pub fn signals(&self, tx_id: &TxId, value: &Value) -> Vec<Signal> {
-        self.with_case(0, (tx_id, value), None, |case| (case.signals)())
+    pub fn signals(&self, action: &Action) -> Vec<Signal> {
+        self.with_case(0, action, None, |case| case.all_signals())
     }
 
     /// Gathers what a rule can depend on, and passes it to `rule`.
     pub fn with_case<T>(
         &self,
         now_ms: u64,
-        (tx_id, value): (&TxId, &Value),
+        action: &Action,
         clients: Option<&[&str]>,
         rule: impl FnOnce(&Case<'_>) -> T,
     ) -> T {
-        let action = &self.state.rules().action(tx_id, value);
-        let signals = &|| self.gate.habits.signals(action, &self.gate.mandate.known);
+        let signals = &|it: &Action| self.gate.habits.signals(it, &self.gate.mandate.known);
         rule(&Case {
             action,
             clients,
@@ -194,8 +193,8 @@ impl Engine {
                 )),
             };
         }
-        let asked = (tx_id, value);
-        let ruling = self.with_case(now.wall_ms, asked, Some(&[client]), |it| {
+        let (asked, action) = ((tx_id, value), self.state.action(tx_id, value));
+        let ruling = self.with_case(now.wall_ms, &action, Some(&[client]), |it| {
             policy.rule_direct(it)
         });
         let view = policy.view(ruling);
@@ -244,9 +243,9 @@ impl Engine {
             .policy()
             .zip(ballot.leading())
             .and_then(|(policy, (value, _))| {
-                let ruling = self.with_case(now.wall_ms, (tx_id, value), None, |it| {
-                    policy.rule_direct(it)
-                });
+                let action = self.state.action(tx_id, value);
+                let ruling =
+                    self.with_case(now.wall_ms, &action, None, |it| policy.rule_direct(it));
                 (*ruling.verdict == Verdict::Refuse).then(|| (value, policy.view(ruling)))
             });
         match refusal {

@@ -2,6 +2,7 @@
 //! statement. A vote that is not in the log yet is held until this node's turn to write it.
 
 use quorate_protocol::batch::Said;
+use quorate_protocol::state::WITH_ATTACHMENTS;
 use quorate_protocol::statement::{
     self, AbortBody, AccusationBody, Body, DecisionBody, HeadBody, ObservationBody,
     OperatorActBody, ReportBody, Signed, StatementError, Vote, VoteBody,
@@ -131,6 +132,11 @@ impl Engine {
         let Some(rules) = self.state.rules_for(&header, &body) else {
             return Ok(None);
         };
+        // Old and new nodes disagree on whether such a statement is valid, so a node that passed it
+        // on could be accused by an honest peer.
+        if self.state.protocol() < WITH_ATTACHMENTS && body.is_about_batch(rules) {
+            return Ok(None);
+        }
         match statement::open_parsed(signed, header, body, rules, self.verifier.as_ref()) {
             Ok(opened) => Ok(Some(opened)),
             Err(error) if !error.accuses_sender() => Ok(None),

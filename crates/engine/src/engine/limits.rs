@@ -71,7 +71,7 @@ impl Engine {
         let value = Value::try_from(view.value.as_ref()?).ok()?;
         (view.state() == BallotState::Confirmed && reserved.nonce == nonce).then(|| Paid {
             tx_id: tx_id.user_id(),
-            action: self.state.rules().action(tx_id, &value),
+            action: self.state.action(tx_id, &value),
             time_ms: view.since_ms,
         })
     }
@@ -175,7 +175,7 @@ impl Engine {
             }
         }
         if let Some((segment, value)) = pending {
-            let action = self.state.rules().action(tx_id, value);
+            let action = self.state.action(tx_id, value);
             for usage in &mut counted.usages {
                 usage.set_pending((segment, tx_id.clone()), usage.limit.counts(&action));
             }
@@ -198,7 +198,7 @@ impl Engine {
         let (Some(value), Some(reserved)) = (&ballot.value, &ballot.reservation) else {
             return;
         };
-        let (action, nonce) = (self.state.rules().action(tx_id, value), reserved.nonce);
+        let (action, nonce) = (self.state.action(tx_id, value), reserved.nonce);
         let is_paid = changed.to() == BallotState::Confirmed;
         if self
             .limits()

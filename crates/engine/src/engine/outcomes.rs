@@ -492,7 +492,9 @@ impl Engine {
                     self.report_signed(now, report);
                 }
             }
-            Pending::SignRequest(tx_id) => self.request_signed(now, tx_id, result),
+            Pending::SignRequest(tx_id, attachment) => {
+                self.request_signed(now, tx_id, attachment.as_deref(), result);
+            }
             Pending::Attempt(step) => {
                 if let Ok(signed) = result {
                     self.attempt_signed(now, step, signed);

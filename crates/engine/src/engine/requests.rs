@@ -9,7 +9,9 @@ use quorate_protocol::ballot::is_final;
 use quorate_protocol::request::{Release, Request, RequestError};
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::log_message::Said;
-use quorate_protocol::wire::{RequestAct, RequestChange, RequestChanged, SignedStatement};
+use quorate_protocol::wire::{
+    AttachedRequest, Attachment, RequestAct, RequestChange, RequestChanged, SignedStatement,
+};
 use quorate_protocol::{Choice, TxId};
 
 use super::local::Journal;
@@ -59,7 +61,7 @@ pub enum Holding {
     Shut,
     /// A rolling limit has no room for the request yet.
     Limit,
-    /// The account is not known to have the money. See [`Engine::funding`].
+    /// The account is not known to have the money, or a batch would fail. See [`Engine::funding`].
     Funds,
 }
 
@@ -175,7 +177,8 @@ impl Engine {
             consents.counter = said.counter;
         }
         self.keep_consents(&tx_id, Some(consents));
-        let (rules, pending) = (self.state.rules().clone(), Pending::SignRequest(tx_id));
+        let rules = self.state.rules().clone();
+        let pending = Pending::SignRequest(tx_id, said.attachment.take());
         self.sign(now, |_| pending, &rules, &said);
         Ok(())
     }
@@ -193,9 +196,16 @@ impl Engine {
         &mut self,
         now: Now,
         tx_id: TxId,
+        attachment: Option<&Attachment>,
         result: Result<SignedStatement, String>,
     ) {
-        let message = result.ok().map(Said::Request);
+        let message = result.ok().map(|signed| match attachment {
+            None => Said::Request(signed),
+            Some(attachment) => Said::AttachedRequest(AttachedRequest {
+                request: Some(signed),
+                attachment: Some(attachment.clone()),
+            }),
+        });
         // The rules may have changed while the statement was being signed.
         let wanted = |said: &Said| {
             let said = Some(said.clone());

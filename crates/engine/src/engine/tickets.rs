@@ -20,7 +20,10 @@ pub(super) enum Pending {
     SignObservation(TxId, Vec<u8>),
     SignAccusation(NodeId, Vec<u8>),
     SignReport,
-    SignRequest(TxId),
+    SignRequest(
+        TxId,
+        Option<std::sync::Arc<quorate_protocol::wire::Attachment>>,
+    ),
     SignAct,
     SignProposal(Vec<u8>),
     SignMove,

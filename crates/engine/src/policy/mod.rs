@@ -2,8 +2,9 @@
 //! cluster pays. The node reads the file, and this module evaluates it.
 //!
 //! A policy sees only an [`Action`], which is decoded from the bytes that would be signed. It never
-//! sees a memo.
+//! sees a memo, or the functions that a requester claims to call.
 
+mod batches;
 mod usage;
 
 use std::cell::LazyCell;
@@ -151,8 +152,9 @@ pub struct Case<'a> {
     pub clients: Option<&'a [&'a str]>,
     /// Milliseconds since the Unix epoch.
     pub now_ms: u64,
-    /// Computes the value's anomaly signals. It is called only if a rule needs them.
-    pub signals: &'a dyn Fn() -> Vec<Signal>,
+    /// Computes the anomaly signals of a value or of one call. It is called only if a rule needs
+    /// them.
+    pub signals: &'a dyn Fn(&Action) -> Vec<Signal>,
 }
 
 /// What a policy does with a value.
@@ -164,6 +166,8 @@ pub struct Ruling<'a> {
     pub verdict: &'a Verdict,
     /// The noun and the predicate of a refusal that is not the rule's own result.
     because: Option<(&'static str, &'static str)>,
+    /// The number of the call of a batch that this is about, from 1 on.
+    call: Option<usize>,
 }
 
 impl Scope {
@@ -207,7 +211,7 @@ impl Rule {
     fn mismatch(
         &self,
         case: &Case<'_>,
-        signals: &LazyCell<Vec<Signal>, &dyn Fn() -> Vec<Signal>>,
+        signals: &LazyCell<Vec<Signal>, impl FnOnce() -> Vec<Signal>>,
     ) -> Option<&'static str> {
         let (action, call) = (case.action, case.action.call.as_ref());
         let is_asking = |named: &BTreeSet<String>| match case.clients {
@@ -257,6 +261,16 @@ impl Limit {
     /// How much an action counts against this limit, if it falls under it. An unknown call of the
     /// token's contract could move any amount, so it counts as more than every limit.
     pub fn counts(&self, action: &Action) -> Option<u128> {
+        if let Some(batch) = &action.batch {
+            let each = batches::with_totals(&batch.calls).zip(&batch.calls);
+            // The total decides whether a call falls under the limit, and its own amount counts.
+            let each = each.filter_map(|(total, own)| match self.counts(&total)? {
+                u128::MAX => Some(u128::MAX),
+                _ => Some(own.units),
+            });
+            let unknown = batch.calls.is_empty().then_some(u128::MAX);
+            return each.chain(unknown).reduce(u128::saturating_add);
+        }
         let call = action.call.as_ref().filter(|it| !it.data.is_empty());
         let is_of_token =
             call.is_some_and(|it| self.scope.asset == Some(Asset::Money(Some(it.to.clone()))));
@@ -273,21 +287,20 @@ impl Limit {
 
 impl Policy {
     /// The ruling for a request. It does not depend on how much of the limits is used, because a
-    /// request that fits later can wait.
+    /// request that fits later can wait. A batch gets the strictest of its [`Self::rulings`].
     pub fn rule(&self, case: &Case<'_>) -> Ruling<'_> {
-        let (action, signals) = (case.action, LazyCell::new(case.signals));
+        if case.action.batch.is_some() {
+            return batches::strictest(self.rulings(case));
+        }
+        let (action, signals) = (case.action, LazyCell::new(|| (case.signals)(case.action)));
         let mut rules = self.rules.iter();
         let Some(rule) = rules.find(|rule| rule.mismatch(case, &signals).is_none()) else {
             return Ruling::refusal("", "", "");
         };
-        let exceeded = self
-            .limits
-            .iter()
-            .find(|it| it.counts(action) > Some(it.most));
         let is_for_calls =
             rule.kind == Some(Kind::Call) || rule.function.is_some() || rule.contract.is_some();
         let takes_marker = action.again.is_some();
-        let verdict = match (&rule.verdict, exceeded) {
+        let verdict = match (&rule.verdict, self.exceeded(action)) {
             (Verdict::Refuse, _) => &rule.verdict,
             _ if rule.accepts_arguments(action).is_none() => {
                 let why = "names this function, but the arguments are not encoded exactly";
@@ -300,10 +313,7 @@ impl Policy {
                 let why = "matches this call, but does not allow ether to be sent with it";
                 return Ruling::refusal("rule", &rule.name, why);
             }
-            (_, Some(limit)) => {
-                let why = "is smaller than what this value alone can move";
-                return Ruling::refusal("limit", &limit.name, why);
-            }
+            (_, Some(refusal)) => return refusal,
             // It would use up another payment's marker, so a client must look at it.
             (Verdict::Approve, _) if takes_marker => &Verdict::Allow,
             (verdict, None) => verdict,
@@ -312,7 +322,16 @@ impl Policy {
             rule: &rule.name,
             verdict,
             because: None,
+            call: None,
         }
+    }
+
+    /// The refusal of a value that is larger than a whole limit.
+    fn exceeded(&self, action: &Action) -> Option<Ruling<'_>> {
+        let mut limits = self.limits.iter();
+        let limit = limits.find(|it| it.counts(action) > Some(it.most))?;
+        let why = "is smaller than what this value alone can move";
+        Some(Ruling::refusal("limit", &limit.name, why))
     }
 
     /// The ruling for a direct vote. Only requests have an order in the replicated log, so a value
@@ -343,7 +362,18 @@ impl Policy {
 
     /// Says for each rule before the deciding one why it does not match.
     pub fn skipped(&self, case: &Case<'_>) -> Vec<String> {
-        let signals = LazyCell::new(case.signals);
+        if let Some(batch) = &case.action.batch {
+            let decisive = self.rule(case).call;
+            let call = decisive.and_then(|it| batches::with_totals(&batch.calls).nth(it - 1));
+            let skipped = call.map(|action| {
+                self.skipped(&Case {
+                    action: &action,
+                    ..*case
+                })
+            });
+            return skipped.unwrap_or_default();
+        }
+        let signals = LazyCell::new(|| (case.signals)(case.action));
         let sentence = |rule: &Rule| {
             let why = rule.mismatch(case, &signals)?;
             Some(format!(
@@ -363,14 +393,16 @@ impl Policy {
             Verdict::Refuse => ("refuse", "refuses this value".to_owned()),
         };
         let (noun, does) = ruling.because.unwrap_or(("rule", &does));
+        let message = match ruling.rule {
+            "" if does.is_empty() => "no rule of the policy allows this value".to_owned(),
+            "" => format!("the policy {does}"),
+            name => format!("the policy's {noun} \"{name}\" {does}"),
+        };
+        let call = ruling.call.map(|it| format!("call {it}: "));
         PolicyRuling {
             result: result.to_owned(),
             rule: ruling.rule.to_owned(),
-            message: match ruling.rule {
-                "" if does.is_empty() => "no rule of the policy allows this value".to_owned(),
-                "" => format!("the policy {does}"),
-                name => format!("the policy's {noun} \"{name}\" {does}"),
-            },
+            message: call.unwrap_or_default() + &message,
             enforced: !self.only_reports,
         }
     }
@@ -382,6 +414,7 @@ impl<'a> Ruling<'a> {
             rule,
             verdict: &Verdict::Refuse,
             because: Some((noun, why)),
+            call: None,
         }
     }
 }

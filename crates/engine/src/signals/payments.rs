@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_protocol::TxId;
+use quorate_protocol::choice::MAX_DATA_LEN;
 use quorate_protocol::payment::Address;
 
 use crate::policy::{Action, Asset, Kind, Signal};
@@ -59,7 +60,18 @@ impl Habits {
     pub const UNUSUAL: f64 = 4.0;
 
     /// Adds a confirmed payment to the baseline.
-    pub fn note(&mut self, tx_id: TxId, action: Action) {
+    pub fn note(&mut self, tx_id: TxId, mut action: Action) {
+        for call in action.batch.take().into_iter().flat_map(|it| it.calls) {
+            self.note(tx_id.clone(), call);
+        }
+        // A call in a batch can be far longer than a value, and the baseline must stay small.
+        if let Some(call) = action
+            .call
+            .as_mut()
+            .filter(|it| it.data.len() > MAX_DATA_LEN)
+        {
+            call.data = call.data[..MAX_DATA_LEN].to_vec();
+        }
         let Some(like) = action.payee.as_ref().map(looks) else {
             return;
         };

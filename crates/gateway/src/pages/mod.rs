@@ -9,6 +9,7 @@ mod accounts;
 mod act;
 mod balances;
 mod ballot;
+mod calls;
 mod confirm;
 mod health;
 mod list;
@@ -75,6 +76,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route("/payment", get(payment::page))
         .route("/new", get(request::form).post(request::submit))
         .route("/upload", post(upload::submit))
+        .route("/calls", get(calls::form).post(calls::submit))
         .route("/review", post(review::ticked))
         .route("/confirm", post(confirm::submit))
         .route("/balances", get(accounts::balances))
@@ -138,6 +140,8 @@ struct View {
     is_live: bool,
     rules: GetRulesResponse,
     payments: Option<Arc<dyn PaymentFormat>>,
+    /// Whether the account can call contracts.
+    makes_calls: bool,
     policy: GetPolicyResponse,
     /// Present only for operators.
     info: Option<InfoResponse>,
@@ -178,6 +182,7 @@ impl View {
             path: format!(".{}", parts.uri.path()),
             is_live: parts.method.is_safe() && parts.uri.path() != "/act",
             payments: payments_of(&rules),
+            makes_calls: settlement_of(&rules).is_some_and(|it| it.batches().is_some()),
             rules,
             policy: GetPolicyResponse::default(),
             info: None,

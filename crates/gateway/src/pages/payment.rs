@@ -13,7 +13,7 @@ use super::words::{
     advice, amount, badge, ballot_url, copyable, count, memo, moment, outcome, payee, state,
     status, table, warnings,
 };
-use super::{Page, View, policy, rules};
+use super::{Page, View, calls, policy, rules};
 use crate::error::Problem;
 
 pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -> Page {
@@ -74,9 +74,12 @@ fn findings(reviewed: &Result<ReviewResponse, Problem>) -> Markup {
         }
     };
     let payments = reviewed.reviews.iter().flat_map(|it| &it.payment);
-    let own = payments.flat_map(warnings_of);
+    let own = payments.clone().flat_map(warnings_of);
     let all: Vec<_> = own.chain(&reviewed.warnings).cloned().collect();
-    html! { @if all.is_empty() { p { "There are no warnings." } } @else { (warnings(&all)) } }
+    html! {
+        @if all.is_empty() { p { "There are no warnings." } } @else { (warnings(&all)) }
+        @for payment in payments { (calls::effects(payment)) }
+    }
 }
 
 fn facts(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
@@ -134,6 +137,7 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
             dt { "Id" } dd { (copyable(&payment.tx_id, "id")) }
             @if request.is_some() { dt { "Digest" } dd { (copyable(&hex::encode(&payment.digest), "digest")) } }
         }
+        (calls::list(payment))
         @if payment.advice.contains("--replace") {
             form method="post" action="./new" {
                 input type="hidden" name="days" value="7";

@@ -72,6 +72,9 @@ async fn show(mut view: View, typed: &Typed, error: Option<String>) -> Page {
             (days_field(&typed.days))
             div .actions { button { "Review" } }
         }
+        @if view.makes_calls {
+            p { a href="./calls" { "Call a contract, or upload a Transaction Builder file" } }
+        }
         h2 { "From a spreadsheet" }
         (upload::form(&view, &|_| String::new()))
     };

@@ -269,6 +269,8 @@ fn entry(view: &View, item: &Entry, is_new: bool, is_in_list: bool) -> Markup {
                     span { "Declined by " (decline.node_id) " " (memo(&decline.reason)) }
                 }
             }
+            (super::calls::list(payment))
+            (super::calls::effects(payment))
             (super::policy::ruling(payment))
             (warnings(own))
         }

@@ -129,7 +129,7 @@ fn refuse(view: &View, errors: &[Note], typed: Typed<'_>) -> Page {
 }
 
 /// The complete fields of a `multipart/form-data` body, by name.
-fn parts<'a>(content_type: &str, mut body: &'a [u8]) -> HashMap<String, &'a [u8]> {
+pub(super) fn parts<'a>(content_type: &str, mut body: &'a [u8]) -> HashMap<String, &'a [u8]> {
     let split = |bytes: &'a [u8], mark: &[u8]| {
         let at = bytes.windows(mark.len()).position(|it| it == mark)?;
         Some((&bytes[..at], &bytes[at + mark.len()..]))

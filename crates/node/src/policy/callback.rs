@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use quorate_engine::Reject;
 use quorate_protocol::Value;
+use quorate_protocol::payment::{Action, Asset};
 use quorate_protocol::request::MAX_LIFETIME_MS;
 use quorate_protocol::statement::{RequestBody, check_memo};
 use quorate_protocol::wire::RequestAct;
@@ -33,6 +34,8 @@ pub(super) struct Callback {
     /// Its name as a client.
     pub(super) name: String,
     pub(super) service: Webhook,
+    /// A service that was written for single payments would see a batch as one without an amount.
+    pub(super) takes_batches: bool,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -118,6 +121,14 @@ impl Callback {
     /// Asks about one request, and acts on the answer. Returns when to ask again if it still waits.
     async fn settle(&self, desk: &Desk, waiting: &Waiting) -> Result<Duration, String> {
         let (tx_id, request) = waiting;
+        let never = Duration::from_millis(MAX_LIFETIME_MS);
+        if !self.takes_batches && desk.rules.get().batch_rules(&request.value).is_some() {
+            let why =
+                "it was not asked, because this is a batch and its table lacks batches = true";
+            desk.oversight
+                .answered(&self.name, waiting, "hold".into(), why);
+            return Ok(never);
+        }
         let question = self.question(desk, waiting).await?;
         let body = self.service.ask(&question, desk.clock.wall_ms()).await?;
         let reply: Reply =
@@ -133,7 +144,6 @@ impl Callback {
             format!("{decision:?}").to_lowercase(),
             &memo,
         );
-        let never = Duration::from_millis(MAX_LIFETIME_MS);
         let said = match decision {
             Decision::Approve => answer(RequestAct::Approve, waiting),
             Decision::Decline => RequestBody {
@@ -166,12 +176,34 @@ impl Callback {
 
     async fn question(&self, desk: &Desk, (tx_id, request): &Waiting) -> Result<Message, String> {
         let (rules, id, value) = (desk.rules.get(), tx_id.clone(), request.value.clone());
-        let payment = desk.book.current()?.describe(&rules, tx_id, &value);
+        let attachment = request.attachment.as_deref();
+        let payment = desk
+            .book
+            .current()?
+            .describe(&rules, tx_id, &value, attachment);
+        let calls = rules
+            .payment_with(&value, attachment)
+            .filter(|it| it.batch.is_some());
+        let calls = payment.calls.iter().zip(calls.iter().flat_map(Action::parts)).map(|(it, action)| {
+            let wei = if action.asset == Some(Asset::Money(None)) { action.units } else { 0 };
+            json!({
+                "description": it.description,
+                "to": it.to,
+                "wei": wei.to_string(),
+                "data": format!("0x{}", hex::encode(action.call.as_ref().map_or(&[][..], |it| &it.data))),
+                "payee": it.payee,
+                "payee_name": it.payee_name,
+                "asset": it.asset,
+                "token": it.token,
+                "amount": it.amount,
+            })
+        });
+        let calls = Vec::from_iter(calls);
         let signals = desk
             .mailbox
-            .look(move |engine, _| engine.signals(&id, &value));
+            .look(move |engine, _| engine.signals(&engine.state().action(&id, &value)));
         let signals = signals.await.map_err(|it: Gone| it.to_string())?;
-        let body = json!({
+        let mut body = json!({
             "type": "request.review",
             "data": {
                 "cluster_id": rules.cluster_id().to_string(),
@@ -194,6 +226,9 @@ impl Callback {
                 "signals": signals.iter().map(|it| it.reason).collect::<Vec<_>>(),
             },
         });
+        if !calls.is_empty() {
+            body["data"]["calls"] = calls.into();
+        }
         // The answer's signature covers this id, so an earlier answer cannot be replayed.
         let id = format!("msg_{:032x}", rand::random::<u128>());
         Ok(Message {

@@ -243,7 +243,7 @@ impl Oversight {
             let Some((tx_id, value)) = proposed(engine, event) else {
                 continue;
             };
-            for signal in engine.signals(&tx_id, &value) {
+            for signal in engine.signals(&engine.state().action(&tx_id, &value)) {
                 self.meter.payment_signals.of([signal.reason]).inc();
                 if ALARMING.contains(&signal.reason) {
                     tracing::warn!(%tx_id, signal = signal.reason, "payment.unusual");

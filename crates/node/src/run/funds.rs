@@ -1,5 +1,5 @@
-//! Reads the account's balances for the engine, and reports the requests that wait for money. The
-//! chain is asked only while a released request is not known to be covered.
+//! Reads the account's balances and simulates batches for the engine, and reports the requests that
+//! wait. The chain is asked only while a released request is not known to be covered.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 use quorate_chain::ChainError;
-use quorate_engine::{Claims, Engine, Event};
+use quorate_engine::{Claims, Engine, Event, Funding};
+use quorate_protocol::TxId;
 use quorate_protocol::payment::Token;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -54,7 +55,10 @@ impl Funds {
             match &known {
                 None => self.payments.funded(&self.book, &BTreeMap::new()),
                 Some(claims) if next <= Instant::now() => {
-                    let funding = claims.allot(&self.balances(claims, count).await);
+                    let funding = claims.allot(
+                        &self.balances(claims, count).await,
+                        &self.doubts(claims).await,
+                    );
                     self.payments.funded(&self.book, &funding);
                     self.mailbox.event(Event::Funding(funding)).await?;
                     next = Instant::now() + (since.elapsed() / 16).clamp(SOONEST, LATEST);
@@ -65,6 +69,31 @@ impl Funds {
             sleep(TOGETHER.max(took * 20)).await;
             let _ = timeout(SOONEST, self.pulse.changed()).await;
         }
+    }
+
+    /// The batches that have not passed their simulation.
+    async fn doubts(&self, claims: &Claims) -> BTreeMap<TxId, Funding> {
+        let all = Vec::from_iter(
+            claims
+                .batches()
+                .map(|(ballot, it)| (ballot.clone(), it.clone())),
+        );
+        let tried = stream::iter(all).map(|(ballot, (value, attachment))| async move {
+            let chain = self.payments.chain();
+            let doubt = match timeout(ANSWER, chain.try_calls(&value, &attachment.calls, None))
+                .await
+            {
+                Ok(Ok(trial)) => Funding::Fails(trial.failure?.detail),
+                Ok(Err(error)) => Funding::Unknown(format!("the batch was not simulated: {error}")),
+                Err(_) => Funding::Unknown(format!(
+                    "the batch was not simulated within {} s",
+                    ANSWER.as_secs()
+                )),
+            };
+            Some((ballot, doubt))
+        });
+        let all: Vec<_> = tried.buffer_unordered(AT_ONCE).collect().await;
+        all.into_iter().flatten().collect()
     }
 
     /// A contract without `balanceOf` is left out, because no wait would make it readable.

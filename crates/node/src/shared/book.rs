@@ -1,14 +1,17 @@
-//! Reads the trustee's address book, which names payees and tokens.
+//! Reads the trustee's address book, which names payees, tokens and contracts.
 //!
 //! The book is a file on the node's machine, so neither another trustee nor a stolen client
 //! certificate can give an address a trusted name.
 
+mod calls;
 mod describe;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use quorate_chain::contracts::Signature;
+use quorate_chains::CONTRACTS;
 use quorate_protocol::payment::{Address, Denomination, PaymentFormat};
 use serde::Deserialize;
 
@@ -25,6 +28,8 @@ pub(crate) struct Book {
     payees: BTreeMap<String, Address>,
     names: BTreeMap<Address, String>,
     assets: Vec<Denomination>,
+    /// The name of each contract, and the functions that the trustee knows it to have.
+    contracts: BTreeMap<Address, (String, Vec<Signature>)>,
     /// The payees that share their address with others, and can tell payments apart only by a memo.
     pub(crate) needs_memo: BTreeSet<Address>,
     /// The addresses that a name in lower case had earlier, and the same the other way round.
@@ -44,6 +49,16 @@ struct File {
     payees: BTreeMap<String, toml::Value>,
     #[serde(default)]
     tokens: BTreeMap<String, Token>,
+    #[serde(default)]
+    contracts: BTreeMap<String, Contract>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Contract {
+    address: String,
+    #[serde(default)]
+    functions: Vec<String>,
 }
 
 /// The long form of a payee's entry.
@@ -79,6 +94,7 @@ impl Book {
             payees: BTreeMap::new(),
             names: BTreeMap::new(),
             assets: format.assets(),
+            contracts: BTreeMap::new(),
             needs_memo: BTreeSet::new(),
             former: BTreeMap::new(),
             former_names: BTreeMap::new(),
@@ -160,6 +176,23 @@ impl Book {
                 token: Some(address),
                 decimals: token.decimals,
             });
+        }
+        for (name, contract) in file.contracts {
+            let address = book.entry("contracts", &name, &contract.address)?;
+            if book.contracts.contains_key(&address)
+                || book.callee(&name).is_ok_and(|it| it != address)
+            {
+                return Err(format!(
+                    "contracts.{name}: this name or address is already taken"
+                ));
+            }
+            let functions = contract.functions.iter().map(|it| {
+                CONTRACTS.function(it).map_err(|why| {
+                    format!("contracts.{name}: the function {it:?} is not valid: {why}")
+                })
+            });
+            let functions = functions.collect::<Result<_, _>>()?;
+            book.contracts.insert(address, (name, functions));
         }
         seen.extend(listed);
         for (name, address) in &*seen {

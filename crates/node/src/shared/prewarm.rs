@@ -195,6 +195,7 @@ impl Found<'_> {
             Said::Attempt(signed) => self.signed::<AttemptBody>(signed),
             Said::AttemptSignature(signed) => self.signed::<AttemptSignatureBody>(signed),
             Said::Request(signed) => self.signed::<RequestBody>(signed),
+            Said::AttachedRequest(it) => self.all::<RequestBody>(&it.request),
             Said::Proposal(_)
             | Said::Supports(_)
             | Said::Note(_)
@@ -234,6 +235,7 @@ impl Found<'_> {
             | Op::Enact(_)
             | Op::Supersede(_)
             | Op::Request(_)
+            | Op::AttachedRequest(_)
             | Op::AdvanceRequest(_)
             | Op::Collect(_) => {}
         }

@@ -52,7 +52,8 @@ impl Watch {
     pub(crate) async fn run(mut self) {
         let mut seen: Option<u64> = None;
         let mut told = BTreeSet::new();
-        let mut told_nonce = 0;
+        // The nonces before the cluster's first were used by the earlier owners of an adopted Safe.
+        let mut told_nonce = self.rules.chain().first_nonce;
         if self.pulse.wait_for(|pulse| pulse.in_service).await.is_err() {
             return;
         }

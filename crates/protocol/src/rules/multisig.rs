@@ -278,6 +278,10 @@ impl<T: Multisig> Settlement for Attempted<T> {
         false
     }
 
+    fn batches(&self) -> Option<&dyn super::batches::BatchRules> {
+        None
+    }
+
     fn attempts(&self) -> Option<&dyn AttemptRules> {
         Some(&self.chain)
     }

@@ -109,6 +109,7 @@ pub(super) fn read_chain(
         ("chain.first_block", target.first_block > 0),
         ("chain.handover_assets", !target.handover_assets.is_empty()),
         ("chain.cosmos", target.cosmos.is_some()),
+        ("chain.adopted", target.adopted),
     ] {
         if is_set && !chain.own_fields().contains(&field) {
             return wrong(field, "is not used on this chain");

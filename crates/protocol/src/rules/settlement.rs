@@ -14,9 +14,11 @@ use crate::choice::Value;
 use crate::ids::{RulesDigest, TxId};
 use crate::payment::PaymentFormat;
 use crate::rules::attempt::AttemptRules;
+use crate::rules::batches::BatchRules;
 use crate::rules::{Rules, RulesError};
 use crate::wire::{
-    ChainKind, ChainTarget, PayloadEncoding, Reservation, RulesDocument, SignedStatement,
+    ChainKind, ChainTarget, DecisionProof, PayloadEncoding, Reservation, RulesDocument,
+    SignedStatement,
 };
 
 /// The kinds of chain that a program knows. Rules that name any other kind are refused.
@@ -64,8 +66,8 @@ pub struct UnusableValue(pub String);
 /// The statements with which t members have approved a transaction.
 #[derive(Clone, Copy, Debug)]
 pub enum Approved<'a> {
-    /// Their decisions approve the reserved payload.
-    Payment(&'a [SignedStatement]),
+    /// The decisions in this proof approve the reserved payload.
+    Payment(&'a DecisionProof),
     /// Their operators' acts have given the ballot up.
     Cancellation(&'a [SignedStatement]),
 }
@@ -109,7 +111,7 @@ pub trait Settlement: Any + fmt::Debug + Send + Sync {
     /// What a review shows for a value that is neither a payment nor a call.
     fn describe_plain(&self, value: &Value) -> String;
 
-    /// The bytes that are reserved for a decided value.
+    /// The bytes that are reserved for a decided value that is not a batch.
     fn payload(&self, rules: &Rules, tx_id: &TxId, value: &Value) -> Vec<u8>;
 
     /// The message that a member's chain key signs together with its decision, if any.
@@ -163,6 +165,9 @@ pub trait Settlement: Any + fmt::Debug + Send + Sync {
     /// How attempts are built, if a decision cannot carry the chain's signature. A ballot then
     /// never gets a second nonce.
     fn attempts(&self) -> Option<&dyn AttemptRules>;
+
+    /// How several calls are made as one, if the account can do that.
+    fn batches(&self) -> Option<&dyn BatchRules>;
 }
 
 impl dyn Settlement {
@@ -188,6 +193,8 @@ pub struct Delivery {
     pub gas: u64,
     /// It changes the account's owners or its threshold.
     pub changes_owners: bool,
+    /// It makes a batch of calls, so it may need much more gas and room than other deliveries.
+    pub is_batch: bool,
 }
 
 /// The chain's transaction that carried one of the account's own transactions. Nobody signs

@@ -43,7 +43,12 @@ pub fn subject(op: &BoardOp) -> Option<TxId> {
             Kind::Accusations(_) | Kind::Silence(_) => None,
         },
         Op::AdvanceRequest(op) => named(&op.tx_id),
-        Op::Unban(_) | Op::Accuse(_) | Op::Boot(_) | Op::Propose(_) | Op::Request(_) => None,
+        Op::Unban(_)
+        | Op::Accuse(_)
+        | Op::Boot(_)
+        | Op::Propose(_)
+        | Op::Request(_)
+        | Op::AttachedRequest(_) => None,
     }
 }
 

@@ -17,6 +17,7 @@
 //! - `attempts`: the transactions of chains whose signatures cover the fee.
 //! - `reports`: observations that are signed together.
 //! - `requests` and `tries`: approvals, the release of a request, and row 19.
+//! - `attachments`: the calls of batches, which travel beside their requests.
 //! - `overdue`: which of the ballots whose time is up a batch processes.
 //! - `upgrade`: the protocol version in force.
 //! - `members`: bans, accusations and boots.
@@ -27,6 +28,7 @@
 //! copies the part of the state that a vote needs. `ballots`, `snapshot` and `stored` move finished
 //! ballots out of memory. `repair` finds what a Safe needs after broken finality.
 
+mod attachments;
 mod attempts;
 mod ballots;
 mod clocks;
@@ -85,8 +87,8 @@ pub use segment::Applied;
 pub use snapshot::Snapshot;
 use step::{Effect, OpContext};
 pub use upgrade::{
-    WITH_CURRENT_OBSERVERS, WITH_HELD_CHANGES, WITH_REPORTS, WITH_REQUESTS, WITH_SETTINGS,
-    WITH_SHOWN_IDS, WITH_STEPS, WITH_TRUE_RESULTS,
+    WITH_ATTACHMENTS, WITH_CURRENT_OBSERVERS, WITH_HELD_CHANGES, WITH_REPORTS, WITH_REQUESTS,
+    WITH_SETTINGS, WITH_SHOWN_IDS, WITH_STEPS, WITH_TRUE_RESULTS,
 };
 
 /// The most unstarted ballots that a trustee may have open.
@@ -337,7 +339,8 @@ impl LogState {
             Op::Propose(op) => self.propose(op, &mut step),
             Op::Enact(op) => self.enact(op, &mut step),
             Op::Supersede(op) => self.supersede(op, &mut step),
-            Op::Request(signed) => self.record_request(signed, &mut step),
+            Op::Request(signed) => self.record_request(signed, None, &mut step),
+            Op::AttachedRequest(op) => self.record_attached(op, &mut step),
             Op::AdvanceRequest(op) => self.advance_request(op, &mut step),
         }?;
         if effect == Effect::None {

@@ -50,6 +50,7 @@ impl LogState {
             call: paid.map(|it| it.payload).unwrap_or_default(),
             gas: 0,
             changes_owners: false,
+            is_batch: false,
         })
     }
 }

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::attachments::attached_len;
 use super::ballots::Alarms;
-use super::step::{Effect, OpContext};
-use super::upgrade::WITH_REQUESTS;
+use super::step::{Effect, OpContext, malformed};
+use super::upgrade::{WITH_ATTACHMENTS, WITH_REQUESTS};
 use super::{LogState, Refusal};
 use crate::ids::{NodeId, TxId};
 use crate::request::{
@@ -28,6 +29,8 @@ pub(super) struct Requests {
     pub(super) alarms: Alarms,
     /// How many each member has made.
     pub(super) counts: BTreeMap<NodeId, usize>,
+    /// How many bytes are attached to those of each member.
+    pub(super) attached: BTreeMap<NodeId, usize>,
 }
 
 impl Requests {
@@ -73,6 +76,10 @@ impl LogState {
         if self.protocol < WITH_REQUESTS {
             return Err(RequestError::NotUpgraded);
         }
+        // Older nodes skip the whole message, whatever its statement says.
+        if said.attachment.is_some() && self.protocol < WITH_ATTACHMENTS {
+            return Err(RequestError::NoBatches);
+        }
         let requested = self.requested(&said.tx_id);
         let known = requested.and_then(|requested| requested.of_value(&said.value));
         let takes_back = matches!(said.act, RequestAct::Decline | RequestAct::Withdraw)
@@ -93,6 +100,7 @@ impl LogState {
     fn may_request(&self, by: &NodeId, said: &RequestBody) -> Result<(), RequestError> {
         let (tx_id, settlement) = (&said.tx_id, self.rules.settlement());
         settlement.check(&said.value)?;
+        self.check_attachment(by, said)?;
         if settlement.retried(tx_id, &said.value).is_none() {
             return Err(RequestError::TooLarge);
         }
@@ -113,10 +121,15 @@ impl LogState {
     pub(super) fn record_request(
         &mut self,
         signed: &SignedStatement,
+        attachment: Option<Arc<wire::Attachment>>,
         step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let opened = open::<RequestBody>(signed, &self.rules, step.verifier)?;
-        let (by, said) = (opened.node_id, opened.body);
+        let (by, mut said) = (opened.node_id, opened.body);
+        if attachment.is_some() && said.act != RequestAct::Request {
+            return malformed("an answer cannot have an attachment");
+        }
+        said.attachment = attachment;
         if !self.takes_request(&by, &said)? {
             return Ok(Effect::None);
         }
@@ -165,11 +178,10 @@ impl LogState {
             return Err(RequestError::Expiry);
         }
         *self.requests.counts.entry(by.clone()).or_default() += 1;
-        let requested = Arc::make_mut(self.requests.by_id.entry(said.tx_id).or_default());
-        requested.all.reserve_exact(1);
-        requested.all.push(Request {
+        let request = Request {
             digest,
             value: said.value,
+            attachment: said.attachment,
             memo: said.memo,
             by: by.clone(),
             opened_ms: now_ms,
@@ -179,7 +191,11 @@ impl LogState {
             tries: Vec::new(),
             lapses: 0,
             retry_ms: 0,
-        });
+        };
+        *self.requests.attached.entry(by.clone()).or_default() += attached_len(&request);
+        let requested = Arc::make_mut(self.requests.by_id.entry(said.tx_id).or_default());
+        requested.all.reserve_exact(1);
+        requested.all.push(request);
         Ok(())
     }
 

@@ -257,6 +257,9 @@ impl LogState {
             Said::Request(signed) => {
                 self.order(Op::Request(signed.clone()), step);
             }
+            Said::AttachedRequest(request) => {
+                self.order(Op::AttachedRequest(request.clone()), step);
+            }
             Said::Attempt(signed) => {
                 if let Ok(said) = open(signed, &self.rules, step.verifier) {
                     self.take_attempt(said);

@@ -31,7 +31,7 @@ use crate::wire;
 
 /// Change this tag whenever a list of fields below changes. No migration is needed, because a node
 /// that cannot read its snapshot replays its segments.
-const FORMAT: &[u8] = b"quorate.snapshot.v8\0";
+const FORMAT: &[u8] = b"quorate.snapshot.v9\0";
 
 fn digest(bytes: &[u8]) -> [u8; 32] {
     blake3::Hasher::new()
@@ -255,6 +255,7 @@ converted! {
     StoreKind => String: |it| it.to_string(), it.parse().ok();
     std::ops::Range<u64> => (u64, u64): |it| (it.start, it.end), Some(it.0..it.1);
     Arc<Attempt> => Attempt: |it| it, Some(Arc::new(it));
+    Arc<wire::Attachment> => wire::Attachment: |it| it, Some(Arc::new(it));
     bool => u64: |it| u64::from(*it), Some(it != 0);
     u32, usize => u64: |it| *it as u64, it.try_into().ok();
     [u8; 32] => Vec<u8>: |it| it.to_vec(), it.try_into().ok();
@@ -289,8 +290,8 @@ fn put_text(text: &str, out: &mut Vec<u8>) {
 delimited! {
     String: |it, out| put_text(it, out), Self::from_utf8(it).ok();
     NodeId, TxId: |it, out| put_text(it.as_str(), out), Self::new(str::from_utf8(&it).ok()?).ok();
-    wire::Ballot, wire::BanProof, wire::Choice, wire::DecisionProof, wire::Misbehaviour,
-    wire::Reservation, wire::RulesFile, wire::SignedStatement, wire::StatePassed:
+    wire::Attachment, wire::Ballot, wire::BanProof, wire::Choice, wire::DecisionProof,
+    wire::Misbehaviour, wire::Reservation, wire::RulesFile, wire::SignedStatement, wire::StatePassed:
         |it, out| { it.encoded_len().put(out); it.encode_raw(out) }, Self::decode(&*it).ok();
 }
 
@@ -341,10 +342,10 @@ structures! {
     Attempt: draft, built, by, rules, cancelled, is_handover, segment, time_ms, signatures;
     Draft: nonces, parameters;
     Built: id, parent, fee, transaction;
-    Requests: by_id, alarms, counts;
+    Requests: by_id, alarms, counts, attached;
     Requested: all, counters, release;
     Request: digest, value, memo, by, opened_ms, expires_ms, answers, needs_fresh_id, tries, lapses,
-        retry_ms;
+        retry_ms, attachment;
     Answer: act, reason, has_approved;
     Release: digest, ballot, value, segment;
     Custody: store, base;
@@ -358,7 +359,7 @@ structures! {
     Ballot: tx_id, rules, state, since_ms, opened_ms, revision, reason, path, votes, second_votes,
         struck, value, reservation, certificate, aborts, observed, round, reports, given_up,
         cancellation, superseded, lease, roll_called, silent, violations, requested, closers,
-        has_last_nonce;
+        has_last_nonce, attachment;
     RecordedVote: vote, time_ms, late;
     Violation: node_id, kind, detected_ms, misbehaviour;
     Lease: holder, until_ms;

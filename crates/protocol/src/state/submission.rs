@@ -34,7 +34,9 @@ impl LogState {
             nonce: chain.first_nonce.checked_add(self.reservations)?,
             payload: match ballot.tx_id.is_rules() {
                 true => self.proposal(&ballot.tx_id)?.rules.handover()?,
-                false => ballot.rules.payload(&ballot.tx_id, value),
+                false => ballot
+                    .rules
+                    .payload_with(&ballot.tx_id, value, ballot.calls()),
             },
         })
     }
@@ -202,6 +204,7 @@ impl LogState {
         let proof = DecisionProof {
             votes: ballot.deciding_votes(),
             decisions: op.decisions.clone(),
+            calls: ballot.calls().to_vec(),
         };
         let Some(ballot) = self.ballots.get_mut(&tx_id).map(Arc::make_mut) else {
             return Ok(Effect::None);

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use super::attachments::attached_len;
 use super::step::{Effect, OpContext, malformed, tx_id};
 use super::upgrade::WITH_REQUESTS;
 use super::votes::release_unstarted;
@@ -128,6 +129,9 @@ impl LogState {
             (Some(released), Some(value)) if released != value => malformed(format!(
                 "{tx_id} decides a request, so it accepts only the requested value or an abstention"
             )),
+            (None, Some(value)) if self.rules.batch_rules(value).is_some() => malformed(
+                "a batch of calls takes no direct votes: request it with `quorate request --batch`",
+            ),
             (None, _)
                 if ballot.is_none()
                     && self.protocol >= WITH_REQUESTS
@@ -310,6 +314,7 @@ impl LogState {
             return;
         };
         let (mut view, by) = (self.request_view(tx_id, request), request.by.clone());
+        let attached = attached_len(request);
         (view.state, view.closed, view.retry_ms) = (state.into(), true, 0);
         let changed = RequestChanged {
             change: RequestChange::Closed.into(),
@@ -318,6 +323,8 @@ impl LogState {
         };
         step.event(Some(tx_id), Event::RequestChanged(changed));
         let requests = &mut self.requests;
+        let share = requests.attached.entry(by.clone());
+        share.and_modify(|len| *len -= attached);
         requests.counts.entry(by).and_modify(|count| *count -= 1);
         if let Some(requested) = requests.by_id.get_mut(tx_id).map(Arc::make_mut) {
             requested.all.retain(|request| request.digest != digest);

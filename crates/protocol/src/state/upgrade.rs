@@ -29,6 +29,10 @@ pub const WITH_HELD_CHANGES: u32 = 8;
 
 /// The version from which clients request a workbook's rows under the ids that its cells show.
 pub const WITH_SHOWN_IDS: u32 = 9;
+
+/// The version from which a request can have an attachment, such as the calls of a batch.
+pub const WITH_ATTACHMENTS: u32 = 9;
+
 /// The version from which t members sign every failure, and a result of any age can be undone.
 pub const WITH_TRUE_RESULTS: u32 = 9;
 

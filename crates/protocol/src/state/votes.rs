@@ -117,7 +117,12 @@ impl LogState {
         step: &mut OpContext<'_>,
     ) {
         let mut ballot = opened(tx_id, rules, step.now_ms);
-        ballot.requested = self.release_of(tx_id).map(|release| release.value.clone());
+        if let Some(release) = self.release_of(tx_id) {
+            let requested = self.requested(&tx_id.user_id());
+            let request = requested.and_then(|it| it.of_digest(&release.digest));
+            ballot.requested = Some(release.value.clone());
+            ballot.attachment = request.and_then(|it| it.attachment.clone());
+        }
         let next = Move {
             row: 1,
             to: BallotState::Collecting,
@@ -225,6 +230,7 @@ fn opened(tx_id: &TxId, rules: Arc<Rules>, now_ms: u64) -> Ballot {
         struck: BTreeSet::new(),
         value: None,
         requested: None,
+        attachment: None,
         reservation: None,
         certificate: None,
         aborts: Vec::new(),

@@ -92,6 +92,14 @@ impl LogState {
                     self.takes_request(&header.node_id, &body) == Ok(true)
                 })
             }
+            Some(Said::AttachedRequest(it)) => {
+                let said = it.request.as_ref().and_then(|it| self.counting(it));
+                said.is_some_and(|(header, body)| {
+                    let attachment = it.attachment.clone().map(Into::into);
+                    let said = RequestBody { attachment, ..body };
+                    self.takes_request(&header.node_id, &said) == Ok(true)
+                })
+            }
             Some(Said::Attempt(signed)) => {
                 // The log's time may catch up with the batch that has this message.
                 let said = self.counting::<AttemptBody>(signed);

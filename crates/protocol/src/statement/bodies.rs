@@ -159,6 +159,11 @@ impl Body for VoteBody {
         }
         Ok(None)
     }
+
+    fn is_about_batch(&self, rules: &Rules) -> bool {
+        let value = self.choice.value().filter(|_| !self.tx_id.is_rules());
+        value.is_some_and(|it| rules.batch_rules(it).is_some())
+    }
 }
 
 /// What a decision says.
@@ -225,6 +230,11 @@ impl Body for DecisionBody {
     fn approves(&self, rules: &Rules) -> Result<Option<Vec<u8>>, StatementError> {
         let reservation = self.reservation.as_ref();
         Ok(reservation.and_then(|reservation| rules.settlement().approval(reservation)))
+    }
+
+    fn is_about_batch(&self, rules: &Rules) -> bool {
+        let both = rules.settlement().batches().zip(self.reservation.as_ref());
+        both.is_some_and(|(batches, it)| batches.is_reserved_in(it))
     }
 }
 

@@ -1,5 +1,7 @@
 //! The statement with which a member makes a request, or approves, declines or withdraws.
 
+use std::sync::Arc;
+
 use prost::Message as _;
 
 use super::bodies::{enumeration, field, header};
@@ -32,6 +34,8 @@ pub struct RequestBody {
     pub memo: String,
     /// Whether the approving trustee cannot vote under `tx_id`, because it has voted otherwise.
     pub voted_otherwise: bool,
+    /// What travels beside a new request. It is not part of the signed bytes.
+    pub attachment: Option<Arc<wire::Attachment>>,
 }
 
 impl RequestBody {
@@ -45,6 +49,7 @@ impl RequestBody {
             counter: 0,
             memo: String::new(),
             voted_otherwise: false,
+            attachment: None,
         }
     }
 }
@@ -118,6 +123,7 @@ impl Body for RequestBody {
             counter: wire.counter,
             memo: wire.memo,
             voted_otherwise: wire.voted_otherwise,
+            attachment: None,
         };
         let header = header(&wire.cluster_id, &wire.rules_digest, &wire.node_id)?;
         Ok((header, body))

@@ -166,8 +166,7 @@ proptest! {
         };
         let proof = DecisionProof {
             votes: votes.iter().map(vote).collect(),
-            decisions: decisions.iter().map(decide).collect(),
-        };
+            decisions: decisions.iter().map(decide).collect(), calls: Vec::new()};
         let passes = check_decision(&clusters[0], proof).is_ok();
         prop_assert_eq!(passes, is_certificate(&votes, &decisions, 2));
     }

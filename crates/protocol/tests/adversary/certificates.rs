@@ -265,7 +265,14 @@ fn votes_used_as_decisions() {
     let value = proof::rules_value(next.rules().digest());
     let votes = cluster.of_threshold(|c, i| c.vote(i, &tx_id, value.clone(), 0));
     let decisions = votes.clone();
-    let why = refused(check_decision(&cluster, DecisionProof { votes, decisions }));
+    let why = refused(check_decision(
+        &cluster,
+        DecisionProof {
+            votes,
+            decisions,
+            calls: Vec::new(),
+        },
+    ));
     assert!(why.contains("does not verify"), "{why}");
 }
 

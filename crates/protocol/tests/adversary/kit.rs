@@ -36,6 +36,7 @@ pub(crate) fn decision(
     DecisionProof {
         votes: cluster.of_threshold(|c, i| c.vote(i, tx_id, value.clone(), NOW + i as u64)),
         decisions: cluster.of_threshold(|c, i| c.decision(i, tx_id, value, reservation)),
+        calls: Vec::new(),
     }
 }
 
@@ -240,5 +241,9 @@ pub(crate) fn own_decision(
             )
         })
         .unzip();
-    DecisionProof { votes, decisions }
+    DecisionProof {
+        votes,
+        decisions,
+        calls: Vec::new(),
+    }
 }

@@ -112,6 +112,9 @@ pub(crate) fn translate(
             ("enact", id(tx_id)?)
         }
         (Op::Request(signed), _) => request_statement(terms, signed)?,
+        (Op::AttachedRequest(it), _) => {
+            request_statement(terms, it.request.as_ref().ok_or("a request is missing")?)?
+        }
         (Op::AdvanceRequest(_), Some(Event::RequestChanged(it))) => request_step(terms, it)?,
         (Op::AdvanceRequest(_), _) => ("end", id(tx_id)?),
         (Op::Advance(_) | Op::Conclude(_), _) => return Err("an entry lacks its event".into()),

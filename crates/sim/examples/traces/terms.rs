@@ -63,6 +63,12 @@ impl Terms {
             let what = self.name(&Value::data(&call.to_value())?);
             return Ok(format!("Value({what}, \"{again}\")"));
         }
+        if let Some(Ok(mut batch)) = quorate_ethereum_rules::Batch::read(value)
+            && let Some(again) = batch.again.take()
+        {
+            let what = self.name(&Value::data(&batch.to_value())?);
+            return Ok(format!("Value({what}, \"{again}\")"));
+        }
         Ok(format!("Value({}, \"\")", self.name(value)))
     }
 

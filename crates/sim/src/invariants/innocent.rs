@@ -162,8 +162,10 @@ fn opposes_a_request(world: &World, tx_id: &TxId, node_id: &NodeId) -> bool {
                 of,
                 ..
             } if tx.id() == *tx_id && !world.is_liar_member(node) => {
-                let approved = calls::choice(world.rules(), tx_id, Value::Number(of).into());
-                let mut opposed = direct.clone().filter(|it| it.choice != approved);
+                let approved = calls::requested(world.rules(), tx_id, of).map(|it| it.0);
+                let mut opposed = direct
+                    .clone()
+                    .filter(|it| it.choice.value() != approved.as_ref());
                 opposed.any(|it| [Some(it.node), Some(node)].contains(&member))
             }
             _ => false,

@@ -109,7 +109,8 @@ pub(super) fn limited_amount(value: &Value) -> Option<u64> {
         Value::Number(number) => *number,
         other => match calls::output(other) {
             Some(output) => output.value.to_sat(),
-            None => Call::read(other).ok()?.amount.0.try_into().ok()?,
+            None => calls::batch_amount(other)
+                .or_else(|| Call::read(other).ok()?.amount.0.try_into().ok())?,
         },
     };
     LIMITED.contains(&amount).then_some(amount)

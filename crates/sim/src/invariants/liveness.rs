@@ -171,8 +171,11 @@ fn failed(
     reservation: &Reservation,
     outcome: ChainOutcome,
 ) -> bool {
-    let call = ballot.value.as_ref().map(Call::read);
-    let payee = call.and_then(Result::ok).map(|call| call.to);
+    let payee = ballot.value.as_ref().and_then(|value| {
+        let of_batch =
+            crate::calls::batch_amount(value).map(|_| crate::calls::payee(&ballot.tx_id.user_id()));
+        of_batch.or(Call::read(value).ok().map(|call| call.to))
+    });
     let is_paid = || world.mined().any(|mined| mined.payee == payee);
     let mut mined = world.mined();
     let used = mined.find(|mined| mined.nonce == reservation.nonce);

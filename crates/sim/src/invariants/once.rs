@@ -15,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::{ChainAsk, Delivery, Effect};
+use quorate_ethereum_rules::{Batch, keccak};
 use quorate_protocol::TxId;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::BallotState;
@@ -108,6 +109,14 @@ impl Once {
                 let other = nonces.values().find(|other| **other != tx_id);
                 if let Some(other) = other.filter(|_| !tx_id.is_rules()) {
                     return Err(format!("{tx_id} has the payload of {other}"));
+                }
+                if let Some(ballot) = state.ballot(&tx_id)
+                    && let Some(Ok(batch)) = ballot.value.as_ref().and_then(Batch::read)
+                    && batch.hash != keccak(&[ballot.calls()])
+                {
+                    return Err(format!(
+                        "{tx_id} is reserved with other calls than were voted for"
+                    ));
                 }
                 nonces.insert(reservation.nonce, tx_id);
             }

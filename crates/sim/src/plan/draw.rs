@@ -182,6 +182,7 @@ pub fn of_family(seed: u64, family: Family) -> Plan {
     }
     requests::choose(&mut plan);
     limits::choose(&mut plan);
+    requests::make_batches(&mut plan);
     plan
 }
 

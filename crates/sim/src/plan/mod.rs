@@ -244,7 +244,7 @@ pub enum Act {
         act: RequestAct,
         /// The transaction.
         tx: Tx,
-        /// The requested number.
+        /// The requested number. On a Safe, 2^40 more than an amount asks for a batch that pays it.
         of: u64,
         /// How long a new request lasts. It is 0 for an answer.
         lasts_ms: u64,

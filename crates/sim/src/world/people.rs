@@ -8,8 +8,10 @@ use quorate_engine::policy::{Limit, Policy, Rule, Scope, Verdict};
 use quorate_engine::{Event, Mandate, OperatorAct};
 use quorate_protocol::statement::{RequestBody, parse};
 use quorate_protocol::wire::board_op::Op;
-use quorate_protocol::wire::{BoardEntry, BoardOp, RequestAct, RequestState, SignedStatement};
-use quorate_protocol::{NodeId, TxId, Value};
+use quorate_protocol::wire::{
+    AttachedRequest, Attachment, BoardEntry, BoardOp, RequestAct, RequestState, SignedStatement,
+};
+use quorate_protocol::{NodeId, TxId};
 
 use super::{Due, World};
 use crate::calls;
@@ -53,8 +55,7 @@ impl World {
         lasts_ms: u64,
     ) {
         let tx_id = tx.id();
-        let choice = calls::choice(self.rules(), &tx_id, Value::Number(of).into());
-        let Some(value) = choice.value().cloned() else {
+        let Some((value, attachment)) = calls::requested(self.rules(), &tx_id, of) else {
             return;
         };
         // A person who changes their mind stops repeating the earlier answer.
@@ -62,7 +63,10 @@ impl World {
             let are_answers = ![act, it.said.act].contains(&RequestAct::Request);
             !(are_answers && it.member == member && it.said.tx_id == tx_id)
         });
-        let said = RequestBody::new(act, tx_id, value, self.true_wall() + lasts_ms);
+        let said = RequestBody {
+            attachment: attachment.filter(|_| act == RequestAct::Request),
+            ..RequestBody::new(act, tx_id, value, self.true_wall() + lasts_ms)
+        };
         let intention = Intention {
             member,
             since_ms: self.now,
@@ -130,7 +134,7 @@ impl World {
             .find(|it| self.is_member(*it));
         for approval in std::mem::take(&mut self.people.stale) {
             if let Some(liar) = liar {
-                self.write_request(liar, approval);
+                self.write_request(liar, approval, None);
             }
         }
         self.look_again();
@@ -169,7 +173,15 @@ impl World {
             if said.act != RequestAct::Request {
                 said.counter = self.true_wall();
             }
-            self.write_request(*member, self.cluster.say(*member, &said));
+            let signed = self.cluster.say(*member, &said);
+            if let Some(honest) = said.attachment.as_deref() {
+                // A liar first tries to get its request in without calls, and with other calls.
+                let mut other = honest.clone();
+                other.calls[1] ^= 1;
+                self.write_request(*member, signed.clone(), None);
+                self.write_request(*member, signed.clone(), Some(&other));
+            }
+            self.write_request(*member, signed, said.attachment.as_deref());
         } else {
             let act = OperatorAct::Request(said, "".into());
             self.request(*member, |request| Event::Operate { request, act });
@@ -177,10 +189,20 @@ impl World {
         false
     }
 
-    fn write_request(&mut self, writer: usize, signed: SignedStatement) {
-        let op = BoardOp {
-            op: Some(Op::Request(signed)),
-        };
+    fn write_request(
+        &mut self,
+        writer: usize,
+        signed: SignedStatement,
+        attachment: Option<&Attachment>,
+    ) {
+        let op = Some(match attachment.cloned() {
+            None => Op::Request(signed),
+            attachment => Op::AttachedRequest(AttachedRequest {
+                request: Some(signed),
+                attachment,
+            }),
+        });
+        let op = BoardOp { op };
         self.log_say(writer, &op, self.true_wall(), 1);
     }
 

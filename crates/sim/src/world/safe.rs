@@ -294,7 +294,8 @@ impl World {
                     lies: astray(Way::Lies),
                 };
                 let then = self.cluster.rules().at_nonce(reservation.nonce).safe();
-                let payment = then.map(|it| it.hash(&it.payment(&reservation)));
+                let payment =
+                    then.map(|it| quorate_ethereum_rules::keccak(&[&it.approval(&reservation)]));
                 let answer =
                     safe.look((place, endpoint), &reservation, payment.unwrap_or_default());
                 if let Some(believed) = safe.believed.get_mut(&place)
@@ -332,7 +333,7 @@ impl World {
             Domain::Decision => parse::<DecisionBody>(statement).ok().and_then(|(_, body)| {
                 let reservation = body.reservation?;
                 let then = self.cluster.rules().at_nonce(reservation.nonce).safe()?;
-                Some(then.payment(&reservation))
+                Some(then.payment(&reservation, &calls::batch_calls(&body.tx_id, &body.value)))
             }),
             _ => parse::<OperatorActBody>(statement)
                 .ok()

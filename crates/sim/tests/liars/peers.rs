@@ -462,6 +462,7 @@ fn a_self_made_ruler_stands_under_a_document_that_nobody_decided() {
         proof: Some(wire::DecisionProof {
             votes: vec![vote.clone()],
             decisions: vec![decision.clone()],
+            calls: Vec::new(),
         }),
     };
     let proof = wire::Proof {

@@ -14,13 +14,18 @@
 //! account's name, and only the courier writes payment markers. `SafeL2` differs from `Safe` only
 //! in the events that it emits. The account's own code is not checked, because the account's
 //! address is derived from it.
+//!
+//! An adopted Safe may have any published version. Its own code is checked too, it must have no
+//! module guard, and the courier must have the marker of its adoption by this cluster.
 
 use futures_util::future::try_join_all;
 use quorate_chain::Finding;
 use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::adoption::{self, Controls};
 use quorate_ethereum_rules::contracts::{COURIER, Contract, FALLBACK, MULTI_SEND, SAFE, SAFE_L2};
 use quorate_ethereum_rules::repair::SafeState;
-use quorate_ethereum_rules::{ChainAddress, Mark, Owners, Word, abi, keccak};
+use quorate_ethereum_rules::versions::{HANDLERS, PROXIES, SINGLETONS};
+use quorate_ethereum_rules::{ChainAddress, Owners, Safe, Word, abi, keccak};
 use quorate_protocol::Rules;
 use serde_json::{Value, json};
 
@@ -57,11 +62,12 @@ const MOST_OWNERS: usize = 1_024;
 /// knows may be out of date, and then "correcting" the account would restore a removed key.
 const OTHER_OWNERS: &str = "If the rules were changed, this node has not read that change yet: \
     let it catch up with the replicated log, and change nothing on the chain. If the chain \
-    has undone final blocks, run `quorate chain repair`. Otherwise the \
+    has undone final blocks, run `quorate chain repair`. If the trustees have run \
+    `quorate safe leave`, this cluster can never pay again, so stop its nodes. Otherwise the \
     owners signed a transaction outside Quorate: agree with the other trustees on what \
     happened before anybody undoes it, and never make a removed trustee's key an owner again";
 
-/// The storage of a Safe 1.4.1: what is where.
+/// The storage of a Safe, which is the same in all supported versions.
 mod slot {
     pub(super) const SINGLETON: u64 = 0;
     pub(super) const MODULES: u64 = 1;
@@ -70,6 +76,7 @@ mod slot {
     pub(super) const THRESHOLD: u64 = 4;
     pub(super) const NONCE: u64 = 5;
     pub(super) const GUARD: &str = "guard_manager.guard.address";
+    pub(super) const MODULE_GUARD: &str = "module_manager.module_guard.address";
     pub(super) const FALLBACK: &str = "fallback_manager.handler.address";
 }
 
@@ -123,24 +130,202 @@ pub(super) async fn nonce(
     Ok(number_in(&word).unwrap_or_default())
 }
 
+/// Reads the owners or the modules. Returns `None` if the storage holds no valid list.
+async fn list(
+    endpoints: &Endpoints,
+    account: &ChainAddress,
+    mapping: u64,
+    at: &Value,
+) -> Result<Option<Vec<ChainAddress>>, RpcError> {
+    let mut all = Vec::new();
+    loop {
+        let slot = entry(mapping, all.last().unwrap_or(&SENTINEL));
+        match address_in(&endpoints.storage(account, &slot, at).await?) {
+            SENTINEL => return Ok(Some(all)),
+            next if next == ChainAddress::ZERO || all.len() == MOST_OWNERS => return Ok(None),
+            next => all.push(next),
+        }
+    }
+}
+
+/// The state override with which one owner is enough.
+pub(super) fn threshold_of_one() -> (Word, Word) {
+    (abi::number(slot::THRESHOLD), abi::number(1_u8))
+}
+
+/// The name and the version of an existing Safe, if all of its code is published.
+pub(super) async fn version(
+    endpoints: &Endpoints,
+    account: &ChainAddress,
+    at: &Value,
+) -> Result<Result<String, String>, RpcError> {
+    let code = endpoints.code(account, at).await?;
+    let singleton = endpoints
+        .storage(account, &abi::number(slot::SINGLETON), at)
+        .await?;
+    let known = SINGLETONS
+        .iter()
+        .find(|(it, _)| abi::address(&it.address) == singleton);
+    Ok(
+        match known.filter(|_| PROXIES.contains(&keccak(&[&code]))) {
+            Some((it, version)) => code_of(endpoints, it, at)
+                .await?
+                .is
+                .map(|_| format!("{} {version}", it.name)),
+            None if code.is_empty() => {
+                Err(format!("there is no contract at {account} on this chain"))
+            }
+            None => Err(format!(
+                "{account} is not a Safe with the published code of version 1.3.0, 1.4.1 or 1.5.0. \
+             That includes a Safe that was created before version 1.3.0 and upgraded"
+            )),
+        },
+    )
+}
+
+/// Who and what can act for an existing Safe. Returns `None` if it was never set up.
+pub(super) async fn controls(
+    endpoints: &Endpoints,
+    account: &ChainAddress,
+    at: &Value,
+) -> Result<Option<Controls>, RpcError> {
+    let read = async |name: &str| {
+        let word = endpoints
+            .storage(account, &keccak(&[name.as_bytes()]), at)
+            .await?;
+        Ok::<_, RpcError>((word != [0; 32]).then(|| address_in(&word)))
+    };
+    let (owners, modules) = tokio::try_join!(
+        list(endpoints, account, slot::OWNERS, at),
+        list(endpoints, account, slot::MODULES, at)
+    )?;
+    let Some((owners, modules)) = owners.zip(modules) else {
+        return Ok(None);
+    };
+    let handler = abi::address(&read(slot::FALLBACK).await?.unwrap_or(ChainAddress::ZERO));
+    Ok(Some(Controls {
+        owners: Owners(owners),
+        modules,
+        guard: read(slot::GUARD).await?,
+        module_guard: read(slot::MODULE_GUARD).await?,
+        has_published_handler: is_published_handler(endpoints, &handler, at).await?,
+    }))
+}
+
+async fn is_published_handler(
+    endpoints: &Endpoints,
+    word: &Word,
+    at: &Value,
+) -> Result<bool, RpcError> {
+    match HANDLERS
+        .iter()
+        .find(|it| abi::address(&it.address) == *word)
+    {
+        Some(handler) => Ok(code_of(endpoints, handler, at).await?.is.is_ok()),
+        None => Ok(false),
+    }
+}
+
+/// Whether the Safe of these rules was handed to their cluster.
+pub(super) async fn is_adopted(
+    endpoints: &Endpoints,
+    (rules, safe): (&Rules, &Safe),
+    at: &Value,
+) -> Result<bool, RpcError> {
+    let slot = adoption::mark(&rules.cluster_id()).slot(&safe.account);
+    Ok(endpoints.storage(&COURIER.address, &slot, at).await? != [0; 32])
+}
+
+/// Checks what is special about an adopted Safe. Also returns whether it belongs to the cluster yet.
+async fn check_adopted(
+    endpoints: &Endpoints,
+    (rules, safe): (&Rules, &Safe),
+    at: &Value,
+) -> Result<(Vec<Finding>, bool), RpcError> {
+    let (account, latest) = (&safe.account, json!("latest"));
+    if !is_adopted(endpoints, (rules, safe), at).await? {
+        // The handover uses two nonces. This is read first, so that it is not mistaken for another.
+        let next = nonce(endpoints, account, &latest).await?;
+        let has_moved = safe.adopted_at.is_some_and(|first| next > first - 2);
+        let why = match is_adopted(endpoints, (rules, safe), &latest).await? {
+            true => format!("its marker {NOT_FINAL}"),
+            false if has_moved => format!(
+                "the owners of {account} have used the nonce of the handover for something else, so \
+                 this cluster can no longer adopt it: see \"If the nonce has moved\" in \
+                 docs/guides/move-from-a-safe.md"
+            ),
+            false => format!(
+                "the owners of {account} have not handed it to this cluster yet: see `quorate safe adopt`"
+            ),
+        };
+        return Ok((vec![Finding::new("adoption", Err(why))], false));
+    }
+    let is = version(endpoints, account, at).await?;
+    let guard = match endpoints
+        .storage(account, &keccak(&[slot::MODULE_GUARD.as_bytes()]), at)
+        .await?
+    {
+        word if word == [0; 32] => Ok("none".to_owned()),
+        word => Err(format!(
+            "{} was set outside Quorate: remove it in the Safe app",
+            address_in(&word)
+        )),
+    };
+    let findings = vec![
+        Finding::new(
+            "account",
+            is.map(|it| format!("{account}, an adopted {it}")),
+        ),
+        Finding::new("module guard", guard),
+    ];
+    Ok((findings, true))
+}
+
+/// Checks the code of a Safe that Quorate creates. Also returns whether it exists.
+async fn check_created(
+    endpoints: &Endpoints,
+    account: &ChainAddress,
+    at: &Value,
+) -> Result<(Vec<Finding>, bool), RpcError> {
+    let (slot, mut findings) = (abi::number(slot::SINGLETON), Vec::new());
+    let singleton = endpoints.storage(account, &slot, at).await?;
+    let is = match singleton {
+        word if word == abi::address(&SAFE.address) => Ok(format!("{account}, a Safe 1.4.1")),
+        // The Safe's app offers this migration on Layer 2 networks, whose indexer needs it.
+        word if word == abi::address(&SAFE_L2.address) => {
+            findings.push(code_of(endpoints, &SAFE_L2, at).await?);
+            Ok(format!("{account}, a SafeL2 1.4.1"))
+        }
+        word if word != [0; 32] => Err(format!(
+            "{account} is not a Safe 1.4.1 any more, because its owners changed its code outside Quorate. Agree with the other trustees on moving its money to a new account"
+        )),
+        _ => Err(
+            match endpoints.storage(account, &slot, &json!("latest")).await? == [0; 32] {
+                true => {
+                    format!("{account} does not exist yet: create it with `quorate safe create`")
+                }
+                false => format!("{account} {NOT_FINAL}"),
+            },
+        ),
+    };
+    findings.push(Finding::new("account", is));
+    Ok((findings, singleton != [0; 32]))
+}
+
 /// The account at a block, for a cluster in this epoch. Returns `None` if it is not a valid Safe.
 pub(super) async fn state(
     endpoints: &Endpoints,
-    account: &ChainAddress,
+    safe: &Safe,
     epoch: u64,
     at: &Value,
 ) -> Result<Option<SafeState>, RpcError> {
+    let account = &safe.account;
     let read = async |slot: Word| endpoints.storage(account, &slot, at).await;
-    let mut owners = Vec::new();
-    loop {
-        match address_in(&read(entry(slot::OWNERS, owners.last().unwrap_or(&SENTINEL))).await?) {
-            SENTINEL => break,
-            next if next == ChainAddress::ZERO || owners.len() == MOST_OWNERS => return Ok(None),
-            next => owners.push(next),
-        }
-    }
+    let Some(owners) = list(endpoints, account, slot::OWNERS, at).await? else {
+        return Ok(None);
+    };
     let threshold = number_in(&read(abi::number(slot::THRESHOLD)).await?);
-    let marker = Mark::of_handover(epoch + 1, &[0; 32]).slot(account);
+    let marker = safe.handover_mark(epoch + 1, &[0; 32]).slot(account);
     Ok(Some(SafeState {
         nonce: nonce(endpoints, account, at).await?,
         owners: Owners(owners),
@@ -206,30 +391,11 @@ pub(super) async fn check(
         .map(|contract| code_of(endpoints, contract, at));
     let mut findings = try_join_all(codes).await?;
 
-    let singleton = read(abi::number(slot::SINGLETON)).await?;
-    let is = match singleton {
-        word if word == abi::address(&SAFE.address) => Ok(format!("{account}, a Safe 1.4.1")),
-        // The Safe's app offers this migration on Layer 2 networks, whose indexer needs it.
-        word if word == abi::address(&SAFE_L2.address) => {
-            findings.push(code_of(endpoints, &SAFE_L2, at).await?);
-            Ok(format!("{account}, a SafeL2 1.4.1"))
-        }
-        word if word != [0; 32] => Err(format!(
-            "{account} is not a Safe 1.4.1 any more, because its owners changed its code outside Quorate. Agree with the other trustees on moving its money to a new account"
-        )),
-        _ => {
-            let slot = abi::number(slot::SINGLETON);
-            let latest = endpoints.storage(&account, &slot, &json!("latest")).await?;
-            Err(match latest == [0; 32] {
-                true => {
-                    format!("{account} does not exist yet: create it with `quorate safe create`")
-                }
-                false => format!("{account} {NOT_FINAL}"),
-            })
-        }
+    let (own, is_there) = match safe.adopted_at {
+        Some(_) => check_adopted(endpoints, (rules, safe), at).await?,
+        None => check_created(endpoints, &account, at).await?,
     };
-    let is_there = singleton != [0; 32];
-    findings.push(Finding::new("account", is));
+    findings.extend(own);
     if !is_there {
         return Ok(findings);
     }
@@ -300,7 +466,9 @@ pub(super) async fn check(
         )),
     };
     findings.push(Finding::new("modules", is));
-    let is = match *fallback == abi::address(&FALLBACK.address) {
+    let is_published = *fallback == abi::address(&FALLBACK.address)
+        || safe.adopted_at.is_some() && is_published_handler(endpoints, fallback, at).await?;
+    let is = match is_published {
         true => Ok("the published one".to_owned()),
         false => Err(format!(
             "{} can act in the account's name: set the fallback handler back to {} in the Safe app",

@@ -188,6 +188,7 @@ mod tests {
             call,
             gas: 0,
             changes_owners: false,
+            is_batch: false,
         }
     }
 

@@ -136,17 +136,15 @@ impl From<RpcError> for CreateError {
 }
 
 /// The calls that make the courier and the account, in this order: what each makes, whom it
-/// calls, and with what. Any wallet can send them. None where the rules name no account, or
-/// are no genesis.
+/// calls, and with what. Any wallet can send them. An adopted Safe needs only the courier.
 pub fn creation_calls(rules: &Rules) -> Vec<(&'static str, ChainAddress, Vec<u8>)> {
-    let account = rules.account().map(|account| account.call());
-    let calls = account.map(|account| {
-        [
-            (COURIER.name, DEPLOYER, courier::creation()),
-            ("account", FACTORY.address, account),
-        ]
-    });
-    calls.into_iter().flatten().collect()
+    let courier = rules
+        .safe()
+        .map(|_| (COURIER.name, DEPLOYER, courier::creation()));
+    let account = rules
+        .account()
+        .map(|it| ("account", FACTORY.address, it.call()));
+    courier.into_iter().chain(account).collect()
 }
 
 /// Deploys the account that the rules name and the courier, unless they exist. Returns when both
@@ -180,8 +178,7 @@ struct Sent {
 
 impl Maker {
     pub(super) fn new(options: &Options, safe: &Safe) -> Result<Self, CreateError> {
-        let endpoints = Endpoints::new(options.endpoints.clone(), options.ca_path.as_deref())?;
-        let endpoints = Arc::new(endpoints.of_chain(safe.chain_id));
+        let endpoints = Arc::new(options.connect(safe)?);
         let key = options.wallet.clone().ok_or(CreateError::NoWallet)?;
         Ok(Self::with(endpoints, key, safe, options.max_fee_gwei))
     }
@@ -201,9 +198,8 @@ impl Maker {
     /// Checks Safe's published contracts, and deploys the courier and the account unless they exist.
     pub(super) async fn create(&self, rules: &Rules) -> Result<Created, CreateError> {
         let safe = rules.safe().ok_or(CreateError::NoAccount)?;
-        let Ok([courier, account]) = <[_; 2]>::try_from(creation_calls(rules)) else {
-            return Err(CreateError::NoAccount);
-        };
+        let mut calls = creation_calls(rules).into_iter();
+        let courier = calls.next().ok_or(CreateError::NoAccount)?;
         for contract in [SAFE, FACTORY, FALLBACK, MULTI_SEND] {
             let found = code_of(&self.wallet.endpoints, &contract, &json!("latest")).await?;
             if let Err(why) = found.is {
@@ -213,7 +209,10 @@ impl Maker {
         }
         Ok(Created {
             courier: self.make(&COURIER.address, courier).await?,
-            account: self.make(&safe.account, account).await?,
+            account: match calls.next() {
+                Some(account) => self.make(&safe.account, account).await?,
+                None => CreationOutcome::Was,
+            },
         })
     }
 

@@ -14,7 +14,7 @@ use quorate_ethereum_rules::{ChainAddress, Word, keccak};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::encoding::{Bytes, Quantity, data, quantity};
+use super::encoding::{Bytes, Data, Quantity, data, quantity};
 use super::locked;
 use super::rpc::{Endpoints, RpcError};
 use quorate_chain::ChainTransaction;
@@ -44,6 +44,7 @@ pub(super) struct Event {
 #[serde(rename_all = "camelCase")]
 pub(super) struct Log {
     topics: Vec<Bytes<32>>,
+    data: Option<Data>,
     block_number: Quantity,
     transaction_hash: Option<Bytes<32>>,
 }
@@ -207,9 +208,14 @@ impl Events {
         }
         let [success, failure] = topics();
         for log in logs {
-            let [Bytes(what), Bytes(hash)] = log.topics[..] else {
+            let in_data = log.data.as_ref().and_then(|it| it.0.first_chunk());
+            // Safe 1.3.0 does not index the hash.
+            let (([Bytes(what), Bytes(hash)], _) | ([Bytes(what)], Some(hash))) =
+                (&log.topics[..], in_data)
+            else {
                 continue;
             };
+            let (what, hash) = (*what, *hash);
             if ![success, failure].contains(&what) || !blocks.contains(&log.block_number.0) {
                 continue;
             }

@@ -16,6 +16,7 @@
 use quorate_engine::Delivery;
 use quorate_ethereum_rules::abi::{self, Arg};
 use quorate_ethereum_rules::contracts::{COURIER, MULTI_SEND};
+use quorate_ethereum_rules::safe::multi_send;
 use quorate_ethereum_rules::{Amount, Call, ChainAddress, Safe, Word};
 use quorate_protocol::{TxId, Value as Voted};
 use serde::de::DeserializeOwned;
@@ -66,11 +67,6 @@ pub(super) fn plain_payment() -> Result<Call, RpcError> {
         data: Vec::new(),
         again: None,
     })
-}
-
-/// What `MultiSendCallOnly` is called with to run a payload.
-pub(super) fn multi_send(payload: &[u8]) -> Vec<u8> {
-    abi::call("multiSend(bytes)", &[Arg::Bytes(payload)])
 }
 
 /// Why an approval cannot be delivered.

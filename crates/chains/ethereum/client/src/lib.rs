@@ -10,13 +10,17 @@
 //! | `settings` | read the configuration, and open the chain with it |
 //! | `network` | what differs between networks |
 //! | `check`, `simulation`, `creation` | what commands do before a payment |
+//! | `calls`, `trial` | encode, decode and simulate contract calls and batches |
+//! | `adoption`, `survivors` | inspect a Safe that exists already, and simulate its adoption |
 //! | `repair` | what the Safe's owners do after broken finality |
 //! | `recovery` | empty the Safe without a node |
 //! | `source`, `signature` | read the events of another chain for a watcher |
 
 mod account;
+pub mod adoption;
 mod balance;
 mod blocks;
+pub mod calls;
 mod check;
 mod courier;
 mod creation;
@@ -35,9 +39,12 @@ mod rpc;
 mod settings;
 mod signature;
 mod simulation;
+mod solidity;
 mod source;
+mod survivors;
 #[cfg(test)]
 mod tests;
+mod trial;
 mod wallet;
 
 use std::path::PathBuf;
@@ -47,10 +54,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
 use quorate_ethereum_rules::SafeRules as _;
-use quorate_ethereum_rules::{Safe, Word};
-use quorate_protocol::payment::Token;
+use quorate_ethereum_rules::contracts::COURIER;
+use quorate_ethereum_rules::{Batch, Mark, Safe, Word, keccak};
+use quorate_protocol::payment::{Address, Token};
 use quorate_protocol::wire::Reservation;
-use quorate_protocol::{NodeId, Rules, Value};
+use quorate_protocol::{NodeId, Rules, TxId, Value};
 use quorate_signer::AccountKey;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -63,8 +71,8 @@ pub use quorate_http::{BadEndpoint, Endpoint};
 pub use repair::{read_safe, send_repair};
 pub use rpc::{Endpoints, RpcError};
 pub use settings::{CLIENT, EthereumSettings};
-pub use signature::Solidity;
 pub use simulation::{gas_to_send, simulate_call, unmeasured_gas};
+pub use solidity::Solidity;
 
 use self::blocks::{Header, trouble};
 use self::deliverer::Deliverer;
@@ -76,7 +84,7 @@ use self::outcome::{Outcomes, Question};
 use self::wallet::GasWallet;
 use quorate_chain::Ownership;
 use quorate_chain::{
-    Block, Chain, ChainError, ChainTransaction, Doubt, Report, TroubleKind, check_keys,
+    Block, Chain, ChainError, ChainTransaction, Doubt, Report, Trial, TroubleKind, check_keys,
 };
 
 /// In wei.
@@ -146,6 +154,17 @@ pub struct Options {
     pub max_fee_gwei: u64,
     /// How many requests the node may make.
     pub requests: Requests,
+}
+
+impl Options {
+    /// The endpoints for a command, which are used only if they serve the account's chain.
+    ///
+    /// # Errors
+    /// [`ChainError::Settings`].
+    pub fn connect(&self, safe: &Safe) -> Result<Endpoints, ChainError> {
+        let endpoints = Endpoints::new(self.endpoints.clone(), self.ca_path.as_deref())?;
+        Ok(endpoints.of_chain(safe.chain_id))
+    }
 }
 
 /// The chain as the deliverer needs it.
@@ -294,7 +313,7 @@ impl Ethereum {
         }
         // Most looks end above, so the hash is computed only here.
         let safe = self.safe_at(nonce);
-        question.hash = safe.hash(&safe.payment(&question.reservation));
+        question.hash = keccak(&[&safe.approval(&question.reservation)]);
         let outcome = self.outcomes.of(question).await;
         outcome.map_err(|error| error.to_string())
     }
@@ -429,6 +448,41 @@ impl Chain for Ethereum {
         let call = &self.safe.call(value).map_err(invalid)?;
         let simulated = simulate_call(&self.endpoints, &self.safe_at(u64::MAX), call).await;
         simulated.map_err(|error| ChainError::Unavailable(error.to_string()))
+    }
+
+    async fn try_calls(
+        &self,
+        value: &Value,
+        calls: &[u8],
+        tokens: Option<&[Address]>,
+    ) -> Result<Trial, ChainError> {
+        let safe = &self.safe_at(u64::MAX);
+        let (calls, gas) = match Batch::read(value) {
+            Some(batch) => (
+                safe.calls(calls).map_err(invalid)?,
+                batch.map_err(invalid)?.gas,
+            ),
+            None => (vec![safe.call(value).map_err(invalid)?], safe.call_gas),
+        };
+        let tokens = tokens.map(|all| {
+            all.iter()
+                .filter_map(|it| it.as_str().parse().ok())
+                .collect()
+        });
+        let tried = trial::try_calls(&self.endpoints, safe, (&calls, gas), tokens).await;
+        tried.map_err(|error| ChainError::Unavailable(error.to_string()))
+    }
+
+    async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError> {
+        if self.safe.adopted_at.is_none() {
+            return Ok(false);
+        }
+        let slot = Mark::of_payment(marker, None, &[]).slot(&self.safe.account);
+        let stored = self
+            .endpoints
+            .storage(&COURIER.address, &slot, &"latest".into())
+            .await;
+        Ok(stored.map_err(|error| ChainError::Unavailable(error.to_string()))? != [0; 32])
     }
 
     async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError> {

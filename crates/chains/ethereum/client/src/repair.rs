@@ -22,8 +22,7 @@ const TOGETHER: usize = 16;
 /// [`CreateError`] if no endpoint shows the Safe.
 pub async fn read_safe(options: &Options, rules: &Rules) -> Result<SafeState, CreateError> {
     let safe = rules.safe().ok_or(CreateError::NoAccount)?;
-    let endpoints = Endpoints::new(options.endpoints.clone(), options.ca_path.as_deref())?;
-    let endpoints = endpoints.of_chain(safe.chain_id);
+    let endpoints = options.connect(safe)?;
     safe_at(&endpoints, rules, &latest_block(&endpoints).await?).await
 }
 
@@ -41,7 +40,7 @@ pub(super) async fn safe_at(
     at: &Value,
 ) -> Result<SafeState, CreateError> {
     let safe = rules.safe().ok_or(CreateError::NoAccount)?;
-    let found = account::state(endpoints, &safe.account, rules.epoch(), at).await?;
+    let found = account::state(endpoints, safe, rules.epoch(), at).await?;
     found.ok_or_else(|| CreateError::Missing {
         name: "account",
         why: format!(
@@ -52,13 +51,13 @@ pub(super) async fn safe_at(
 }
 
 /// Sends signed calls of the Safe, of which the first has this nonce. Returns when all of their
-/// nonces are used in a block.
+/// nonces are used in a block. `what` names the calls in errors.
 ///
 /// # Errors
 /// [`CreateError`]. It is safe to retry, because the Safe executes each nonce once.
 pub async fn send_repair(
     options: &Options,
-    safe: &Safe,
+    (what, safe): (&'static str, &Safe),
     mut nonce: u64,
     calls: &[Vec<u8>],
 ) -> Result<(), CreateError> {
@@ -69,7 +68,7 @@ pub async fn send_repair(
             to: MULTI_SEND.address,
             data: &safe.together(calls),
         };
-        maker.use_nonce("the repair", call, safe, nonce - 1).await?;
+        maker.use_nonce(what, call, safe, nonce - 1).await?;
     }
     Ok(())
 }

@@ -2,53 +2,29 @@
 
 use alloy_dyn_abi::{DynSolType, Specifier as _};
 use alloy_json_abi::{Event, Function};
-use quorate_chain::ChainError;
-use quorate_chain::contracts::{Contracts, Parameter, ParameterKind, Signature, Watch};
-use quorate_chain::source::DepositSource;
-use quorate_ethereum_rules::{ChainAddress, Word, abi};
-use quorate_protocol::payment::Address;
+use quorate_chain::contracts::{Parameter, ParameterKind, Signature};
+use quorate_ethereum_rules::{Word, abi};
 
-use crate::source::Deposits;
+pub(crate) fn function(text: &str) -> Result<Signature, String> {
+    let parsed = Function::parse(&without_field_names(text.trim())).map_err(one_line)?;
+    let params = parsed
+        .inputs
+        .iter()
+        .map(|it| (&*it.name, it.resolve(), false));
+    signature(&parsed.name, params)
+}
 
-/// The notation of Ethereum's contracts.
-pub struct Solidity;
-
-impl Contracts for Solidity {
-    fn function(&self, text: &str) -> Result<Signature, String> {
-        let parsed = Function::parse(&without_field_names(text.trim())).map_err(one_line)?;
-        let params = parsed
-            .inputs
-            .iter()
-            .map(|it| (&*it.name, it.resolve(), false));
-        signature(&parsed.name, params)
+pub(crate) fn event(text: &str) -> Result<Signature, String> {
+    let text = without_field_names(text.trim().trim_end_matches(';'));
+    let parsed = Event::parse(&text).map_err(one_line)?;
+    if parsed.anonymous {
+        return Err("an anonymous event has no topic by which it could be found".into());
     }
-
-    fn event(&self, text: &str) -> Result<Signature, String> {
-        let text = without_field_names(text.trim().trim_end_matches(';'));
-        let parsed = Event::parse(&text).map_err(one_line)?;
-        if parsed.anonymous {
-            return Err("an anonymous event has no topic by which it could be found".into());
-        }
-        let params = parsed
-            .inputs
-            .iter()
-            .map(|it| (&*it.name, it.resolve(), it.indexed));
-        signature(&parsed.name, params)
-    }
-
-    fn address(&self, text: &str) -> Result<Address, String> {
-        let address: ChainAddress = text.parse().map_err(one_line)?;
-        Ok(Address::canonical(&address.to_string()))
-    }
-
-    fn word(&self, parameter: &Parameter, text: &str) -> Option<Word> {
-        let kind = DynSolType::parse(&parameter.type_name).ok()?;
-        Some(kind.coerce_str(text).ok()?.as_word()?.0)
-    }
-
-    fn watch(&self, watch: Watch) -> Result<Box<dyn DepositSource>, ChainError> {
-        Ok(Box::new(Deposits::new(watch)?))
-    }
+    let params = parsed
+        .inputs
+        .iter()
+        .map(|it| (&*it.name, it.resolve(), it.indexed));
+    signature(&parsed.name, params)
 }
 
 fn signature<'a>(
@@ -112,7 +88,7 @@ fn head_words(of: &DynSolType) -> usize {
     }
 }
 
-fn one_line(error: impl ToString) -> String {
+pub(crate) fn one_line(error: impl ToString) -> String {
     error
         .to_string()
         .split_whitespace()

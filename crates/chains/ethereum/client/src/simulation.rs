@@ -18,7 +18,7 @@ use super::network::Network;
 use super::rpc::{Endpoints, RpcError};
 use quorate_chain::Doubt;
 
-async fn network(endpoints: &Endpoints, safe: &Safe) -> Result<Network, RpcError> {
+pub(super) async fn network(endpoints: &Endpoints, safe: &Safe) -> Result<Network, RpcError> {
     let latest: Header = endpoints
         .ask("eth_getBlockByNumber", json!(["latest", false]))
         .await?;
@@ -27,7 +27,7 @@ async fn network(endpoints: &Endpoints, safe: &Safe) -> Result<Network, RpcError
 
 /// The gas that the trustees sign for a payment.
 pub(super) fn signed_gas(safe: &Safe) -> u64 {
-    safe.payment(&Reservation::default()).gas
+    quorate_ethereum_rules::safe::signed_gas(safe.call_gas)
 }
 
 /// Says that the signed gas is too small for `what`, and what follows from that.
@@ -211,10 +211,13 @@ pub(super) async fn first_payment(
     };
 
     let payload = gas::payload_of(safe, &gas::plain_payment()?)?;
-    let tx = safe.payment(&Reservation {
-        payload: payload.clone(),
-        ..Reservation::default()
-    });
+    let tx = safe.payment(
+        &Reservation {
+            payload: payload.clone(),
+            ..Reservation::default()
+        },
+        &[],
+    );
     let message = safe.message(&tx);
     let signatures: Vec<_> = keys.iter().flat_map(|key| key.sign(&message)).collect();
     let approval = safe.approved(&tx, &signatures);

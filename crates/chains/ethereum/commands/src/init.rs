@@ -136,6 +136,7 @@ pub async fn check_payments(
         account: ChainAddress::ZERO,
         call_gas,
         template: None,
+        adopted_at: None,
     };
     let checked = check_network(endpoint, ca_path, &safe, threshold).await;
     let warnings = checked.map_err(|error| match &error {

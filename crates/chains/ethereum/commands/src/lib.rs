@@ -2,11 +2,14 @@
 // The doc comments of arguments are the help text that clap prints, so <FILE> is not HTML there.
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 
+pub mod adopt;
 pub mod calls;
 pub mod init;
+mod leave;
 pub mod repair;
 mod repair_file;
 pub mod safe;
+mod signatures;
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
 //! Plans the repair of a Safe, collects its owners' signatures and sends it.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,9 +12,9 @@ use quorate_node::Config;
 use quorate_node::offline::repair::own_state;
 use quorate_protocol::Rules;
 use quorate_protocol::state::LogState;
-use quorate_signer::AccountKey;
 
 use super::repair_file::RepairFile;
+use super::signatures::owner_key;
 use quorate_console::failure::{Failure, Outcome};
 use quorate_console::output::Out;
 use quorate_console::prompt::confirm;
@@ -97,23 +96,11 @@ pub async fn repair_safe(
         .iter()
         .map(|tx| (tx.nonce, safe.message(tx)))
         .collect();
-    if let Some(key) = owner_key(config, known, &found, out).await? {
-        for (nonce, message) in &messages {
-            file.add(
-                &key.address(),
-                *nonce,
-                &key.sign(message).await.map_err(Failure::failed)?,
-            );
-        }
+    if let Some(key) = owner_key(config, known, &found.owners, out).await? {
+        file.signatures.sign(&key, &messages).await?;
     }
     file.write(path)?;
-    // The Safe wants the signatures in the order of their owners' addresses.
-    let signed: BTreeMap<_, _> = found
-        .owners
-        .0
-        .iter()
-        .filter_map(|it| Some((it, file.signed_by(it, &messages)?)))
-        .collect();
+    let signed = file.signatures.of(&found.owners, &messages);
     let missing = found.threshold.saturating_sub(signed.len());
     if missing > 0 {
         let others = found.owners.0.iter().filter(|it| !signed.contains_key(it));
@@ -136,7 +123,13 @@ pub async fn repair_safe(
         safe.execution(tx, &approvals.collect::<Vec<_>>())
     });
     out.line("Sending the repair, and waiting for its block.");
-    let sent = send_repair(&options, safe, found.nonce, &calls.collect::<Vec<_>>()).await;
+    let sent = send_repair(
+        &options,
+        ("the repair", safe),
+        found.nonce,
+        &calls.collect::<Vec<_>>(),
+    )
+    .await;
     sent.map_err(|why| {
         Failure::failed(why).hint(
             "the file has all signatures, and any trustee can safely repeat the command with it",
@@ -167,35 +160,6 @@ fn why_not_needed(found: &SafeState, rules: &Rules) -> String {
          again, vote for it, and repeat this command.",
         rules.epoch() + 1
     )
-}
-
-/// Opens the configured chain key, or says why it cannot sign.
-async fn owner_key(
-    config: &Config,
-    known: &Rules,
-    found: &SafeState,
-    out: Out,
-) -> Outcome<Option<AccountKey>> {
-    let address = known
-        .member(&config.node.node_id)
-        .and_then(|it| it.chain_address);
-    let key = match (config.chain.provider(known).keys().approver, address) {
-        (None, _) => Ok(None),
-        (Some(source), None) => source.find_account_key(None).await.map(Some),
-        (Some(source), _) => source
-            .account_key(
-                quorate_signer::Curve::Secp256k1,
-                address.map(Into::into),
-                &config.node.data_dir,
-            )
-            .map(Some),
-    };
-    let key = key.map_err(Failure::usage)?;
-    let key = key.filter(|it| found.owners.0.contains(&it.address()));
-    if key.is_none() {
-        out.note("warning: nothing was signed, because this configuration has no chain key that owns the Safe now. If your keys were replaced, repeat the command with your other configuration");
-    }
-    Ok(key)
 }
 
 fn show(file: &RepairFile, found: &SafeState, state: Option<&LogState>, out: Out) {
@@ -230,7 +194,7 @@ fn show(file: &RepairFile, found: &SafeState, state: Option<&LogState>, out: Out
     }
 }
 
-fn owner_in_words(owner: &ChainAddress, rules: &Arc<Rules>) -> String {
+pub(super) fn owner_in_words(owner: &ChainAddress, rules: &Arc<Rules>) -> String {
     let known = rules.history().find_map(|rules| {
         let member = rules
             .members()

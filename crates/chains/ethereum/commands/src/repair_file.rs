@@ -8,14 +8,15 @@ use std::sync::Arc;
 use prost::Message as _;
 use quorate_chains::CHAINS;
 use quorate_crypto::CachedVerifier;
-use quorate_ethereum_rules::ChainAddress;
 use quorate_ethereum_rules::repair::Repair;
 use quorate_protocol::proof::verify_rules;
-use quorate_protocol::{ClusterId, Rules, Verifier as _, wire};
+use quorate_protocol::{ClusterId, Rules, wire};
 use serde::{Deserialize, Serialize};
 
 use quorate_console::failure::{Failure, Outcome};
 use quorate_console::files;
+
+use super::signatures::{Signatures, write_file};
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -23,22 +24,15 @@ struct Stored {
     first_nonce: u64,
     cancellations: u64,
     sets_owners: bool,
-    signatures: Vec<Signature>,
+    signatures: Signatures,
     /// The rules in force with their proof from the genesis on, in hexadecimal.
     rules: String,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-struct Signature {
-    nonce: u64,
-    owner: String,
-    signature: String,
 }
 
 pub(super) struct RepairFile {
     pub(super) rules: Arc<Rules>,
     pub(super) repair: Repair,
-    signatures: Vec<Signature>,
+    pub(super) signatures: Signatures,
 }
 
 impl RepairFile {
@@ -46,7 +40,7 @@ impl RepairFile {
         Self {
             rules,
             repair,
-            signatures: Vec::new(),
+            signatures: Signatures::default(),
         }
     }
 
@@ -93,40 +87,6 @@ impl RepairFile {
             signatures: self.signatures.clone(),
             rules: hex::encode(self.rules.proof().encode_to_vec()),
         };
-        files::write_atomically(
-            path,
-            &serde_json::to_vec_pretty(&stored).map_err(Failure::failed)?,
-        )
-    }
-
-    pub(super) fn add(&mut self, owner: &ChainAddress, nonce: u64, signature: &[u8]) {
-        let (owner, signature) = (owner.to_string(), hex::encode(signature));
-        self.signatures
-            .retain(|it| (it.nonce, &it.owner) != (nonce, &owner));
-        self.signatures.push(Signature {
-            nonce,
-            owner,
-            signature,
-        });
-    }
-
-    /// An owner's signatures of all these nonces' messages, or `None` if one is missing or invalid.
-    pub(super) fn signed_by(
-        &self,
-        owner: &ChainAddress,
-        messages: &[(u64, Vec<u8>)],
-    ) -> Option<Vec<Vec<u8>>> {
-        let (name, verifier) = (owner.to_string(), CachedVerifier::default());
-        let valid = |(nonce, message): &(u64, Vec<u8>)| {
-            let found = self
-                .signatures
-                .iter()
-                .find(|it| it.nonce == *nonce && it.owner == name)?;
-            let signature = hex::decode(&found.signature).ok()?;
-            verifier
-                .approves(owner, message, &signature)
-                .then_some(signature)
-        };
-        messages.iter().map(valid).collect()
+        write_file(path, &stored)
     }
 }

@@ -1,5 +1,5 @@
-//! `quorate safe create` deploys the Safe, which is the Ethereum account that the cluster pays
-//! from.
+//! `quorate safe` creates, adopts or gives up the Safe, which is the Ethereum account that the
+//! cluster pays from.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,6 +13,8 @@ use serde_json::{Value, json};
 use quorate_console::failure::{Exit, Failure, Outcome};
 use quorate_console::output::Out;
 
+use super::{adopt, leave};
+
 const EXAMPLES: &str = "\
 Examples:
   quorate safe create --config alice.toml
@@ -22,9 +24,15 @@ One trustee runs this command once, and it is safe to repeat. The account and it
 from the rules, so it does not matter who creates it. The wallet in the configuration pays for
 the gas.";
 
-/// Create the Ethereum account (a Safe) that a cluster pays from
+const OVERVIEW: &str = "\
+Examples:
+  quorate safe create --config alice.toml
+  quorate safe adopt --config alice.toml
+  quorate safe leave --config alice.toml --owners 0xFIRST,0xSECOND --threshold 2";
+
+/// Create, adopt or give up the Ethereum account (a Safe) that a cluster pays from
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = OVERVIEW)]
 pub struct SafeArgs {
     #[command(subcommand)]
     command: SafeCommand,
@@ -43,6 +51,12 @@ enum SafeCommand {
         #[arg(long)]
         transaction: bool,
     },
+    /// Accept an existing Safe, and write the file with which its owners hand it over
+    #[command(after_help = adopt::EXAMPLES)]
+    Adopt(adopt::AdoptArgs),
+    /// Give the Safe to other owners, with t chain keys and no running node
+    #[command(after_help = leave::EXAMPLES)]
+    Leave(leave::LeaveArgs),
 }
 
 /// Runs the command. `load` reads a node's configuration and its rules.
@@ -51,11 +65,27 @@ pub async fn run(
     load: impl Fn(&Path) -> Outcome<(Config, Arc<Rules>)>,
     out: Out,
 ) -> Outcome {
-    let SafeCommand::Create {
-        config: path,
-        transaction,
-    } = args.command;
-    let (config, rules) = load(&path)?;
+    let path = match &args.command {
+        SafeCommand::Create { config, .. } => config,
+        SafeCommand::Adopt(args) => &args.config,
+        SafeCommand::Leave(args) => &args.config,
+    };
+    let (config, rules) = load(path)?;
+    match &args.command {
+        SafeCommand::Create { transaction, .. } => {
+            create(path, *transaction, (config, rules), out).await
+        }
+        SafeCommand::Adopt(args) => Box::pin(adopt::run(args, &config, &rules, out)).await,
+        SafeCommand::Leave(args) => Box::pin(leave::run(args, &config, &rules, out)).await,
+    }
+}
+
+async fn create(
+    path: &Path,
+    transaction: bool,
+    (config, rules): (Config, Arc<Rules>),
+    out: Out,
+) -> Outcome {
     let safe = super::safe_of(&rules)?;
     if transaction {
         let calls = creation_calls(&rules).into_iter();
@@ -76,6 +106,12 @@ pub async fn run(
              already exists.",
         );
         return Ok(());
+    }
+    if safe.adopted_at.is_some() {
+        return Err(
+            Failure::usage("this cluster adopts a Safe that exists already")
+                .hint("run `quorate safe adopt`"),
+        );
     }
     let options = super::options(&config, &rules).await?;
     let made = create_account(&options).await;

@@ -7,10 +7,13 @@ use prost::Message;
 use super::abi;
 use super::contracts::COURIER;
 use super::erc20::STANDARD;
-use super::{Amount, ChainAddress, ChainAddressError, Word, keccak};
+use super::{Amount, ChainAddress, ChainAddressError};
 use quorate_protocol::choice::Value;
 use quorate_protocol::ids::TxId;
 use quorate_protocol::wire;
+
+/// The gas that can be promised to a call or a batch.
+pub const CALL_GAS: std::ops::RangeInclusive<u64> = 100_000..=10_000_000;
 
 /// One call that the paying account makes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +53,9 @@ pub enum CallError {
     /// The `again` field does not name a valid payment.
     #[error("again: {0}")]
     Again(String),
+    /// The value is not a valid batch, or its calls are not.
+    #[error("{0}")]
+    Batch(String),
 }
 
 impl Call {
@@ -62,6 +68,7 @@ impl Call {
             amount: amount[zeros..].to_vec(),
             data: self.data.clone(),
             again: self.again.as_ref().map(TxId::to_string).unwrap_or_default(),
+            ..wire::EvmCall::default()
         }
         .encode_to_vec()
     }
@@ -71,13 +78,10 @@ impl Call {
     /// # Errors
     /// [`CallError`] unless it is the canonical bytes of an `EvmCall`.
     pub fn read(value: &Value) -> Result<Self, CallError> {
-        let Value::Data(bytes) = value else {
-            return Err(CallError::Number);
-        };
-        let call = wire::EvmCall::decode(&**bytes)
-            .map_err(|error| CallError::Undecodable(error.to_string()))?;
-        if call.encode_to_vec() != **bytes {
-            return Err(CallError::Undecodable("its bytes are not canonical".into()));
+        let call = decode(value)?;
+        if !call.calls_hash.is_empty() || call.gas > 0 {
+            let why = "the value is not a single call, because it has the fields of a batch";
+            return Err(CallError::Batch(why.into()));
         }
         if call.amount.len() > 16 || call.amount.first() == Some(&0) {
             return Err(CallError::Amount);
@@ -86,15 +90,7 @@ impl Call {
             .amount
             .iter()
             .fold(0, |sum, byte| sum << 8 | u128::from(*byte));
-        let again = match &*call.again {
-            "" => None,
-            again => Some(TxId::new(again).map_err(|error| CallError::Again(error.to_string()))?),
-        };
-        if again.as_ref().is_some_and(TxId::is_rules) {
-            return Err(CallError::Again(
-                "a change of rules is not a payment and cannot be repeated".into(),
-            ));
-        }
+        let again = read_again(&call)?;
         Ok(Self {
             to: ChainAddress::try_from(&*call.to)?,
             amount: Amount(amount),
@@ -120,13 +116,33 @@ impl Call {
     }
 
     /// The call in the packed format of `MultiSendCallOnly`.
-    pub(super) fn packed(&self) -> Vec<u8> {
+    pub fn packed(&self) -> Vec<u8> {
         pack(&self.to, self.amount, &self.data)
     }
+}
 
-    /// The key of this payment's marker on the chain.
-    pub(super) fn marker_key(&self, tx_id: &TxId) -> Word {
-        keccak(&[self.again.as_ref().unwrap_or(tx_id).as_str().as_bytes()])
+/// Decodes a value, and insists that its bytes are canonical.
+pub(super) fn decode(value: &Value) -> Result<wire::EvmCall, CallError> {
+    let Value::Data(bytes) = value else {
+        return Err(CallError::Number);
+    };
+    let call = wire::EvmCall::decode(&**bytes)
+        .map_err(|error| CallError::Undecodable(error.to_string()))?;
+    match call.encode_to_vec() == **bytes {
+        true => Ok(call),
+        false => Err(CallError::Undecodable("its bytes are not canonical".into())),
+    }
+}
+
+pub(super) fn read_again(call: &wire::EvmCall) -> Result<Option<TxId>, CallError> {
+    if call.again.is_empty() {
+        return Ok(None);
+    }
+    match TxId::new(&call.again).map_err(|error| CallError::Again(error.to_string()))? {
+        id if id.is_rules() => Err(CallError::Again(
+            "a change of rules is not a payment and cannot be repeated".into(),
+        )),
+        id => Ok(Some(id)),
     }
 }
 
@@ -176,7 +192,7 @@ fn write_call(f: &mut fmt::Formatter<'_>, data: &[u8], to: ChainAddress) -> fmt:
 }
 
 /// Bytes as hexadecimal digits.
-struct Hex<'a>(&'a [u8]);
+pub(super) struct Hex<'a>(pub(super) &'a [u8]);
 
 impl fmt::Display for Hex<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

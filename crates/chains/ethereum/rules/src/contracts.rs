@@ -66,7 +66,7 @@ pub const ACCOUNT_CREATION_HASH: Word =
     bytes("76733d705f71b79841c0ee960a0ca880f779cde7ef446c989e6d23efc0a4adfb");
 
 /// The bytes that hexadecimal digits stand for.
-const fn bytes<const N: usize>(hex: &str) -> [u8; N] {
+pub(crate) const fn bytes<const N: usize>(hex: &str) -> [u8; N] {
     const fn digit(digit: u8) -> u8 {
         assert!(digit.is_ascii_hexdigit());
         match digit {

@@ -2,12 +2,13 @@
 
 use quorate_protocol::Value;
 use quorate_protocol::payment::{
-    Action, Address, Asset, ContractCall, Denomination, Kind, PaymentFormat, Transfer,
+    self, Action, Address, Asset, ContractCall, Denomination, Kind, PaymentFormat, Transfer,
 };
 
+use crate::batch::unpack;
 use crate::erc20::{MINT, STANDARD, TRANSFER};
 use crate::network::{address_prefix, network_name};
-use crate::{Amount, Call, ChainAddress, abi};
+use crate::{Amount, Batch, Call, ChainAddress, abi};
 
 /// Payments in ether and in ERC-20 tokens.
 #[derive(Clone, Copy, Debug)]
@@ -82,7 +83,21 @@ impl PaymentFormat for EvmPayments {
     }
 
     fn decode(&self, value: &Value) -> Option<Action> {
-        Call::read(value).ok().map(Action::from)
+        let Some(batch) = Batch::read(value) else {
+            return Call::read(value).ok().map(Action::from);
+        };
+        let Batch { hash, gas, again } = batch.ok()?;
+        let calls = Vec::new();
+        Some(Action {
+            again,
+            batch: Some(Box::new(payment::Batch { hash, gas, calls })),
+            ..Action::plain(Kind::Call)
+        })
+    }
+
+    fn decode_calls(&self, calls: &[u8]) -> Vec<Action> {
+        let calls = unpack(calls).unwrap_or_default();
+        calls.into_iter().map(Action::from).collect()
     }
 }
 
@@ -103,6 +118,7 @@ impl From<Call> for Action {
             memo: String::new(),
             call: Some(ContractCall { to, data }),
             again: call.again,
+            batch: None,
         }
     }
 }

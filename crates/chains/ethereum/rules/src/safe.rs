@@ -1,5 +1,4 @@
-//! Builds the transactions of the paying account, a Safe 1.4.1 whose owners are the trustees' chain
-//! keys.
+//! Builds the transactions of the paying account, a Safe whose owners are the trustees' chain keys.
 //!
 //! The trustees approve one delegate call to `MultiSendCallOnly`, which sets a payment marker and
 //! makes the payment. The courier contract accepts each marker only once, so nothing is paid twice,
@@ -11,6 +10,7 @@ use prost::Message;
 use quorate_protocol::settlement::Delivery;
 
 use super::abi::{self, Arg};
+use super::batch;
 use super::call::pack;
 use super::contracts::{ACCOUNT_CREATION_HASH, COURIER, FACTORY, FALLBACK, MULTI_SEND, SAFE};
 use super::{Amount, Call, CallError, ChainAddress, Template, Word, keccak};
@@ -51,7 +51,7 @@ struct Known {
 }
 
 /// The length of the part of a payload that sets the payment marker: 1 + 20 + 32 + 32 + 64 bytes.
-const MARK_LEN: usize = 149;
+pub(crate) const MARK_LEN: usize = 149;
 
 /// The paying account, and what is paid from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +65,19 @@ pub struct Safe {
     /// The function that is called with a voted number. Without a template, the trustees vote on
     /// whole calls.
     pub template: Option<Template>,
+    /// The cluster's first nonce, if the Safe existed before the cluster.
+    pub adopted_at: Option<u64>,
+}
+
+/// The call data with which `MultiSendCallOnly` makes all of these packed calls, or none.
+pub fn multi_send(packed: &[u8]) -> Vec<u8> {
+    abi::call("multiSend(bytes)", &[Arg::Bytes(packed)])
+}
+
+/// The `safeTxGas` with which the calls after the marker get this much gas.
+pub fn signed_gas(call_gas: u64) -> u64 {
+    // A call forwards only 63/64 of the remaining gas.
+    (call_gas * 64).div_ceil(63) + MARK_GAS
 }
 
 /// A payment marker: an idempotency key that is stored on the chain, with the value stored under
@@ -89,12 +102,26 @@ impl Mark {
         })
     }
 
-    /// The marker of the handover to the rules with this epoch and digest.
-    pub fn of_handover(epoch: u64, digest: &Word) -> Self {
-        let mut payment = *digest;
+    /// The marker with the Keccak-256 of a name as its key.
+    pub fn named(name: &[u8], mut payment: Word) -> Self {
         payment[24..].fill(0);
-        let key = keccak(&[format!("rules:{epoch}").as_bytes()]);
+        let key = keccak(&[name]);
         Self { key, payment }
+    }
+
+    /// The marker of the transaction that makes these packed calls.
+    pub fn of_payment(tx_id: &TxId, again: Option<&TxId>, packed: &[u8]) -> Self {
+        let payment = keccak(&[&keccak(&[tx_id.as_str().as_bytes()]), packed]);
+        Self::named(again.unwrap_or(tx_id).as_str().as_bytes(), payment)
+    }
+
+    /// The call that sets this marker, packed for `MultiSendCallOnly`.
+    pub fn packed(&self) -> Vec<u8> {
+        pack(
+            &COURIER.address,
+            Amount(0),
+            &[self.key, self.payment].concat(),
+        )
     }
 
     /// The courier's storage slot for this marker and `account`.
@@ -150,33 +177,40 @@ impl Safe {
     pub fn payload(&self, tx_id: &TxId, value: &Value) -> Result<Vec<u8>, CallError> {
         let call = self.call(value)?;
         let packed = call.packed();
-        let mut payment = keccak(&[&keccak(&[tx_id.as_str().as_bytes()]), &packed]);
-        payment[24..].fill(0);
-        let mark = [call.marker_key(tx_id), payment].concat();
-        Ok([pack(&COURIER.address, Amount(0), &mark), packed].concat())
+        let mark = Mark::of_payment(tx_id, call.again.as_ref(), &packed);
+        Ok([mark.packed(), packed].concat())
+    }
+
+    /// The marker of the handover to the rules with this epoch and digest. An earlier cluster may
+    /// have left its markers on an adopted Safe, but no two clusters have the same first nonce.
+    pub fn handover_mark(&self, epoch: u64, digest: &Word) -> Mark {
+        let name = match self.adopted_at {
+            Some(nonce) => format!("rules:{epoch} from nonce {nonce}"),
+            None => format!("rules:{epoch}"),
+        };
+        Mark::named(name.as_bytes(), *digest)
     }
 
     /// The payload with which the account calls itself to adopt the rules with this digest. All
     /// tries for one epoch use the same marker, so at most one takes effect.
     pub fn handover(&self, epoch: u64, digest: &Word, calls: &[Vec<u8>]) -> Vec<u8> {
-        let Mark { key, payment } = Mark::of_handover(epoch, digest);
-        let mark = pack(&COURIER.address, Amount(0), &[key, payment].concat());
+        let mark = self.handover_mark(epoch, digest).packed();
         [mark, self.own_calls(calls)].concat()
     }
 
-    fn own_calls(&self, calls: &[Vec<u8>]) -> Vec<u8> {
+    pub(crate) fn own_calls(&self, calls: &[Vec<u8>]) -> Vec<u8> {
         let packed = |call: &Vec<u8>| pack(&self.account, Amount(0), call);
         calls.iter().flat_map(packed).collect()
     }
 
     /// The call data with which `MultiSendCallOnly` makes all of these calls to the account, or none.
     pub fn together(&self, calls: &[Vec<u8>]) -> Vec<u8> {
-        abi::call("multiSend(bytes)", &[Arg::Bytes(&self.own_calls(calls))])
+        multi_send(&self.own_calls(calls))
     }
 
     /// A transaction in which the account only calls itself. It signs no gas, so a failure reverts
     /// it and leaves its nonce unused.
-    pub(crate) fn management(&self, calls: &[Vec<u8>], nonce: u64) -> SafeTx {
+    pub fn management(&self, calls: &[Vec<u8>], nonce: u64) -> SafeTx {
         SafeTx {
             to: MULTI_SEND.address,
             data: self.together(calls),
@@ -192,33 +226,38 @@ impl Safe {
     pub fn recovery(&self, calls: &[Call], nonce: u64) -> (SafeTx, Mark) {
         let calls = Vec::from_iter(calls.iter().flat_map(Call::packed));
         // No `tx_id` contains a space, so no payment has this marker.
-        let key = keccak(&[b"recovery ", &abi::number(nonce), &calls]);
-        let mut payment = key;
-        payment[24..].fill(0);
-        let mark = pack(&COURIER.address, Amount(0), &[key, payment].concat());
+        let name = [b"recovery ", &abi::number(nonce)[..], &calls].concat();
+        let mark = Mark::named(&name, keccak(&[&name]));
         let tx = SafeTx {
             to: MULTI_SEND.address,
-            data: abi::call("multiSend(bytes)", &[Arg::Bytes(&[mark, calls].concat())]),
+            data: multi_send(&[mark.packed(), calls].concat()),
             delegates: true,
             gas: 0,
             changes_owners: false,
             nonce,
         };
-        (tx, Mark { key, payment })
+        (tx, mark)
     }
 
-    /// The Safe transaction that executes a reservation.
-    pub fn payment(&self, reservation: &Reservation) -> SafeTx {
+    /// The Safe transaction that executes a reservation. `calls` are empty unless it is for a batch.
+    pub fn payment(&self, reservation: &Reservation, calls: &[u8]) -> SafeTx {
+        let payload = &reservation.payload;
         // A voted value may never call the account itself, so such a payload is a handover.
-        let calls = reservation.payload.get(MARK_LEN + 1..);
-        let handover = calls.filter(|calls| calls.starts_with(&self.account.0));
-        let call_gas = self.call_gas + HANDOVER_GAS * handover.map_or(0, <[u8]>::len) as u64;
+        let own = payload.get(MARK_LEN + 1..);
+        let handover = own.filter(|own| own.starts_with(&self.account.0));
+        let (call_gas, data, handover) = match batch::reserved(payload) {
+            Some((gas, _)) => (
+                gas,
+                multi_send(&[&payload[..MARK_LEN], calls].concat()),
+                None,
+            ),
+            None => (self.call_gas, multi_send(payload), handover),
+        };
         SafeTx {
             to: MULTI_SEND.address,
-            data: abi::call("multiSend(bytes)", &[Arg::Bytes(&reservation.payload)]),
+            data,
             delegates: true,
-            // A call forwards only 63/64 of the remaining gas.
-            gas: (call_gas * 64).div_ceil(63) + MARK_GAS,
+            gas: signed_gas(call_gas + HANDOVER_GAS * handover.map_or(0, <[u8]>::len) as u64),
             changes_owners: handover.is_some(),
             nonce: reservation.nonce,
         }
@@ -233,7 +272,11 @@ impl Safe {
             known.map(|known| known.message.clone())
         });
         known.unwrap_or_else(|| {
-            let message = self.message(&self.payment(reservation));
+            let tx = self.payment(reservation, &[]);
+            let message = match batch::reserved(&reservation.payload) {
+                Some((_, data_hash)) => self.message_with(&tx, data_hash),
+                None => self.message(&tx),
+            };
             let known = Known {
                 safe: self.clone(),
                 reservation: reservation.clone(),
@@ -259,6 +302,10 @@ impl Safe {
 
     /// The message whose Keccak-256 an owner signs to approve a transaction.
     pub fn message(&self, tx: &SafeTx) -> Vec<u8> {
+        self.message_with(tx, keccak(&[&tx.data]))
+    }
+
+    fn message_with(&self, tx: &SafeTx, data_hash: Word) -> Vec<u8> {
         let domain = [
             keccak(&[DOMAIN_TYPE.as_bytes()]),
             abi::number(self.chain_id),
@@ -269,7 +316,7 @@ impl Safe {
             keccak(&[SAFE_TX_TYPE.as_bytes()]),
             abi::address(&tx.to),
             none,
-            keccak(&[&tx.data]),
+            data_hash,
             abi::number(tx.delegates),
             abi::number(tx.gas),
             none,
@@ -309,6 +356,19 @@ impl Safe {
         abi::call(EXECUTE, &args)
     }
 
+    /// What a node sends for a reservation, once t owners have approved it.
+    pub fn approved_payment(
+        &self,
+        reservation: &Reservation,
+        calls: &[u8],
+        approvals: &[u8],
+    ) -> Delivery {
+        Delivery {
+            is_batch: !calls.is_empty(),
+            ..self.approved(&self.payment(reservation, calls), approvals)
+        }
+    }
+
     /// A transaction together with its approvals, as a node sends it.
     pub fn approved(&self, tx: &SafeTx, approvals: &[u8]) -> Delivery {
         Delivery {
@@ -316,6 +376,7 @@ impl Safe {
             call: self.execution(tx, approvals),
             gas: tx.gas,
             changes_owners: tx.changes_owners,
+            is_batch: false,
         }
     }
 }
@@ -334,10 +395,15 @@ pub struct Creation {
 }
 
 impl Creation {
-    /// Reads the parameters from a genesis. Returns `None` if the cluster has no such account.
+    /// Reads the parameters from a genesis. Returns `None` if the cluster creates no such account.
     pub fn of(genesis: &RulesDocument) -> Option<Self> {
         let mut document = genesis.clone();
-        document.chain.as_mut()?.account.clear();
+        document
+            .chain
+            .as_mut()
+            .filter(|it| !it.adopted)?
+            .account
+            .clear();
         let owner = |signed: &SignedMemberRecord| {
             let record = MemberRecord::decode(&*signed.record).ok()?;
             ChainAddress::try_from(&*record.chain_address).ok()

@@ -7,17 +7,17 @@ use prost::Message as _;
 use quorate_protocol::attempt::AttemptRules;
 use quorate_protocol::chain_key::Curve;
 use quorate_protocol::payment::PaymentFormat;
-use quorate_protocol::rules::FIRST_PROTOCOL;
+use quorate_protocol::rules::batches::BatchRules;
+use quorate_protocol::rules::{FIRST_PROTOCOL, LEAST_NAMED_PROTOCOL};
 use quorate_protocol::rules::{MAX_MEMBERS, RulesError, within, wrong};
 use quorate_protocol::settlement::{Approved, Delivery, UnusableValue};
 use quorate_protocol::statement::{DecisionBody, OperatorActBody, approvals};
 use quorate_protocol::wire::{ChainKind, ChainTarget, PayloadEncoding, Reservation, RulesDocument};
 use quorate_protocol::{ChainRules, Rules, RulesDigest, Settlement, TxId, Value};
 
-use crate::{Call, ChainAddress, Creation, EvmPayments, Owners, Safe, Template};
-
-/// The gas that the rules can promise to each payee.
-pub const CALL_GAS: std::ops::RangeInclusive<u64> = 100_000..=10_000_000;
+use crate::{
+    Batch, CALL_GAS, Call, CallError, ChainAddress, Creation, EvmPayments, Owners, Safe, Template,
+};
 
 /// Ethereum and the networks that are compatible with it.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl ChainRules for EthereumRules {
     }
 
     fn own_fields(&self) -> &'static [&'static str] {
-        &[]
+        &["chain.adopted"]
     }
 
     fn most_members(&self) -> usize {
@@ -53,8 +53,11 @@ impl ChainRules for EthereumRules {
     }
 
     fn words(&self, encoding: PayloadEncoding, value: &Value) -> Option<String> {
-        let call = Call::read(value).ok()?;
-        (encoding == PayloadEncoding::EvmCall).then(|| call.to_string())
+        let words = match Batch::read(value) {
+            Some(batch) => batch.ok()?.to_string(),
+            None => Call::read(value).ok()?.to_string(),
+        };
+        (encoding == PayloadEncoding::EvmCall).then_some(words)
     }
 }
 
@@ -71,7 +74,13 @@ fn read_safe(chain: &ChainTarget) -> Result<Safe, RulesError> {
     let Some(account) = account.filter(|account| account.to_lower() == chain.account) else {
         return wrong("chain.account", "must be an address in lower case");
     };
-    within("chain.first_nonce", chain.first_nonce, 0, 0)?;
+    // An adoption takes one nonce for the owners' transaction, and one for the trustees' acceptance.
+    let (least, most) = if chain.adopted {
+        (2, u32::MAX.into())
+    } else {
+        (0, 0)
+    };
+    within("chain.first_nonce", chain.first_nonce, least, most)?;
     within("chain.confirmations", chain.confirmations.into(), 0, 0)?;
     within(
         "chain.ledger_assets",
@@ -105,12 +114,21 @@ fn read_safe(chain: &ChainTarget) -> Result<Safe, RulesError> {
             *CALL_GAS.end(),
         )?,
         template,
+        adopted_at: chain.adopted.then_some(chain.first_nonce),
     })
+}
+
+impl Safe {
+    /// The batch that a value is meant as, if this cluster votes on calls.
+    fn batch(&self, value: &Value) -> Option<Result<Batch, CallError>> {
+        Batch::read(value).filter(|_| self.template.is_none())
+    }
 }
 
 impl Settlement for Safe {
     fn implied_protocol(&self) -> u32 {
-        FIRST_PROTOCOL
+        self.adopted_at
+            .map_or(FIRST_PROTOCOL, |_| LEAST_NAMED_PROTOCOL)
     }
 
     fn place(&self) -> &'static str {
@@ -127,7 +145,15 @@ impl Settlement for Safe {
             Ok(contract) => format!("numbers, which are passed to {function} of {contract}"),
             Err(_) => "payments and calls".to_owned(),
         };
-        let owned = format!("a Safe that the trustees own: {t} of {n} must approve each payment");
+        let holds = match self.adopted_at {
+            Some(nonce) => format!(
+                "adopt when its owners hand it over with the nonce {}",
+                nonce - 2
+            ),
+            None => "own".into(),
+        };
+        let owned =
+            format!("a Safe that the trustees {holds}: {t} of {n} must approve each payment");
         let gas = self.call_gas;
         vec![
             ("chain", format!("Ethereum, chain id {}", self.chain_id)),
@@ -144,8 +170,10 @@ impl Settlement for Safe {
     }
 
     fn check(&self, value: &Value) -> Result<(), UnusableValue> {
-        let checked = self.call(value).map(drop);
-        checked.map_err(|error| UnusableValue(error.to_string()))
+        Ok(match self.batch(value) {
+            Some(batch) => batch.map(drop),
+            None => self.call(value).map(drop),
+        }?)
     }
 
     fn shares_markers(&self) -> bool {
@@ -156,13 +184,21 @@ impl Settlement for Safe {
         if !self.shares_markers() {
             return Some(value.clone());
         }
+        if let Some(batch) = self.batch(value) {
+            let mut batch = batch.ok()?;
+            batch.again.get_or_insert_with(|| tx_id.clone());
+            return Value::data(&batch.to_value()).ok();
+        }
         let mut call = Call::read(value).ok()?;
         call.again.get_or_insert_with(|| tx_id.clone());
         Value::data(&call.to_value()).ok()
     }
 
     fn words(&self, value: &Value) -> Option<String> {
-        Some(self.call(value).ok()?.to_string())
+        Some(match self.batch(value) {
+            Some(batch) => batch.ok()?.to_string(),
+            None => self.call(value).ok()?.to_string(),
+        })
     }
 
     fn describe_plain(&self, value: &Value) -> String {
@@ -194,17 +230,16 @@ impl Settlement for Safe {
         reservation: &Reservation,
         approved: Approved<'_>,
     ) -> Option<Delivery> {
-        let (tx, signed) = match approved {
-            Approved::Payment(by) => (
-                self.payment(reservation),
-                approvals::<DecisionBody>(by, rules),
-            ),
-            Approved::Cancellation(by) => (
-                self.cancellation(reservation.nonce),
-                approvals::<OperatorActBody>(by, rules),
-            ),
-        };
-        Some(self.approved(&tx, &signed))
+        Some(match approved {
+            Approved::Payment(proof) => {
+                let signed = approvals::<DecisionBody>(&proof.decisions, rules);
+                self.approved_payment(reservation, &proof.calls, &signed)
+            }
+            Approved::Cancellation(by) => {
+                let signed = approvals::<OperatorActBody>(by, rules);
+                self.approved(&self.cancellation(reservation.nonce), &signed)
+            }
+        })
     }
 
     fn has_owners(&self) -> bool {
@@ -242,6 +277,10 @@ impl Settlement for Safe {
         None
     }
 
+    fn batches(&self) -> Option<&dyn BatchRules> {
+        self.template.is_none().then_some(self)
+    }
+
     fn is_immediate(&self) -> bool {
         false
     }
@@ -256,7 +295,7 @@ pub trait SafeRules {
     /// The Safe, or `None` on any other chain.
     fn safe(&self) -> Option<&Safe>;
 
-    /// The parameters from which the Safe is created.
+    /// The parameters from which the Safe is created, unless it is adopted.
     fn account(&self) -> Option<Creation>;
 
     /// The members' chain addresses, in the order in which the Safe stores them in this epoch.

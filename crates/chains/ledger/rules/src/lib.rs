@@ -190,6 +190,7 @@ impl Settlement for Ledger {
             call: reservation.payload.clone(),
             gas: 0,
             changes_owners: false,
+            is_batch: false,
         })
     }
 
@@ -215,6 +216,10 @@ impl Settlement for Ledger {
 
     fn is_observed(&self) -> bool {
         self.is_sent
+    }
+
+    fn batches(&self) -> Option<&dyn quorate_protocol::rules::batches::BatchRules> {
+        None
     }
 
     fn attempts(&self) -> Option<&dyn AttemptRules> {

@@ -26,7 +26,7 @@ Examples:
 /// Show which rule decides a value, and how much of each limit is left
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-#[command(group = ArgGroup::new("what").args(["id", "pay", "value", "data"]))]
+#[command(group = ArgGroup::new("what").args(["id", "pay", "call", "batch", "value", "data"]))]
 pub(super) struct ExplainArgs {
     /// The id of a request or a ballot
     #[arg(value_name = "ID", value_parser = parse_tx_id)]

@@ -76,9 +76,11 @@ async fn history(client: &Client, rules: &Rules, from_ms: u64, out: Out) -> Outc
             let tx_id = TxId::new(&payment.tx_id).map_err(Failure::failed)?;
             let value =
                 Value::try_from(&payment.value.unwrap_or_default()).map_err(Failure::failed)?;
+            let mut action = rules.action(&tx_id, &value);
+            rules.add_calls(&mut action, payment.attachment.as_ref());
             all.push(Past {
                 time_ms: payment.ended_ms,
-                action: rules.action(&tx_id, &value),
+                action,
                 tx_id,
                 description: payment.description,
                 was_requested: payment.request.is_some(),
@@ -116,7 +118,7 @@ pub(super) async fn run(args: ReplayArgs, out: Out) -> Outcome {
             action: &past.action,
             clients: asking.as_ref().map(|it| &it[..]),
             now_ms: past.time_ms,
-            signals: &|| habits.signals(&past.action, &known),
+            signals: &|it| habits.signals(it, &known),
         };
         let ruling = if past.was_requested {
             policy.rule(&case)

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use clap::Args;
 use quorate_protocol::TxId;
 use quorate_review::{Answered, Pick, Skipped, exact, is_open, is_paid, is_unconfirmed};
-use quorate_wire::v1::{Payment, RequestAct};
+use quorate_wire::v1::{Payment, RequestAct, RequestItem};
 use serde_json::{Value, json};
 
-use super::file::ReadArgs;
+use super::file::{self, ReadArgs};
 use super::review::Part;
 use super::{count, payments_json, progress, review, show};
 use crate::args::parse_tx_id;
@@ -23,6 +23,7 @@ Examples:
   quorate approve inv-17
   quorate approve inv-17 inv-18 inv-19       one review with totals, and one question
   quorate approve --file march.csv           only what matches your own copy
+  quorate approve bip-218 --batch bip-218.json   only if the calls are those of your own copy
 
 The command shows a review and asks you to confirm. Without a terminal it fails instead, unless
 you give --yes. When enough trustees have approved a request, their nodes vote for it.
@@ -55,6 +56,10 @@ pub(crate) struct ApproveArgs {
     /// Approve the requests that match the rows of this CSV or xlsx file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["ids", "digest"])]
     file: Option<PathBuf>,
+
+    /// Approve the request only if its calls are those of this Transaction Builder file
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "digest", "reading"])]
+    batch: Option<PathBuf>,
 
     #[command(flatten)]
     reading: ReadArgs,
@@ -235,14 +240,26 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
         Some(path) => Part::of_file(args.reading.read(path, remote)?, act, out).await?,
         None => {
             let client = Client::connect(&remote.target()?)?;
-            let named = args.which.find(&client, act).await?;
-            Part::of_items(
-                client,
-                act,
-                &Vec::from_iter(named.iter().map(|it| exact(it, ""))),
-                out,
-            )
-            .await?
+            let items = match (&args.batch, &args.which.ids[..]) {
+                (Some(path), [id]) => vec![RequestItem {
+                    tx_id: id.to_string(),
+                    what: Some(file::batch(path, 0)?),
+                    memo: String::new(),
+                }],
+                (Some(_), _) => {
+                    return Err(Failure::usage(
+                        "--batch is for one request, so give only one id with it",
+                    ));
+                }
+                (None, _) => Vec::from_iter(
+                    args.which
+                        .find(&client, act)
+                        .await?
+                        .iter()
+                        .map(|it| exact(it, "")),
+                ),
+            };
+            Part::of_items(client, act, &items, out).await?
         }
     };
     review::confirm(out, &parts, "Approve", args.yes).await?;

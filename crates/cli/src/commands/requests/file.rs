@@ -1,4 +1,4 @@
-//! Reads the spreadsheet of `quorate request --file` and `quorate approve --file`.
+//! Reads the spreadsheet or the batch that `quorate request` and `quorate approve` are given.
 
 use std::fmt::Display;
 use std::io::Read as _;
@@ -6,7 +6,10 @@ use std::path::Path;
 
 use clap::Args;
 use quorate_invoice::amount::Mark;
+use quorate_review::MAX_BATCH_FILE_LEN;
 use quorate_sheet::{COLUMNS, MAX_FILE_LEN, Note, Options, Sheet};
+use quorate_wire::v1::CallsOrder;
+use quorate_wire::v1::request_item::What;
 
 use super::count;
 use crate::args::parse_tx_id;
@@ -95,6 +98,26 @@ pub(super) fn bytes(path: &Path) -> Outcome<Vec<u8>> {
         .and_then(|file| file.take(MAX_FILE_LEN as u64 + 1).read_to_end(&mut bytes))
         .map_err(|e| Failure::usage(format!("cannot read {}: {e}", path.display())))?;
     Ok(bytes)
+}
+
+/// The order for a Transaction Builder file, which the node reads.
+pub(super) fn batch(path: &Path, gas: u64) -> Outcome<What> {
+    let builder_file = bytes(path)?;
+    let why = match builder_file.len() {
+        0 => "is empty",
+        1..=MAX_BATCH_FILE_LEN => {
+            return Ok(What::Calls(CallsOrder {
+                calls: Vec::new(),
+                builder_file,
+                gas,
+            }));
+        }
+        _ => "is larger than the 1 MiB that a Transaction Builder file may have",
+    };
+    Err(Failure::named(
+        "BAD_BATCH_FILE",
+        format!("{} {why}", path.display()),
+    ))
 }
 
 /// Lists errors or doubts, each on a new line.

@@ -1,4 +1,5 @@
-//! `quorate request` asks the trustees to approve one value, or every row of a spreadsheet.
+//! `quorate request` asks the trustees to approve one value, a batch of calls, or every row of a
+//! spreadsheet.
 
 use std::path::PathBuf;
 
@@ -8,7 +9,7 @@ use quorate_protocol::request::MAX_LIFETIME_MS;
 use quorate_review::{Entry, Plan, is_paid, is_unconfirmed};
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::request_item::What;
-use quorate_wire::v1::{Choice, PaymentOrder, RequestAct, RequestItem};
+use quorate_wire::v1::{CallOrder, CallsOrder, Choice, PaymentOrder, RequestAct, RequestItem};
 use serde_json::{Value, json};
 
 use super::file::{self, ReadArgs};
@@ -29,6 +30,8 @@ Examples:
   quorate request --file bills.xlsx --sheet April --column invoice=Number --column payee=Vendor
   quorate request --file airdrop.csv --id-prefix grants-2026-03
   quorate request --invoice INV/2026/0001 --pay acme --amount \"80 USDC\"
+  quorate request stake-4 --call 0xVAULT --function 'deposit(uint256,address)' --args 25e6,0xSAFE
+  quorate request bip-218 --batch bip-218.json
   quorate request release-3 --data @release.sha256
   quorate request tx_001 --value 42
   quorate request --again inv-17
@@ -43,21 +46,24 @@ A file is CSV or xlsx with at most 20,000 rows. It has the columns id, payee, am
 the columns id and value. The columns memo, chain_memo and account are optional.
 Nothing is requested unless the whole file is valid. docs/spreadsheets.md says how a file is read.
 
-The command asks you to confirm a file, and a single request that has a warning. Without a
-terminal it fails instead, unless you give --yes. A file with hidden rows, doubtful ids or a
-doubtful number format is refused even with --yes.";
+A batch is a file from Safe's Transaction Builder, with at most 256 calls in 48 KiB. Its calls run
+in order, and a revert undoes all of them. docs/calls.md says how it is read and reviewed.
 
-/// Ask the trustees to approve a payment, a value, or every row of a spreadsheet
+The command asks you to confirm a file, a batch, and a single request that has a warning. Without
+a terminal it fails instead, unless you give --yes. A spreadsheet with hidden rows, doubtful ids or
+a doubtful number format is refused even with --yes.";
+
+/// Ask the trustees to approve a payment, contract calls, a value, or every row of a spreadsheet
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-#[command(group = ArgGroup::new("what").required(true).args(["pay", "value", "data", "file", "again", "replace"]))]
+#[command(group = ArgGroup::new("what").required(true).args(["pay", "call", "batch", "value", "data", "file", "again", "replace"]))]
 pub(crate) struct RequestArgs {
     /// The transaction id, such as an invoice number. An id is paid at most once
     #[arg(value_name = "ID", value_parser = parse_tx_id, required_unless_present_any = ["file", "invoice", "again", "replace"], conflicts_with = "reading")]
     id: Option<TxId>,
 
     /// Derive the id from the payee and this invoice number, as for a file's column named invoice
-    #[arg(long, value_name = "NUMBER", requires = "pay", conflicts_with_all = ["id", "file", "value", "data", "reading"])]
+    #[arg(long, value_name = "NUMBER", requires = "pay", conflicts_with_all = ["id", "file", "value", "data", "reading", "calls"])]
     invoice: Option<String>,
 
     #[command(flatten)]
@@ -65,16 +71,16 @@ pub(crate) struct RequestArgs {
 
     /// Repeat this FAILED payment on Ethereum, as ID.2 unless you give an id. Both attempts share a
     /// payment marker, so only one can be paid
-    #[arg(long, value_name = "ID", value_parser = parse_tx_id, conflicts_with_all = ["invoice", "amount", "chain_memo", "reading"])]
+    #[arg(long, value_name = "ID", value_parser = parse_tx_id, conflicts_with_all = ["invoice", "amount", "chain_memo", "reading", "function", "call_data", "gas"])]
     again: Option<TxId>,
 
     /// Repeat this FAILED payment on Bitcoin, Cosmos or Solana, as replace:ID. This pays twice if the failure was faked,
     /// so check the account in an independent block explorer first
-    #[arg(long, value_name = "ID", value_parser = parse_tx_id, conflicts_with_all = ["id", "invoice", "amount", "chain_memo", "reading"])]
+    #[arg(long, value_name = "ID", value_parser = parse_tx_id, conflicts_with_all = ["id", "invoice", "amount", "chain_memo", "reading", "function", "call_data", "gas"])]
     replace: Option<TxId>,
 
     /// Request every row of this CSV or xlsx file
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "memo", "amount", "chain_memo"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "memo", "amount", "chain_memo", "function", "call_data", "gas"])]
     file: Option<PathBuf>,
 
     #[command(flatten)]
@@ -96,21 +102,52 @@ pub(crate) struct RequestArgs {
     remote: RemoteArgs,
 }
 
+/// The flags that exclude the parts of one call.
+const NO_CALL: [&str; 4] = ["pay", "batch", "value", "data"];
+
 /// The flags that describe one value.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("recipient").args(["pay", "call"]), group = ArgGroup::new("calls").args(["call", "batch"]))]
 pub(crate) struct ValueArgs {
     /// The payee: a name from the address book, or an address
     #[arg(long, value_name = "PAYEE", requires = "amount")]
     pay: Option<String>,
 
     /// The amount and its asset, such as "1250.50 USDC", "0.1 ETH", "0.05 BTC" or "5000 sat"
-    #[arg(long, value_parser = amount, requires = "pay", conflicts_with_all = ["value", "data"])]
+    #[arg(long, value_parser = amount, requires = "recipient", conflicts_with_all = ["value", "data", "batch"])]
     amount: Option<(String, String)>,
 
     /// On Cosmos, the memo of the chain's transaction, by which an exchange finds its customer. It is
     /// public, and is part of what trustees approve
-    #[arg(long, value_name = "TEXT", requires = "pay", conflicts_with_all = ["value", "data"])]
+    #[arg(long, value_name = "TEXT", requires = "pay", conflicts_with_all = ["value", "data", "calls"])]
     chain_memo: Option<String>,
+
+    /// On Ethereum, the contract to call: a name or a token's symbol from the address book, or an
+    /// address. --amount sends ether with the call
+    #[arg(long, value_name = "CONTRACT")]
+    call: Option<String>,
+
+    /// The function to call, with its parameter types, such as 'deposit(uint256,address)'
+    #[arg(long, value_name = "NAME(TYPES)", requires = "call", conflicts_with_all = NO_CALL)]
+    function: Option<String>,
+
+    /// The function's arguments, separated by commas. Write an array as [a,b], a tuple as (a,b) and
+    /// a number as 25000000 or 25e6. Put a string in quotes if it contains a comma
+    #[arg(long, value_name = "A,B", requires = "function", allow_hyphen_values = true, conflicts_with_all = NO_CALL)]
+    args: Option<String>,
+
+    /// The encoded call in hexadecimal, instead of --args
+    #[arg(long, value_name = "HEX", requires = "call", conflicts_with = "args", conflicts_with_all = NO_CALL)]
+    call_data: Option<String>,
+
+    /// On Ethereum, a file from Safe's Transaction Builder, whose calls are made together
+    #[arg(long, value_name = "FILE")]
+    batch: Option<PathBuf>,
+
+    /// The gas of a batch, from 100000 to 10000000 [default: the simulated gas and a half]. With
+    /// --call, it makes a batch of that one call
+    #[arg(long, requires = "calls", conflicts_with_all = ["pay", "value", "data"], value_parser = clap::value_parser!(u64).range(100_000..=10_000_000))]
+    gas: Option<u64>,
 
     /// A plain number, 0 to 18446744073709551615
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = vote::number)]
@@ -142,8 +179,40 @@ fn lifetime_ms(text: &str) -> Result<u64, String> {
 }
 
 impl ValueArgs {
+    fn call(&self, to: String) -> Outcome<What> {
+        let digits = self.call_data.as_deref().unwrap_or_default().trim();
+        let data = hex::decode(digits.strip_prefix("0x").unwrap_or(digits)).map_err(|why| {
+            Failure::named(
+                "BAD_CALL_DATA",
+                format!("--call-data is not hexadecimal: {why}"),
+            )
+        })?;
+        let amount = self
+            .amount
+            .as_ref()
+            .map(|(number, asset)| format!("{number} {asset}"));
+        let call = CallOrder {
+            to,
+            amount: amount.unwrap_or_default(),
+            function: self.function.clone().unwrap_or_default(),
+            args: self.args.clone().unwrap_or_default(),
+            data,
+        };
+        Ok(What::Calls(CallsOrder {
+            calls: vec![call],
+            builder_file: Vec::new(),
+            gas: self.gas.unwrap_or(0),
+        }))
+    }
+
     /// The value, if one is given.
     pub(crate) fn what(&self) -> Outcome<Option<What>> {
+        if let Some(path) = &self.batch {
+            return file::batch(path, self.gas.unwrap_or(0)).map(Some);
+        }
+        if let Some(to) = self.call.clone() {
+            return self.call(to).map(Some);
+        }
         let value = |kind| Some(What::Value(Choice { kind: Some(kind) }));
         let order = |(payee, (amount, asset))| {
             What::Order(PaymentOrder {
@@ -210,7 +279,8 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
             None => Failure::named(&first.error.reason, &first.error.message),
         });
     }
-    let yes = args.yes || args.file.is_none() && !needs_confirmation(&parts[0].plan, out);
+    let is_file = args.file.is_some() || args.value.batch.is_some();
+    let yes = args.yes || !is_file && !needs_confirmation(&parts[0].plan, out);
     review::confirm(out, &parts, "Create", yes).await?;
     let mut results = Part::results(&parts, &args.remote);
     for part in &parts {
@@ -253,6 +323,10 @@ async fn create(part: &Part, args: &RequestArgs, out: Out) -> Outcome<Value> {
             .unwrap_or_default();
         let which = match &args.file {
             Some(_) => format!("--file FILE{on}` with its own copy of the file"),
+            None if args.value.batch.is_some() => format!(
+                "{}{on} --batch FILE` with its own copy of the file",
+                new[0].tx_id
+            ),
             None => format!("{}{on}`", new[0].tx_id),
         };
         out.line(format!(

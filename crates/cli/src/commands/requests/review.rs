@@ -129,6 +129,9 @@ fn print(out: Out, plan: &Plan) {
     };
     print_around(out, &plan.notices, || {
         show::print_table(out, &plan.entries.iter().map(with_memo).collect::<Vec<_>>());
+        plan.entries
+            .iter()
+            .for_each(|it| show::print_calls(out, &it.payment));
         for total in plan
             .totals
             .iter()
@@ -228,6 +231,14 @@ pub(super) fn add_to(mut json: Value, plan: &Plan) -> Value {
     json["warnings"] = general
         .map(|it| json!({ "reason": it.reason, "message": it.message }))
         .collect();
+    let calls = plan
+        .entries
+        .iter()
+        .map(|it| &it.payment)
+        .filter(|it| !it.calls.is_empty());
+    if let reviewed @ [_, ..] = &Vec::from_iter(calls)[..] {
+        json["reviewed_calls"] = super::payments_json(reviewed.iter().copied());
+    }
     json["notices"] = plan.notices.iter().map(notice).collect();
     json
 }

@@ -43,6 +43,42 @@ pub(super) fn print_table(out: Out, payments: &[Payment]) {
     }
 }
 
+/// Prints the calls of a payment, and what the node's simulation of them has shown.
+pub(super) fn print_calls(out: Out, payment: &Payment) {
+    if payment.calls.is_empty() {
+        return;
+    }
+    let gas = match payment.gas {
+        0 => String::new(),
+        gas => format!(", with {gas} gas in all"),
+    };
+    out.line(format!(
+        "{} makes these calls, as your node has decoded them{gas}:",
+        out.bold(&payment.tx_id)
+    ));
+    for call in &payment.calls {
+        out.line(format!("{:>4}. {}", call.number, call.description));
+        if !call.claim.is_empty() {
+            out.line(out.paint(
+                Tone::Warn,
+                format!("      the requester claims (unverified): {}", call.claim),
+            ));
+        }
+    }
+    if let Some(effects) = &payment.effects {
+        out.line("In your node's simulation:");
+        let changes = effects.changes.iter().map(|it| &*it.description);
+        let none = effects
+            .changes
+            .is_empty()
+            .then_some("no balance and no allowance changes");
+        changes
+            .chain(none)
+            .for_each(|it| out.line(format!("      {it}")));
+        out.line(out.paint(Tone::Faint, format!("{}.", effects.scope)));
+    }
+}
+
 fn approvals(payment: &Payment) -> String {
     let names = payment.approved_by.join(", ");
     match &payment.request {
@@ -97,6 +133,7 @@ pub(crate) fn print_request(out: Out, payment: &Payment, ballots: &[Ballot]) {
     if !payment.waits_for.is_empty() {
         out.line(format!("  {}", payment.waits_for));
     }
+    print_calls(out, payment);
     let mut notices = notices(std::slice::from_ref(payment));
     // The node reports a lack of money in both places.
     notices.retain(|it| !payment.waits_for.starts_with(&it.message));

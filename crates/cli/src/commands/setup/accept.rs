@@ -318,6 +318,12 @@ fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainKey>, first_r
              QUORATE_ACCOUNT, so change your scripts. Write a policy and an address book for this account, which has no limits until then. Commands reach it with --account {name}"
         )
     }));
+    steps.extend((rules.chain().adopted && rules.epoch() == 1).then(|| {
+        format!(
+            "One after the other, all trustees accept the Safe: quorate safe adopt --config {config}. Its \
+             owners execute the last trustee's file when all nodes run"
+        )
+    }));
     steps.extend(root_steps(rules, &config));
     steps.push("When the other nodes run too, check your node: quorate doctor".into());
     steps.extend(
@@ -325,6 +331,7 @@ fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainKey>, first_r
     );
     steps.extend(
         deposit_address(rules)
+            .filter(|_| !rules.chain().adopted)
             .map(|it| format!("Only when every trustee has come this far, send money to {it}")),
     );
     out.line("The rules have your keys and match your invitation. Next:");

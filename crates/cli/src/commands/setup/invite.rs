@@ -10,6 +10,7 @@ use quorate_chains::CHAINS;
 use quorate_chains::genesis::{GenesisParams, make_genesis};
 use quorate_crypto::member::make_ed25519_record;
 use quorate_crypto::{Ed25519Verifier, EthereumKey, SigningKey, make_member_record};
+use quorate_ethereum_commands::adopt::for_invitation;
 use quorate_ethereum_commands::init::check_payments;
 use quorate_pbft::{MAX_MEMBERS, quorum};
 use quorate_protocol::chain_key::Curve;
@@ -35,6 +36,8 @@ const EXAMPLES: &str = "\
 Examples:
   quorate setup invite --cluster treasury --trustees alice,bob,carol,dave,erin --threshold 4 \\
     --protocol latest --chain-id 11155111 --rpc-url https://sepolia.example.org/KEY
+  quorate setup invite --cluster treasury --trustees alice,bob,carol,dave --threshold 3 \\
+    --chain-id 1 --rpc-url https://mainnet.example.org/KEY --safe 0xYOUR_SAFE
   quorate setup invite --cluster vault --trustees alice,bob,carol,dave --threshold 3 \\
     --chain bitcoin --network signet --rpc-url https://signet.example.org/KEY
   quorate setup invite --cluster grants --trustees alice,bob,carol,dave --threshold 3 \\
@@ -85,6 +88,14 @@ pub(super) struct InviteArgs {
     /// The gas that each call is guaranteed to get, from 100000 to 10000000
     #[arg(long, value_name = "GAS", default_value_t = 1_000_000)]
     call_gas: u64,
+
+    /// On Ethereum, adopt this existing Safe instead of creating one
+    #[arg(long, value_name = "0xADDRESS", requires = "chain_id")]
+    safe: Option<String>,
+
+    /// The nonce with which the Safe's owners will hand it over [default: the Safe's next nonce]
+    #[arg(long, value_name = "N", requires = "safe")]
+    safe_nonce: Option<u32>,
 
     #[command(flatten)]
     policy: PolicyArgs,
@@ -326,6 +337,7 @@ fn to_existing_cluster(args: &InviteArgs, trustees: BTreeSet<String>) -> Outcome
     let first = Invitation::read(&args.founder.invitation())?;
     if args.cluster.as_ref().is_some_and(|it| *it != first.cluster)
         || !args.fits(&first.place())?
+        || args.safe.is_some()
         || first.network.is_some() && args.bitcoin.network.is_some()
         || first.bitcoin.as_ref().is_some_and(|it| {
             args.confirmations.is_some_and(|n| n != it.confirmations)
@@ -391,6 +403,18 @@ async fn to_new_cluster(
         Place::Other(chain) => network = args.ask_for_network(*chain, n, out).await?,
         Place::Nowhere => {}
     }
+    let safe = match (&args.safe, chain_id) {
+        (Some(safe), Some(chain_id)) => {
+            let endpoint = (&*args.endpoint(out)?, args.rpc_ca_path.as_deref());
+            Some(for_invitation((safe, args.safe_nonce), endpoint, chain_id, out).await?)
+        }
+        (Some(_), None) => {
+            return Err(Failure::usage(
+                "--safe needs the chain id of the Safe's network",
+            ));
+        }
+        (None, _) => None,
+    };
     let terms = Terms {
         threshold,
         dissent_aborts: policy.dissent == Dissent::Abort,
@@ -399,11 +423,12 @@ async fn to_new_cluster(
         settle_window_ms: policy.settle_window_ms,
         clock_skew_ms: policy.clock_skew_ms,
         call_gas: chain_id.map(|_| args.call_gas),
-        // No release with an older protocol can pay on these chains.
-        first_protocol: match place.chain().signs_digests() {
+        // No release with an older protocol can pay on these chains, or adopt a Safe.
+        first_protocol: match place.chain().signs_digests() || safe.is_some() {
             true => Protocol::Latest.named(),
             false => named_protocol(args),
         },
+        safe,
     };
     let mut invitation = Invitation {
         cluster,

@@ -7,7 +7,7 @@ use quorate_protocol::segment::{MAX_BATCH_LEN, MAX_MESSAGES};
 use quorate_protocol::state::LogState;
 use quorate_protocol::statement::{self, Header, ReportBody, Signed, Vote, VoteBody};
 use quorate_protocol::wire::log_message::Said;
-use quorate_protocol::wire::{LogMessage, SignedStatement};
+use quorate_protocol::wire::{AttachedRequest, LogMessage, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
 
 use super::message;
@@ -72,6 +72,7 @@ fn signed_in(said: &Said) -> Option<&SignedStatement> {
         | Said::AttemptSignature(signed)
         | Said::Head(signed) => Some(signed),
         Said::Proposal(proposal) => proposal.act.as_ref(),
+        Said::AttachedRequest(attached) => attached.request.as_ref(),
         Said::Note(_) | Said::Equivocation(_) | Said::Supports(_) => None,
     }
 }
@@ -176,6 +177,7 @@ impl Backlog {
                 | Said::Proposal(_)
                 | Said::Move(_)
                 | Said::Request(_)
+                | Said::AttachedRequest(_)
                 | Said::Attempt(_)
                 | Said::AttemptSignature(_)
         );
@@ -252,6 +254,10 @@ impl Backlog {
             | Said::Accusation(signed)
             | Said::Boot(signed)
             | Said::Request(signed)
+            | Said::AttachedRequest(AttachedRequest {
+                request: Some(signed),
+                ..
+            })
             | Said::Attempt(signed)
             | Said::AttemptSignature(signed)
             | Said::Report(signed) = said

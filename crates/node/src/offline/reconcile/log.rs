@@ -244,7 +244,7 @@ pub(super) fn describe(op: &BoardOp) -> String {
         Some(Op::Propose(_)) => "propose rules",
         Some(Op::Enact(_)) => "enact",
         Some(Op::Supersede(_)) => "supersede",
-        Some(Op::Request(_)) => "request",
+        Some(Op::Request(_) | Op::AttachedRequest(_)) => "request",
         Some(Op::AdvanceRequest(_)) => "advance_request",
         Some(Op::Collect(_)) => "collect",
     };

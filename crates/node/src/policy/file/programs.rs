@@ -46,6 +46,8 @@ pub(super) struct CallbackTable {
     url: Text,
     secret_path: Text,
     ca_path: Option<Text>,
+    #[serde(default)]
+    batches: bool,
 }
 
 impl Reader<'_> {
@@ -184,6 +186,7 @@ impl Reader<'_> {
         let service = Webhook::open(&section, ["secret_path", "the callback's ca_path"]);
         Ok(Callback {
             name: self.program("callback", name)?,
+            takes_batches: table.batches,
             service: service.or_else(|why| wrong(&table.secret_path, why))?,
         })
     }

@@ -86,7 +86,7 @@ fn ruling_of(loaded: Loaded, call: Call) -> String {
         action,
         clients: Some(&["ann"]),
         now_ms: NOW,
-        signals: &|| habits.signals(action, &known),
+        signals: &|it| habits.signals(it, &known),
     };
     let view = loaded.policy.view(loaded.policy.rule(&case));
     format!("{} {}", view.result, view.rule).trim().to_owned()

@@ -125,7 +125,7 @@ impl Notifier {
         let value = Value::try_from(request.value.as_ref()?).ok()?;
         // A broken address book has its own warning, and must not hold notifications up.
         let book = self.book.current_or_empty();
-        Some(book.describe(&self.rules.get(), &tx_id, &value))
+        Some(book.describe(&self.rules.get(), &tx_id, &value, None))
     }
 
     fn must_vote(&self, request: &Request) -> bool {

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 
 use prost::Message as _;
 use quorate_invoice::id;
-use quorate_protocol::payment::{Action, Asset, PaymentFormat};
+use quorate_protocol::payment::{Action, Asset, Kind, PaymentFormat};
 use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{Ballot, BallotState, BoardEvent, Choice, Request, RequestState};
@@ -26,7 +26,7 @@ fn hash(parts: &[&[u8]]) -> Key {
 }
 
 /// Identifies what a call does, whichever payment marker it uses.
-pub(crate) fn call_key(action: &Action) -> Key {
+fn call_key(action: &Action) -> Key {
     let token = match &action.asset {
         Some(Asset::Money(token)) => token.as_ref(),
         _ => None,
@@ -37,9 +37,17 @@ pub(crate) fn call_key(action: &Action) -> Key {
     // No chain has both a call's data and a memo.
     hash(&[
         head.as_bytes(),
+        action.batch.as_ref().map_or(&[], |it| &it.hash),
         data.unwrap_or_default(),
         action.memo.as_bytes(),
     ])
+}
+
+/// The key of an action, and those of the plain payments in its batch.
+pub(crate) fn call_keys(action: &Action) -> impl Iterator<Item = Key> {
+    let calls = action.batch.iter().flat_map(|it| &it.calls);
+    let payments = calls.filter(|it| it.kind == Kind::Payment);
+    [action].into_iter().chain(payments).map(call_key)
 }
 
 /// Identifies an id, whatever its letter case and leading zeros are.
@@ -101,6 +109,13 @@ pub(super) fn note(
     format: Option<&dyn PaymentFormat>,
     event: &BoardEvent,
 ) -> Result<(), JournalError> {
+    let index = |keys: &mut dyn Iterator<Item = Key>, id: &str| {
+        let mut put = connection.prepare_cached("REPLACE INTO decided VALUES (?1, ?2, ?3)")?;
+        for key in keys {
+            put.execute(params![key, column(event.revision), id])?;
+        }
+        Ok::<_, JournalError>(())
+    };
     if let Some(request) = closed_by(event) {
         let mut put = connection.prepare_cached("REPLACE INTO closed VALUES (?1, ?2, ?3, ?4)")?;
         let listed_ms = is_untried(request).then(|| column(request.opened_ms));
@@ -122,10 +137,16 @@ pub(super) fn note(
                 .and(call)
                 .and_then(|call| invoice_key(id, &call)),
         ];
-        for key in keys.into_iter().flatten() {
-            let mut put = connection.prepare_cached("REPLACE INTO decided VALUES (?1, ?2, ?3)")?;
-            put.execute(params![key, column(event.revision), id])?;
-        }
+        index(&mut keys.into_iter().flatten(), id)?;
+    } else if let (Some(Event::Certified(it)), Some(format)) = (&event.event, format)
+        && let Some(proof) = it.proof.as_ref().filter(|it| !it.calls.is_empty())
+        && let Ok(tx_id) = TxId::new(&event.tx_id)
+    {
+        let calls = format.decode_calls(&proof.calls);
+        index(
+            &mut calls.iter().flat_map(call_keys),
+            tx_id.user_id().as_str(),
+        )?;
     }
     Ok(())
 }

@@ -39,6 +39,12 @@ pub(super) async fn simulate(
         Some(Subject::Value(choice)) => {
             let value = Value::try_from(&choice).map_err(|e| invalid("value", e))?;
             settlement.check(&value).map_err(|e| invalid("value", e))?;
+            if settlement.batches().is_some_and(|it| it.is_batch(&value)) {
+                return Err(invalid(
+                    "value",
+                    "a batch is simulated by RequestService.Review",
+                ));
+            }
             let transfer = book.format.decode(&value).and_then(|it| it.transfer());
             if let Some(error) = transfer.and_then(|it| book.check_memo(&it).err()) {
                 (response.doubt, response.detail) = (error.reason, error.message);
@@ -59,6 +65,7 @@ pub(super) async fn simulate(
                 call: execution.data,
                 gas: execution.signed_gas,
                 changes_owners: execution.changes_owners,
+                is_batch: false,
             };
             response.gas = chain.gas_to_send(&approval).await.map_err(unavailable)?;
         }

@@ -5,9 +5,9 @@ use quorate_engine::replacements::predecessors;
 use quorate_invoice::amount;
 use quorate_invoice::warning::{item_error, warning};
 use quorate_protocol::attempt::Exclusion;
-use quorate_protocol::payment::{Address, Denomination, Kind, Transfer};
+use quorate_protocol::payment::{Address, Denomination, Transfer};
 use quorate_protocol::statement::request_digest;
-use quorate_protocol::wire::{ItemError, Payment, PaymentOrder, Warning};
+use quorate_protocol::wire::{Attachment, ItemError, Payment, PaymentOrder};
 use quorate_protocol::{Rules, TxId, Value};
 
 use super::Book;
@@ -111,25 +111,63 @@ impl Book {
     }
 
     /// Says what a value does, with the warnings that follow from the value and this book alone.
-    pub(crate) fn describe(&self, rules: &Rules, tx_id: &TxId, value: &Value) -> Payment {
+    pub(crate) fn describe(
+        &self,
+        rules: &Rules,
+        tx_id: &TxId,
+        value: &Value,
+        attachment: Option<&Attachment>,
+    ) -> Payment {
         let mut payment = Payment {
             tx_id: tx_id.to_string(),
             digest: request_digest(rules.cluster_id(), tx_id, value).to_vec(),
             value: Some(value.into()),
             ..Payment::default()
         };
-        let Some(action) = rules.payment(value).filter(|_| !tx_id.is_rules()) else {
+        let Some(action) = rules
+            .payment_with(value, attachment)
+            .filter(|_| !tx_id.is_rules())
+        else {
             payment.description = match tx_id.is_rules() {
                 true => format!("a change of the rules, to the document {value}"),
                 false => rules.settlement().describe_plain(value),
             };
             return payment;
         };
-        let Some(transfer) = action.transfer() else {
-            payment.description = rules.words(value);
-            payment.warnings.push(other_call(action.kind));
-            return payment;
-        };
+        match action.transfer() {
+            Some(transfer) => self.describe_transfer(rules, transfer, &mut payment),
+            None => {
+                if !self.describe_calls(rules, &action, attachment, &mut payment) {
+                    payment.description = rules.words(value);
+                    return payment;
+                }
+            }
+        }
+        if let Some(first) = &action.again {
+            payment.description += &format!(", in the place of {first}");
+            let message = format!(
+                "it uses the payment marker of {first}, so only one of the two can be paid"
+            );
+            payment.warnings.push(warning("SHARED_MARKER", message));
+        }
+        if let Some(failed) = predecessors(rules, tx_id).next() {
+            payment.description += &format!(", in the place of {failed}");
+            let message = format!(
+                "if {failed} was paid after all, this pays it twice. Before you approve, check at \
+                 an endpoint or block explorer that is independent of the trustees' providers that \
+                 the account has not made that payment (see docs/guides/repeat.md)"
+            );
+            payment.warnings.push(warning("REPLACEMENT", message));
+        }
+        payment
+    }
+
+    pub(super) fn describe_transfer(
+        &self,
+        rules: &Rules,
+        transfer: Transfer,
+        payment: &mut Payment,
+    ) {
         let (asset, name) = (
             self.asset_of(&transfer.token),
             self.names.get(&transfer.payee),
@@ -199,36 +237,6 @@ impl Book {
             let message = "the payee is a token's own contract, from which money rarely comes back";
             payment.warnings.push(warning("PAYEE_IS_TOKEN", message));
         }
-        if let Some(first) = &action.again {
-            payment.description += &format!(", in the place of {first}");
-            let message = format!(
-                "it uses the payment marker of {first}, so only one of the two can be paid"
-            );
-            payment.warnings.push(warning("SHARED_MARKER", message));
-        }
-        if let Some(failed) = predecessors(rules, tx_id).next() {
-            payment.description += &format!(", in the place of {failed}");
-            let message = format!(
-                "if {failed} was paid after all, this pays it twice. Before you approve, check at \
-                 an endpoint or block explorer that is independent of the trustees' providers that \
-                 the account has not made that payment (see docs/guides/repeat.md)"
-            );
-            payment.warnings.push(warning("REPLACEMENT", message));
-        }
         payment.asset = asset.symbol;
-        payment
-    }
-}
-
-fn other_call(kind: Kind) -> Warning {
-    match kind == Kind::Allowance {
-        true => warning(
-            "TOKEN_ALLOWANCE",
-            "this lets another address take tokens from the account later, without any approval",
-        ),
-        false => warning(
-            "CONTRACT_CALL",
-            "this calls a contract and is not a plain payment, so the totals do not show what it moves",
-        ),
     }
 }

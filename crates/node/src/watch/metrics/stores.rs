@@ -13,11 +13,11 @@ use quorate_audit::rows::{
 use quorate_audit::seal::Head;
 use quorate_audit::{AuditError, AuditStore, Lineage, Mark, SubmissionCounts};
 use quorate_chain::{
-    Block, Chain, ChainError, ChainTransaction, Doubt, Inspection, Ownership, Report,
+    Block, Chain, ChainError, ChainTransaction, Doubt, Inspection, Ownership, Report, Trial,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, StoreError};
-use quorate_protocol::payment::{Token, Transfer};
+use quorate_protocol::payment::{Address, Token, Transfer};
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId, Value};
 use quorate_telemetry::metrics::{Histogram, Many};
@@ -158,6 +158,8 @@ fn of_asking<T>(result: &Result<T, ChainError>) -> &'static str {
     }
 }
 
+// A method that is not forwarded would silently answer with the trait's default.
+#[deny(clippy::missing_trait_methods)]
 #[tonic::async_trait]
 impl<S: Chain + ?Sized> Chain for Timed<S> {
     async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
@@ -201,6 +203,26 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
     async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
         let family = &self.meter.chain_operation_duration;
         timed(family, "simulate", of_asking, self.inner.simulate(value)).await
+    }
+
+    async fn try_calls(
+        &self,
+        value: &Value,
+        calls: &[u8],
+        tokens: Option<&[Address]>,
+    ) -> Result<Trial, ChainError> {
+        let family = &self.meter.chain_operation_duration;
+        timed(
+            family,
+            "simulate",
+            of_asking,
+            self.inner.try_calls(value, calls, tokens),
+        )
+        .await
+    }
+
+    async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError> {
+        self.inner.was_paid_earlier(marker).await
     }
 
     async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {

@@ -22,6 +22,9 @@ impl Payments {
             Funding::Unknown(why) if why.starts_with(BLOCKED) => {
                 Some(format!("waits, because {why}"))
             }
+            Funding::Fails(why) => Some(format!(
+                "waits until this node's simulation of it succeeds: {why}"
+            )),
             Funding::Unknown(why) => Some(format!(
                 "waits until this node can read the account's balance: {why}"
             )),

@@ -15,6 +15,8 @@ use quorate_testkit::data;
 
 use super::*;
 
+mod batches;
+
 const TIMEOUT_MS: u64 = 300_000;
 const SETTLE_MS: u64 = 1_000;
 const EXPIRES_MS: u64 = NOW + DEFAULT_LIFETIME_MS;

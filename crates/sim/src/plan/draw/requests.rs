@@ -73,3 +73,18 @@ pub(super) fn choose(plan: &mut Plan) {
     }
     plan.steps.sort_by_key(|step| step.at_ms);
 }
+
+/// On a Safe, turns the requests of every second transaction into batches.
+pub(super) fn make_batches(plan: &mut Plan) {
+    for step in plan
+        .steps
+        .iter_mut()
+        .filter(|_| plan.chain == crate::plan::ChainKind::Safe)
+    {
+        if let Act::Request { tx, of, .. } = &mut step.act
+            && plan.seed.wrapping_add(tx.0.into()).is_multiple_of(2)
+        {
+            *of += crate::calls::BATCH;
+        }
+    }
+}

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::contracts::{COURIER, MULTI_SEND};
 use quorate_ethereum_rules::repair::SafeState;
-use quorate_ethereum_rules::{ChainAddress, Mark, Safe, SafeTx, Word, keccak};
+use quorate_ethereum_rules::{ChainAddress, Safe, SafeTx, Word, keccak};
 use quorate_protocol::Rules;
 use quorate_testkit::fake_approval;
 
@@ -62,7 +62,7 @@ impl Account {
     /// What the chain shows to somebody who knows these rules.
     pub(super) fn state(&self, rules: &Rules) -> SafeState {
         let (owners, threshold) = self.owners().clone();
-        let next = Mark::of_handover(rules.epoch() + 1, &[0; 32]);
+        let next = self.safe.handover_mark(rules.epoch() + 1, &[0; 32]);
         SafeState {
             nonce: self.next_nonce(),
             owners: quorate_ethereum_rules::Owners(owners),
@@ -101,6 +101,7 @@ impl Account {
             .and_then(read_packed)
             .is_none_or(|(to, ..)| to != COURIER.address);
         let payload = packed.map_or_else(|| tx.data.clone(), <[u8]>::to_vec);
+        let payload = self.as_batch(&payload, &tx).unwrap_or(payload);
         let payee = packed.and_then(|packed| self.pay(packed, block, poor));
         let mined = Mined {
             nonce,
@@ -113,6 +114,23 @@ impl Account {
         };
         self.done.push(mined.clone());
         Some(mined)
+    }
+
+    /// The reserved form of packed calls, if they are a marker and several payments.
+    fn as_batch(&self, packed: &[u8], tx: &SafeTx) -> Option<Vec<u8>> {
+        let (.., calls) = read_packed(packed)?;
+        let (to, mut amount, _, mut rest) = read_packed(calls)?;
+        if rest.is_empty() || to == self.safe.account {
+            return None;
+        }
+        while let Some((_, more, _, after)) = read_packed(rest) {
+            (amount, rest) = (amount + more, after);
+        }
+        let (marker, amount) = (
+            &packed[..packed.len() - calls.len()],
+            u64::try_from(amount).ok()?,
+        );
+        Some(crate::calls::batch_payload(marker, amount, &tx.data))
     }
 
     /// Makes the calls of a multi-send, or none of them: gives whom it has paid.

@@ -205,6 +205,10 @@ impl Story {
                 node, act, tx, of, ..
             } => {
                 let verb = crate::plan::text::request_verb(*act);
+                let of = match of.checked_sub(crate::calls::BATCH) {
+                    Some(amount) => format!("{amount} in a batch"),
+                    None => of.to_string(),
+                };
                 (
                     format!("the trustee of {} wants to {verb} {of} on {tx}", id(*node)),
                     None,

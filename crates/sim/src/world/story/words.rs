@@ -328,7 +328,9 @@ pub(super) fn op(world: &World, place: usize, op: &BoardOp) -> String {
         Op::Release(op) => format!("to take the lease of {} from {}", op.tx_id, op.node_id),
         Op::Propose(_) => "to take a proposal".to_owned(),
         Op::Enact(op) => format!("to enact {}", op.tx_id),
-        Op::Request(_) => "to record a statement about a request".to_owned(),
+        Op::Request(_) | Op::AttachedRequest(_) => {
+            "to record a statement about a request".to_owned()
+        }
         Op::AdvanceRequest(op) => format!("to advance the request {}", op.tx_id),
         Op::Supersede(op) => format!("to supersede {}", op.tx_id),
         Op::Collect(op) => format!("to forget {}", op.tx_id),

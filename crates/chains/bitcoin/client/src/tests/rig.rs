@@ -84,6 +84,7 @@ pub(super) async fn deliver(client: &Bitcoin, attempt: &Attempt) {
         call,
         gas: 0,
         changes_owners: false,
+        is_batch: false,
     };
     assert_eq!(
         client.ask(ChainAsk::Deliver(delivery)).await,

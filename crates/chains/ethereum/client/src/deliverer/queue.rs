@@ -283,10 +283,12 @@ impl Queue {
             .map(|((_, waiting), _)| &waiting.delivery)
     }
 
-    /// What can go in one transaction. A change of owners travels alone, because its gas is
-    /// measured when it is the account's next transaction.
+    /// What can go in one transaction. A change of owners and a batch travel alone, because their
+    /// gas is measured when they are the account's next transaction.
     pub(super) fn bundle(&self, head: &Head) -> impl Iterator<Item = &Delivery> {
-        let change = self.free(head).position(|approval| approval.changes_owners);
+        let change = self
+            .free(head)
+            .position(|it| it.changes_owners || it.is_batch);
         self.free(head)
             .take(change.map_or(usize::MAX, |at| at.max(1)))
     }

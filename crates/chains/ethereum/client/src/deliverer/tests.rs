@@ -60,6 +60,7 @@ impl Bench {
             account,
             call_gas: 100_000,
             template: None,
+            adopted_at: None,
         };
         Self {
             anvil,
@@ -149,7 +150,7 @@ impl Bench {
             nonce,
             payload: payload.unwrap(),
         };
-        self.approve(&self.safe.payment(&reservation), &self.keys[..T])
+        self.approve(&self.safe.payment(&reservation, &[]), &self.keys[..T])
     }
 
     fn approve(&self, tx: &SafeTx, keys: &[EthereumKey]) -> Delivery {

@@ -211,10 +211,18 @@ async fn payments_are_observed_as_they_ended() {
     let taken = chained.reservation("taken", 3, 7);
     let by_hand = chained.reservation("by-hand", 3, 9);
     let all = [
-        (&paid, safe.payment(&paid), ChainOutcome::Confirmed),
-        (&reverts, safe.payment(&reverts), ChainOutcome::Reverted),
+        (&paid, safe.payment(&paid, &[]), ChainOutcome::Confirmed),
+        (
+            &reverts,
+            safe.payment(&reverts, &[]),
+            ChainOutcome::Reverted,
+        ),
         (&given_up, safe.cancellation(2), ChainOutcome::Cancelled),
-        (&taken, safe.payment(&by_hand), ChainOutcome::NonceTaken),
+        (
+            &taken,
+            safe.payment(&by_hand, &[]),
+            ChainOutcome::NonceTaken,
+        ),
     ];
     let first = chained.anvil.height("latest") + 1;
     for (_, carried_out, _) in &all {
@@ -343,7 +351,7 @@ async fn one_endpoint_that_misbehaves_keeps_nothing_from_being_observed() {
     for (nonce, fault) in (0..).zip(faults) {
         bad.set(fault);
         let reverts = chained.reservation(&format!("tx{nonce}"), nonce, 8);
-        chained.carry_out(&chained.safe().payment(&reverts));
+        chained.carry_out(&chained.safe().payment(&reverts, &[]));
         chained.settle(&ethereum).await;
         let seen = look(&ethereum, &reverts).await;
         let reverted = matches!(
@@ -377,12 +385,13 @@ async fn a_node_with_a_wallet_pays_by_itself() {
     let ethereum = ethereum.await.unwrap();
     chained.settle(&ethereum).await;
     let reservation = chained.reservation("paid", 0, 7);
-    let payment = chained.safe().payment(&reservation);
+    let payment = chained.safe().payment(&reservation, &[]);
     let ask = ChainAsk::Deliver(Delivery {
         nonce: 0,
         call: chained.approved(&payment),
         gas: payment.gas,
         changes_owners: false,
+        is_batch: false,
     });
     assert_eq!(ethereum.ask(ask).await, ChainAnswer::Delivered);
     while chained.anvil.balance(ChainAddress([7; 20])) == 0 {

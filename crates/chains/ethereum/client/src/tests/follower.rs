@@ -140,7 +140,7 @@ async fn what_became_of_a_payment_is_read_from_its_mark_and_the_events() {
         .map(|i| place.reservation(&format!("tx{i}"), i))
         .collect();
     let safe = place.safe();
-    let hash = |i: usize| safe.hash(&safe.payment(&all[i]));
+    let hash = |i: usize| safe.hash(&safe.payment(&all[i], &[]));
     let cancelled = safe.hash(&safe.cancellation(3));
     let failure = keccak(&[b"ExecutionFailure(bytes32,uint256)"]);
     let success = keccak(&[b"ExecutionSuccess(bytes32,uint256)"]);
@@ -212,7 +212,7 @@ async fn what_became_of_a_payment_is_read_from_its_mark_and_the_events() {
 async fn events_are_found_though_only_few_blocks_are_searched_at_once() {
     let (place, node) = (ScriptedChain::new(), Node::start().await);
     let first = place.reservation("tx", 0);
-    let hash = place.safe().hash(&place.safe().payment(&first));
+    let hash = place.safe().hash(&place.safe().payment(&first, &[]));
     let failure = keccak(&[b"ExecutionFailure(bytes32,uint256)"]);
     place.use_nonces(&node, 3_000, 1);
     node.script().events = vec![(3_000, [failure, hash])];

@@ -102,7 +102,7 @@ async fn everything_is_delivered(fork: Fork) {
             assert_eq!(found, expected, "nonce {nonce} with call_gas {call_gas}");
             if let Some(payee) = payees.get(nonce).filter(|_| found == Confirmed) {
                 assert_eq!(geth.balance(*payee), 1);
-                let hash = rig.safe().hash(&rig.safe().payment(reservation));
+                let hash = rig.safe().hash(&rig.safe().payment(reservation, &[]));
                 let real = ethereum.transaction(&hash, block).await.unwrap();
                 let receipt = geth.ask(
                     "eth_getTransactionReceipt",
@@ -140,8 +140,10 @@ async fn certificates_can_be_sent_by_hand_with_the_gas_that_is_printed() {
             // Both are measured before the first is sent.
             let mut all = Vec::new();
             for (nonce, payee) in (0..).zip(payees) {
-                let approval =
-                    rig.approve(&rig.safe().payment(&rig.reservation(nonce, &pay(payee))));
+                let approval = rig.approve(
+                    &rig.safe()
+                        .payment(&rig.reservation(nonce, &pay(payee)), &[]),
+                );
                 let gas = match is_measured {
                     true => gas_to_send(&endpoints, rig.safe(), &approval)
                         .await
@@ -236,7 +238,7 @@ async fn balances_are_read_in_ether_and_in_tokens() {
 async fn an_old_payment_and_its_time_are_found_after_a_restart() {
     let geth = Geth::start(Fork::Osaka, 0);
     let rig = account(&geth, 100_000).await;
-    let payment = rig.safe().payment(&rig.reservation(0, &pay(fresh())));
+    let payment = rig.safe().payment(&rig.reservation(0, &pay(fresh())), &[]);
     let (to, call) = (rig.safe().account.to_lower(), rig.approve(&payment).call);
     let receipt =
         geth.execute(json!({"to": to, "data": data(&call), "gas": quantity(1_000_000_u64)}));

@@ -94,7 +94,7 @@ impl Net {
 
     /// Somebody else sends an approval. Returns its block.
     fn send(&self, reservation: &Reservation) -> u64 {
-        let approval = self.rig.approve(&self.rig.safe().payment(reservation));
+        let approval = self.rig.approve(&self.rig.safe().payment(reservation, &[]));
         self.anvil
             .send(
                 &Anvil::wallet(0),
@@ -150,7 +150,7 @@ async fn pays(profile: Profile) {
         outcome(&ethereum, &all[1], || net.mine(1)).await.0,
         Reverted
     );
-    let hash = net.rig.safe().hash(&net.rig.safe().payment(&all[0]));
+    let hash = net.rig.safe().hash(&net.rig.safe().payment(&all[0], &[]));
     let real = eventually(&ethereum, async || ethereum.transaction(&hash, block).await).await;
     assert!(
         net.proxy

@@ -130,7 +130,7 @@ impl Rig {
     }
 
     pub(super) async fn deliver(&self, ethereum: &Ethereum, reservation: &Reservation) {
-        let approval = self.approve(&self.safe().payment(reservation));
+        let approval = self.approve(&self.safe().payment(reservation, &[]));
         ethereum.ask(ChainAsk::Deliver(approval)).await;
     }
 }

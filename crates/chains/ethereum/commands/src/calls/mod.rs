@@ -1,11 +1,10 @@
 //! Builds the value of a vote for an Ethereum payment or contract call, and checks it before
 //! anything is signed.
 //!
-//! `typed` reads the command line, and `abi` encodes function arguments. `doubts` finds the
+//! `typed` reads the command line. `doubts` finds the
 //! warnings that the user must confirm. `sendable` turns a decision certificate into a
 //! transaction that any wallet can send.
 
-mod abi;
 mod doubts;
 mod rpc;
 mod sendable;
@@ -148,10 +147,8 @@ fn value_of(call: &Call, safe: &Safe) -> Outcome<Vec<u8>> {
             "the call is {} bytes long, but a vote's value can have at most {MAX_DATA_LEN} bytes",
             bytes.len()
         );
-        Failure::named("CALL_TOO_LARGE", message).hint(
-            "store the long data in a contract first and call that contract, or split the \
-                 call into several calls",
-        )
+        Failure::named("CALL_TOO_LARGE", message)
+            .hint("request it with `quorate request --call`, which takes up to 48 KiB")
     })?;
     safe.call(&value)
         .map_err(|error| Failure::named("NO_PAYLOAD", error))?;

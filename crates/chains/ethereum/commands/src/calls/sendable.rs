@@ -53,10 +53,9 @@ impl Sendable {
                 "the decision certificate does not reserve a nonce on the chain",
             ));
         };
-        let payment = safe.payment(reservation);
         let signed = approvals::<DecisionBody>(&decided.decisions, rules);
         Ok(Self {
-            approval: safe.approved(&payment, &signed),
+            approval: safe.approved_payment(reservation, &decided.calls, &signed),
             safe: safe.clone(),
             measured: None,
         })

@@ -47,7 +47,7 @@ fn calls_have_the_bytes_of_the_conformance_vectors() {
 fn arguments_are_laid_out_as_ethers_does() {
     let all: Vec<[String; 3]> = serde_json::from_str(include_str!("vectors.json")).unwrap();
     for [function, args, expected] in all {
-        let call = abi::call(&function, &args).unwrap();
+        let call = typed::call(&function, &args).unwrap();
         assert_eq!(
             format!("0x{}", hex::encode(call)),
             expected,
@@ -58,14 +58,14 @@ fn arguments_are_laid_out_as_ethers_does() {
 
 #[test]
 fn calls_can_be_typed_as_in_solidity_and_cast() {
-    let transfer = abi::call("transfer(address,uint256)", &format!("{PAYEE},25000000")).unwrap();
+    let transfer = typed::call("transfer(address,uint256)", &format!("{PAYEE},25000000")).unwrap();
     for function in [
         "transfer(address, uint256)",
         "transfer(address to, uint amount)",
         "function transfer(address to, uint256 amount) external returns (bool)",
     ] {
         assert_eq!(
-            abi::call(function, &format!("{PAYEE}, 25e6")).unwrap(),
+            typed::call(function, &format!("{PAYEE}, 25e6")).unwrap(),
             transfer,
             "{function}"
         );
@@ -88,16 +88,16 @@ fn calls_can_be_typed_as_in_solidity_and_cast() {
         ),
     ] {
         assert_eq!(
-            abi::call(function, typed).unwrap(),
-            abi::call(function, plain).unwrap(),
+            typed::call(function, typed).unwrap(),
+            typed::call(function, plain).unwrap(),
             "{typed}"
         );
     }
-    let disks = abi::call("f(string[2])", r#"["5\" disk","3\" disk"]"#).unwrap();
+    let disks = typed::call("f(string[2])", r#"["5\" disk","3\" disk"]"#).unwrap();
     assert!(disks.windows(7).any(|text| text == b"3\" disk"));
     // A tuple of static types is laid out like its parts, and one part has no comma after it.
-    let flat = abi::call("f(uint8,bool,uint8)", "7,true,9").unwrap();
-    let nested = abi::call("f((uint8 a, bool b), (uint8))", "(7, true), (9)").unwrap();
+    let flat = typed::call("f(uint8,bool,uint8)", "7,true,9").unwrap();
+    let nested = typed::call("f((uint8 a, bool b), (uint8))", "(7, true), (9)").unwrap();
     let selector = quorate_ethereum_rules::abi::selector("f((uint8,bool),(uint8))");
     assert_eq!(nested, [&selector, &flat[4..]].concat());
     let amount = typed(|args| args.amount = Some("1.5 ETH".into()))
@@ -157,7 +157,7 @@ fn arguments_that_do_not_fit_are_named() {
         ("(bool)", "true", "BAD_FUNCTION", "not valid"),
         ("1f()", "", "BAD_FUNCTION", "not valid"),
     ] {
-        let failure = abi::call(function, args).unwrap_err();
+        let failure = typed::call(function, args).unwrap_err();
         assert_eq!(
             failure.reason(),
             Some(reason),
@@ -170,7 +170,7 @@ fn arguments_that_do_not_fit_are_named() {
     }
     // One more than a word holds.
     let large = format!("0x1{}", "0".repeat(64));
-    assert!(abi::call("f(uint256)", &large).is_err());
+    assert!(typed::call("f(uint256)", &large).is_err());
 }
 
 fn typed(change: impl FnOnce(&mut CallArgs)) -> Result<Typed, String> {
@@ -254,6 +254,7 @@ fn the_account_makes_no_call_that_is_refused_or_too_long() {
         account,
         call_gas: 100_000,
         template: None,
+        adopted_at: None,
     };
     let reason = |call: &Call| {
         value_of(call, &safe)

@@ -1,10 +1,10 @@
 //! The command-line flags that describe an Ethereum payment or contract call, and their parsing.
 
 use clap::Args;
-use quorate_ethereum_rules::{Amount, ChainAddress, ChainAddressError};
+use quorate_chain_ethereum::calls::{Mistake, checksummed, encode_call};
+use quorate_ethereum_rules::{Amount, ChainAddress};
 use quorate_protocol::TxId;
 
-use super::abi;
 use super::rpc::RpcArgs;
 use quorate_console::args::parse_tx_id;
 use quorate_console::failure::{Failure, Outcome};
@@ -77,7 +77,7 @@ impl CallArgs {
         let data = match (&self.function, &self.call_data) {
             (Some(function), _) => {
                 let args = self.args.as_deref().unwrap_or_default();
-                Some(abi::call(function, args)?)
+                Some(call(function, args)?)
             }
             (None, Some(digits)) => {
                 let digits = digits.strip_prefix("0x").unwrap_or(digits);
@@ -108,30 +108,20 @@ impl CallArgs {
     }
 }
 
+fn failure(mistake: Mistake) -> Failure {
+    let failure = Failure::named(mistake.reason, mistake.message);
+    mistake.hint.into_iter().fold(failure, Failure::hint)
+}
+
+/// Encodes a call of `function` with arguments that are separated by commas.
+pub(super) fn call(function: &str, args: &str) -> Outcome<Vec<u8>> {
+    encode_call(function, args).map_err(failure)
+}
+
 /// Parses an address that money is sent to. It must have its checksum, which reveals typing errors.
 ///
 /// # Errors
 /// `BAD_ADDRESS`, `ADDRESS_CHECKSUM`.
 pub fn payee(text: &str) -> Outcome<ChainAddress> {
-    let copy = "copy the address from the payee's wallet or from a block explorer";
-    let bad = |reason, why: &str| {
-        Failure::named(
-            reason,
-            format!("the address {text:?} is not accepted: {why}"),
-        )
-        .hint(copy)
-    };
-    match text.parse::<ChainAddress>() {
-        // An address without letters has no case, so it passes this check.
-        Ok(address) if address.to_string() == text => Ok(address),
-        Ok(_) => Err(bad(
-            "ADDRESS_CHECKSUM",
-            "it is all in one case, so it has no checksum that would reveal a typing error. Give \
-             it in upper and lower case",
-        )),
-        Err(error @ ChainAddressError::Checksum) => {
-            Err(bad("ADDRESS_CHECKSUM", &error.to_string()))
-        }
-        Err(error) => Err(bad("BAD_ADDRESS", &error.to_string())),
-    }
+    checksummed(text).map_err(failure)
 }

@@ -13,7 +13,7 @@ use quorate_protocol::wire::Warning;
 
 use super::facts::Viewer;
 use super::known::{self, Known, Stage};
-use crate::record::replica::history::{Key, call_key, id_key, invoice_key};
+use crate::record::replica::history::{Key, call_keys, id_key, invoice_key};
 use crate::shared::status::ApiError;
 
 /// A payment that is repeated sooner than a weekly one would be is probably a mistake.
@@ -30,15 +30,13 @@ pub(super) struct Duplicates {
     pub(super) same_invoice: Option<(TxId, String)>,
 }
 
-fn keys(it: &Known) -> impl Iterator<Item = Key> + use<> {
+fn keys(it: &Known) -> impl Iterator<Item = Key> {
     let (id, call) = (it.tx_id.as_str(), it.call.as_ref());
-    [
-        Some(id_key(id)),
-        call.map(call_key),
-        call.and_then(|call| invoice_key(id, call)),
-    ]
-    .into_iter()
-    .flatten()
+    let invoice = call.and_then(|call| invoice_key(id, call));
+    [id_key(id)]
+        .into_iter()
+        .chain(call.into_iter().flat_map(call_keys))
+        .chain(invoice)
 }
 
 fn is_derived(tx_id: &TxId) -> bool {
@@ -104,7 +102,7 @@ pub(super) async fn find(
         let mut others: Vec<_> = others
             .filter(|it| it.marker() != item.marker() && it.tx_id != item.tx_id)
             .collect();
-        others.sort_by_key(|it| Reverse(it.stage));
+        others.sort_by_key(|it| (Reverse(it.stage), &it.tx_id));
         judge(item, &others, viewer.api.clock.wall_ms())
     };
     let with_moved = |(item, moved): (&Known, &Vec<Known>)| {
@@ -141,7 +139,7 @@ fn to_other_addresses(viewer: &Viewer<'_>, item: &Known) -> Vec<Known> {
         Some(Known::new(
             &viewer.rules,
             item.tx_id.clone(),
-            value,
+            (value, None),
             item.stage,
         ))
     };
@@ -159,14 +157,24 @@ fn names(all: &[&&Known]) -> String {
 }
 
 fn judge(item: &Known, others: &[&Known], now_ms: u64) -> Duplicates {
-    let (mut found, call) = (Duplicates::default(), item.call.as_ref().map(call_key));
-    let same: Vec<_> = others
-        .iter()
-        .filter(|it| call.is_some() && it.call.as_ref().map(call_key) == call)
-        .collect();
+    let mut found = Duplicates::default();
+    let own = BTreeSet::from_iter(item.call.iter().flat_map(call_keys));
+    let mut same: Vec<_> = others.iter().collect();
+    same.dedup_by_key(|it| std::ptr::from_ref(**it));
+    same.retain(|it| {
+        it.call
+            .iter()
+            .flat_map(call_keys)
+            .any(|it| own.contains(&it))
+    });
     if !same.is_empty() {
+        let is_batch = |it: &Known| it.call.as_ref().is_some_and(|it| it.batch.is_some());
+        let place = match is_batch(item) || same.iter().any(|it| is_batch(it)) {
+            true => "(alone or in a batch) as",
+            false => "as",
+        };
         let message = format!(
-            "the same payment also appears as {}. Go on only if it is meant to be paid more than once",
+            "the same payment also appears {place} {}. Go on only if it is meant to be paid more than once",
             names(&same)
         );
         let is_likely = same.iter().any(|it| match it.stage {
@@ -241,7 +249,7 @@ pub(super) async fn refuse_second_ids(
         Known::new(
             &viewer.rules,
             it.tx_id.clone(),
-            it.value.clone(),
+            (it.value.clone(), it.attachment.clone()),
             Stage::Listed { expires_ms: None },
         )
     };

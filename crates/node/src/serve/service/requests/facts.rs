@@ -28,6 +28,8 @@ const LOOKED_UP: usize = 200;
 pub(super) struct Facts {
     pub(super) request: Option<wire::Request>,
     pub(super) ballot: Option<wire::Ballot>,
+    /// What came with the request.
+    attachment: Option<Arc<wire::Attachment>>,
     /// The evidence that no try under the id was paid.
     pub(super) failure: FailureEvidence,
     /// Why this node holds its vote back.
@@ -54,13 +56,19 @@ impl Facts {
             .filter(|(it, _)| it.digest == request.digest);
         let due = owed.filter(|(_, holding)| holding.is_none() && !engine.signs_votes());
         let limit = owed.and_then(|_| engine.limit_ruling(wall_ms(), tx_id));
-        let ruling = limit.or_else(|| engine.ruling(wall_ms(), tx_id, &request.value));
+        let ruling = limit.or_else(|| {
+            let action = engine
+                .policy()
+                .map(|_| state.action(tx_id, &request.value))?;
+            engine.ruling(wall_ms(), tx_id, (&request.value, &action))
+        });
         let release = state.requested(tx_id).and_then(|it| it.release.as_ref());
         let release = release.filter(|it| it.digest == request.digest);
         let unreachable = state
             .approvers(request)
             .filter(|it| release.is_some() && !engine.reaches(it));
         Self {
+            attachment: request.attachment.clone(),
             failure: FailureEvidence::Unspecified,
             unreachable: unreachable.cloned().collect(),
             funding: release.and_then(|it| engine.funding(&it.ballot)).cloned(),
@@ -95,13 +103,22 @@ impl Facts {
         let failed = ballot
             .as_ref()
             .filter(|it| it.failure() != FailureEvidence::Unspecified);
-        Self {
+        let facts = Self {
             failure: failed
                 .map(|_| Tries::of(engine.state(), &tx_id).failure())
                 .unwrap_or_default(),
             ballot,
             ..facts.unwrap_or_default()
-        }
+        };
+        facts.attached(engine)
+    }
+
+    /// Adds what came with a request that has ended, which only its ballot still has.
+    pub(super) fn attached(mut self, engine: &Engine) -> Self {
+        let id = self.ballot.as_ref().filter(|_| self.attachment.is_none());
+        let ballot = id.and_then(|it| engine.state().observable(&TxId::new(&it.tx_id).ok()?));
+        self.attachment = self.attachment.or_else(|| ballot?.attachment.clone());
+        self
     }
 
     pub(super) fn of_closed(request: wire::Request) -> Self {
@@ -240,7 +257,7 @@ impl<'a> Viewer<'a> {
                 ids.filter_map(|it| ballot_of(engine, &it, None)),
             ));
             facts.failure = Tries::of(engine.state(), &tx_id).failure();
-            Some(facts)
+            Some(facts.attached(engine))
         };
         self.api.look(look).await
     }
@@ -256,7 +273,10 @@ impl<'a> Viewer<'a> {
     pub(super) fn payment(&self, tx_id: &TxId, mut facts: Facts) -> Payment {
         facts.correct_request();
         let mut payment = match facts.value() {
-            Some(value) => self.book.describe(&self.rules, tx_id, &value),
+            Some(value) => {
+                self.book
+                    .describe(&self.rules, tx_id, &value, facts.attachment.as_deref())
+            }
             None => Payment {
                 tx_id: tx_id.to_string(),
                 description: "no value has a vote".to_owned(),
@@ -327,6 +347,7 @@ impl<'a> Viewer<'a> {
             let lack = format!("it {lack}");
             let reason = match facts.funding {
                 Some(Funding::Unknown(_)) => "BALANCE_UNKNOWN",
+                Some(Funding::Fails(_)) => "BATCH_HELD",
                 _ => "BALANCE_TOO_LOW",
             };
             payment.warnings.push(warning(reason, &lack));

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message as _;
 use quorate_chain::ChainTransaction;
 use quorate_engine::Engine;
 use quorate_protocol::TxId;
@@ -23,6 +24,9 @@ const SEARCHED: usize = 20_000;
 
 /// A page ends after so long, so that a slow endpoint makes short pages and no timeouts.
 const PAGE_TIME: Duration = Duration::from_secs(3);
+
+/// A page ends once its batches have so many bytes, so that it fits into one answer.
+const PAGE_LEN: usize = 8 << 20;
 
 /// The most payments of which one step asks an endpoint for details.
 const DETAILED: usize = 4 * AT_ONCE;
@@ -78,7 +82,10 @@ pub(super) async fn get(api: &Api, tx_id: TxId) -> Result<GetPaymentResponse, Ap
         return Err(ApiError::UnknownTransaction(tx_id));
     }
     let mut payments = Vec::new();
-    for mut facts in all {
+    for mut facts in viewer
+        .look_up(&all, |engine, it| it.clone().attached(engine))
+        .await?
+    {
         facts.failure = failure;
         let mut found = Found::new(&viewer, &tx_id, facts);
         // The payment is shown even if the endpoint is slow or unavailable.
@@ -138,7 +145,12 @@ pub(super) async fn page(
     let asks_endpoints = wanted.chain_details && viewer.api.payments.chain().report().is_some();
     let (mut page, mut searched) = (ListPaymentsResponse::default(), 0);
     let count = |page: &ListPaymentsResponse| page.payments.len() + page.undone.len();
-    while count(&page) < size && searched < SEARCHED && began.elapsed() < PAGE_TIME {
+    let mut len = 0;
+    while count(&page) < size
+        && len < PAGE_LEN
+        && searched < SEARCHED
+        && began.elapsed() < PAGE_TIME
+    {
         let limit = size.max(200);
         let places = places(viewer, wanted.confirmed_only, after.clone(), limit).await?;
         let is_last = places.len() < limit;
@@ -146,7 +158,10 @@ pub(super) async fn page(
         viewer.catch_up().await?;
         let (mut found, mut is_cut) = (Vec::new(), false);
         for (place, facts) in places.into_iter().zip(ballots) {
-            if count(&page) + found.len() >= size || asks_endpoints && found.len() >= DETAILED {
+            if count(&page) + found.len() >= size
+                || len >= PAGE_LEN
+                || asks_endpoints && found.len() >= DETAILED
+            {
                 is_cut = true;
                 break;
             }
@@ -154,6 +169,11 @@ pub(super) async fn page(
                 if filter.reports_undone(&it.payment) {
                     page.undone.push(it.payment.clone());
                 }
+                len += it
+                    .payment
+                    .attachment
+                    .as_ref()
+                    .map_or(0, |_| it.payment.encoded_len());
                 found.extend(filter.has_state(&it.payment).then_some(it));
             }
             (after, searched) = (Some(place), searched + 1);
@@ -252,6 +272,7 @@ fn at(
     let found = all.into_iter().map(|facts| {
         let mut found = Found::new(viewer, &tx_id, facts);
         found.payment.opened_ms = opened.0;
+        found.payment.calls.retain(|it| filter.matches_call(it));
         found
     });
     found

@@ -1,10 +1,12 @@
 //! Collects the payments that a review compares with each other.
 
+use std::sync::Arc;
+
 use quorate_engine::Engine;
 use quorate_engine::replacements::predecessors;
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::payment::{Action, Transfer};
-use quorate_protocol::wire::{BallotState, FailureEvidence, RequestAct};
+use quorate_protocol::wire::{Attachment, BallotState, FailureEvidence, RequestAct};
 use quorate_protocol::{Rules, TxId, Value};
 
 use super::facts::Viewer;
@@ -35,9 +37,13 @@ impl Stage {
     }
 }
 
+/// A value, and what came with its request.
+type Attached = (Value, Option<Arc<Attachment>>);
+
 pub(super) struct Known {
     pub(super) tx_id: TxId,
     pub(super) value: Value,
+    pub(super) attachment: Option<Arc<Attachment>>,
     /// What the value does, in a cluster that decides payments.
     pub(super) call: Option<Action>,
     pub(super) stage: Stage,
@@ -48,12 +54,18 @@ pub(super) struct Known {
 }
 
 impl Known {
-    pub(super) fn new(rules: &Rules, tx_id: TxId, value: Value, stage: Stage) -> Self {
-        let call = rules.payment(&value);
+    pub(super) fn new(
+        rules: &Rules,
+        tx_id: TxId,
+        (value, attachment): Attached,
+        stage: Stage,
+    ) -> Self {
+        let call = rules.payment_with(&value, attachment.as_deref());
         Self {
             replaces: predecessors(rules, &tx_id).last(),
             tx_id,
             value,
+            attachment,
             call,
             stage,
             is_committed: false,
@@ -62,6 +74,14 @@ impl Known {
 
     pub(super) fn transfer(&self) -> Option<Transfer> {
         self.call.as_ref()?.transfer()
+    }
+
+    /// Its payments, if it consists of nothing else.
+    pub(super) fn transfers(&self) -> Vec<Transfer> {
+        self.call
+            .as_ref()
+            .and_then(Action::transfers)
+            .unwrap_or_default()
     }
 
     /// The id of its payment marker. Of the payments that share a marker, at most one is made.
@@ -107,7 +127,7 @@ pub(super) async fn in_memory(
                 let approves = request.answer_of(engine.node_id()) == RequestAct::Approve;
                 (
                     tx_id.clone(),
-                    request.value.clone(),
+                    (request.value.clone(), request.attachment.clone()),
                     Stage::Open(request.opened_ms),
                     is_released || approves,
                 )
@@ -122,7 +142,14 @@ pub(super) async fn in_memory(
             let values = ballot.counts().into_keys();
             let values =
                 values.filter(|it| !ballot.is_decided() || ballot.value.as_ref() == Some(it));
-            all.extend(values.map(|it| (ballot.tx_id.user_id(), it.clone(), stage, is_committed)));
+            all.extend(values.map(|it| {
+                (
+                    ballot.tx_id.user_id(),
+                    (it.clone(), ballot.attachment.clone()),
+                    stage,
+                    is_committed,
+                )
+            }));
         }
         all
     };
@@ -148,9 +175,10 @@ pub(super) async fn decided(viewer: &Viewer<'_>, ids: &[TxId]) -> Result<Vec<Kno
                     Value::try_from(&it.value?).ok()?,
                 ))
             });
-        decided
-            .max()
-            .map(|(stage, value)| (tx_id.clone(), value, stage))
+        decided.max().map(|(stage, value)| {
+            let attachment = engine.state().attachment(tx_id, &value).cloned();
+            (tx_id.clone(), (value, attachment), stage)
+        })
     });
     let found = found.await?.into_iter().flatten();
     Ok(found

@@ -76,7 +76,11 @@ pub(super) async fn waits(
     let Some(usages) = viewer.api.look(look).await?.filter(|it| !it.is_empty()) else {
         return Ok(warnings);
     };
-    let action = |it: &Known| viewer.rules.action(&it.tx_id, &it.value);
+    let action = |it: &Known| {
+        it.call
+            .clone()
+            .unwrap_or_else(|| viewer.rules.action(&it.tx_id, &it.value))
+    };
     let pending = pending
         .iter()
         .filter(|it| it.is_committed || matches!(it.stage, Stage::Paid(_)));

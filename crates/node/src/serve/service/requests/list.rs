@@ -25,18 +25,28 @@ const DEFAULT_PAGE: usize = 100;
 /// A request whose texts are in lower case.
 pub(super) struct Filter(pub(super) ListPaymentsRequest);
 
+fn has(text: &str, part: &str) -> bool {
+    part.is_empty() || text.to_lowercase().contains(part)
+}
+
 impl Filter {
     pub(super) fn matches(&self, viewer: &Viewer<'_>, payment: &Payment) -> bool {
-        let has = |text: &str, part: &str| part.is_empty() || text.to_lowercase().contains(part);
-        let is = |text: &str, whole: &str| whole.is_empty() || text.to_lowercase() == whole;
         let (wanted, memo) = (&self.0, payment.request.as_ref().map_or("", |it| &it.memo));
-        (has(&payment.payee, &wanted.payee)
-            || has(&payment.payee_name, &wanted.payee)
-            || viewer
-                .former_name(payment)
-                .is_some_and(|name| has(name, &wanted.payee)))
-            && (is(&payment.asset, &wanted.asset) || is(&payment.token, &wanted.asset))
+        let former = viewer.former_name(payment).map_or("", |it| it);
+        (self.pays(
+            &[&payment.payee, &payment.payee_name, former],
+            [&payment.asset, &payment.token],
+        ) || payment.calls.iter().any(|it| self.matches_call(it)))
             && (has(&payment.tx_id, &wanted.text) || has(memo, &wanted.text))
+    }
+
+    pub(super) fn matches_call(&self, call: &wire::CallReview) -> bool {
+        self.pays(&[&call.payee, &call.payee_name], [&call.asset, &call.token])
+    }
+
+    fn pays(&self, payee: &[&str], asset: [&str; 2]) -> bool {
+        payee.iter().any(|it| has(it, &self.0.payee))
+            && (self.0.asset.is_empty() || asset.iter().any(|it| it.to_lowercase() == self.0.asset))
     }
 
     pub(super) fn has_state(&self, payment: &Payment) -> bool {
@@ -225,8 +235,14 @@ async fn open(
             ),
             Row::Ballot(at_ms, value) | Row::Proposal(at_ms, value, _) => (*at_ms, value, ""),
         };
+        let attachment = match &row {
+            Row::Request(all, at) => all.all[*at].attachment.as_deref(),
+            _ => None,
+        };
         let mut payment = match decodes {
-            true => viewer.book.describe(&viewer.rules, &tx_id, value),
+            true => viewer
+                .book
+                .describe(&viewer.rules, &tx_id, value, attachment),
             false => Payment::default(),
         };
         (payment.tx_id, payment.opened_ms) = (tx_id.to_string(), opened_ms);
@@ -264,6 +280,7 @@ async fn open(
         .zip(facts)
         .filter_map(|((tx_id, row), facts)| {
             let mut payment = viewer.payment(&tx_id, facts?);
+            (payment.calls, payment.attachment) = (Vec::new(), None);
             if let Row::Proposal(at_ms, value, changes) = row {
                 (payment.opened_ms, payment.value) = (at_ms, Some((&value).into()));
                 payment.description = format!("a change of the rules: {changes}");

@@ -3,8 +3,10 @@
 //! `facts` gathers what the replicated log says about a payment, `say` has the engine sign requests
 //! and answers, and `list` and `history` list payments. `review` checks values with `duplicates`,
 //! `limits` and `totals`, which compare them with the payments from `known`. `payable` finds those
-//! that would not reach their payee. `policy` implements `PolicyService`.
+//! that would not reach their payee, and `calls` encodes and simulates contract calls. `policy`
+//! implements `PolicyService`.
 
+mod calls;
 mod duplicates;
 mod facts;
 mod history;
@@ -15,6 +17,7 @@ mod payable;
 mod policy;
 mod review;
 mod say;
+mod simulated;
 mod totals;
 mod uses;
 

@@ -87,13 +87,16 @@ impl PolicyService for Api {
         let client = if client.is_empty() { caller } else { client };
         let item = read_item(&viewer, &item.unwrap_or_default()).await;
         let item = item.map_err(|it| invalid("item", it.message))?;
-        let mut payment = viewer
-            .book
-            .describe(&viewer.rules, &item.tx_id, &item.value);
+        let mut payment = viewer.book.describe(
+            &viewer.rules,
+            &item.tx_id,
+            &item.value,
+            item.attachment.as_deref(),
+        );
         let look = move |engine: &Engine| {
             engine.with_case(
                 now_ms,
-                (&item.tx_id, &item.value),
+                &item.action(engine.state().rules()),
                 Some(&[&client]),
                 |case| {
                     let mut answer = ExplainPolicyResponse::default();
@@ -107,7 +110,8 @@ impl PolicyService for Api {
                         answer.direct_vote = Some(policy.view(policy.rule_direct(case)));
                         payment.policy = Some(policy.view(policy.rule(case)));
                     }
-                    payment.signals = (case.signals)()
+                    payment.signals = case
+                        .all_signals()
                         .into_iter()
                         .map(|it| warning(it.reason, it.message))
                         .collect();

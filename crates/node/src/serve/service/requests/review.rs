@@ -1,43 +1,66 @@
 //! Implements `Review`, which tells a trustee what values would do before it requests or approves
 //! them. A check that could not run is reported as a warning.
 
-use std::time::Duration;
+use std::sync::Arc;
 
-use futures_util::{StreamExt as _, stream};
 use quorate_engine::Engine;
 use quorate_engine::replacements::{failed_value, successor};
 use quorate_invoice::warning::{compare, item_error, warning};
 use quorate_invoice::{amount, id, quoted};
+use quorate_protocol::payment::Action;
 use quorate_protocol::request::RequestError;
 use quorate_protocol::statement::{RequestBody, check_memo, check_request_id};
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{
-    ItemError, ItemReview, Payment, RequestAct, RequestItem, ReviewRequest, ReviewResponse, Warning,
+    Attachment, Choice, ItemError, ItemReview, Payment, RequestAct, RequestItem, ReviewRequest,
+    ReviewResponse, Warning,
 };
-use quorate_protocol::{TxId, Value};
+use quorate_protocol::{Rules, TxId, Value};
 
 use super::facts::{Facts, Viewer};
 use super::known::{self, Known, Stage};
+use super::simulated::simulate;
 use super::totals::{large_share, totals};
-use super::{AT_ONCE, check_count, duplicates, limits, payable, uses};
+use super::{calls, check_count, duplicates, limits, payable, uses};
 use crate::serve::service::Api;
 use crate::shared::clock::wall_ms;
 use crate::shared::human::utc;
 use crate::shared::status::ApiError;
-
-/// How long one call simulates. A long list gets less time for each of its parts, so that it is
-/// reviewed within a minute.
-const SIMULATING: Duration = Duration::from_secs(10);
-const SIMULATING_MANY: Duration = Duration::from_secs(2);
-const MANY: usize = 500;
 
 /// An item that could be read.
 #[derive(Clone)]
 pub(super) struct Item {
     pub(super) tx_id: TxId,
     pub(super) value: Value,
-    /// Why its amount may have been meant otherwise.
-    doubt: Option<Warning>,
+    pub(super) attachment: Option<Arc<Attachment>>,
+    /// Why it may have been meant otherwise than it was read.
+    pub(super) doubts: Vec<Warning>,
+}
+
+impl Item {
+    /// What the item does, as a policy sees it.
+    pub(super) fn action(&self, rules: &Rules) -> Action {
+        let mut action = rules.action(&self.tx_id, &self.value);
+        rules.add_calls(&mut action, self.attachment.as_deref());
+        action
+    }
+
+    /// The statement that requests it.
+    pub(super) fn request(&self, expires_ms: u64) -> RequestBody {
+        let (tx_id, value) = (self.tx_id.clone(), self.value.clone());
+        RequestBody {
+            attachment: self.attachment.clone(),
+            ..RequestBody::new(RequestAct::Request, tx_id, value, expires_ms)
+        }
+    }
+}
+
+pub(super) fn busy() -> ItemError {
+    item_error(
+        "tx_id",
+        "UNAVAILABLE",
+        "the node is busy or stopping: try again",
+    )
 }
 
 /// What the log says about an item.
@@ -97,13 +120,7 @@ async fn replacement(viewer: &Viewer<'_>, failed: TxId) -> Result<Item, ItemErro
         .api
         .look(move |it| failed_value(it.state(), &id))
         .await;
-    let value = value.map_err(|_| {
-        item_error(
-            "tx_id",
-            "UNAVAILABLE",
-            "the node is busy or stopping: try again",
-        )
-    })?;
+    let value = value.map_err(|_| busy())?;
     let not_failed = || {
         refuse(
             "NOT_FAILED",
@@ -113,7 +130,8 @@ async fn replacement(viewer: &Viewer<'_>, failed: TxId) -> Result<Item, ItemErro
     Ok(Item {
         value: value.ok_or_else(not_failed)?,
         tx_id: read_id(&successor(&failed))?,
-        doubt: None,
+        attachment: None,
+        doubts: Vec::new(),
     })
 }
 
@@ -123,15 +141,24 @@ pub(super) async fn read_item(viewer: &Viewer<'_>, item: &RequestItem) -> Result
         _ => &item.tx_id,
     })?;
     check_memo(&item.memo).map_err(|why| item_error("memo", "BAD_MEMO", why))?;
-    let mut doubt = None;
+    let (mut doubt, mut attachment) = (None, None);
+    let exact =
+        |value| Value::try_from(value).map_err(|error| item_error("value", "BAD_VALUE", error));
     let value = match &item.what {
         Some(What::Order(order)) => {
             doubt = amount::doubt(&order.amount).map(|it| warning("AMBIGUOUS_AMOUNT", it));
             viewer.book.encode(&viewer.rules, order)?
         }
         Some(What::Value(value)) => {
-            Value::try_from(value).map_err(|error| item_error("value", "BAD_VALUE", error))?
+            let value = exact(value)?;
+            attachment = calls::attachment_of(viewer, &tx_id, &value).await?;
+            value
         }
+        Some(What::Attached(it)) => {
+            attachment = it.attachment.clone().map(Arc::new);
+            exact(it.value.as_ref().unwrap_or(&Choice { kind: None }))?
+        }
+        Some(What::Calls(order)) => return calls::item(viewer, tx_id, order).await,
         Some(What::Replace(_)) if item.tx_id.is_empty() => return replacement(viewer, tx_id).await,
         Some(What::Replace(_)) => {
             let why = "the id of a replacement is derived, so leave tx_id empty";
@@ -145,10 +172,16 @@ pub(super) async fn read_item(viewer: &Viewer<'_>, item: &RequestItem) -> Result
             ));
         }
     };
+    if let Some(attachment) = &attachment {
+        // A review must never describe other calls than the value names.
+        let checked = viewer.rules.check_calls(&value, &attachment.calls);
+        checked.map_err(|why| item_error("value", "BAD_CALLS", why))?;
+    }
     Ok(Item {
         tx_id,
         value,
-        doubt,
+        attachment,
+        doubts: Vec::from_iter(doubt),
     })
 }
 
@@ -171,12 +204,7 @@ pub(super) fn standing(engine: &Engine, item: &Item) -> Standing {
             })
         })
     };
-    let said = RequestBody::new(
-        RequestAct::Request,
-        tx_id.clone(),
-        item.value.clone(),
-        u64::MAX,
-    );
+    let said = item.request(u64::MAX);
     let known = same.into_iter().next().map(facts).or_else(decided);
     Standing {
         refusal: state
@@ -210,15 +238,18 @@ pub(super) fn error_of(item: &Item, refusal: Option<&RequestError>) -> Option<It
 
 pub(super) fn describe(viewer: &Viewer<'_>, item: &Item, facts: Option<Facts>) -> Payment {
     let mut payment = match facts {
-        None => viewer
-            .book
-            .describe(&viewer.rules, &item.tx_id, &item.value),
+        None => viewer.book.describe(
+            &viewer.rules,
+            &item.tx_id,
+            &item.value,
+            item.attachment.as_deref(),
+        ),
         Some(mut facts) => {
             viewer.add_closed(&item.tx_id, &mut facts);
             viewer.payment(&item.tx_id, facts)
         }
     };
-    payment.warnings.extend(item.doubt.clone());
+    payment.warnings.extend(item.doubts.clone());
     payment
 }
 
@@ -239,10 +270,11 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
         items.extend(read);
     }
     let standings = viewer.look_up(&items, standing).await?;
-    let judged = viewer.look_up(&items, |engine, Item { tx_id, value, .. }| {
+    let judged = viewer.look_up(&items, |engine, item| {
+        let action = item.action(engine.state().rules());
         (
-            engine.ruling(wall_ms(), tx_id, value),
-            engine.signals(tx_id, value),
+            engine.ruling(wall_ms(), &item.tx_id, (&item.value, &action)),
+            engine.signals(&action),
         )
     });
     let mut judged = judged.await?.into_iter();
@@ -269,7 +301,7 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
             unpaid.push(Known::new(
                 &viewer.rules,
                 item.tx_id.clone(),
-                item.value.clone(),
+                (item.value.clone(), item.attachment.clone()),
                 Stage::Listed { expires_ms },
             ));
             unpaid_at.push(at);
@@ -335,10 +367,12 @@ pub(super) async fn review(api: &Api, request: ReviewRequest) -> Result<ReviewRe
     .await?;
     let duplicates = duplicates::find(&viewer, &unpaid, &pending).await?;
     let findings = simulated.into_iter().zip(waits).zip(duplicates);
-    for ((item, at), ((simulated, waits), duplicates)) in unpaid.iter().zip(unpaid_at).zip(findings)
+    for ((item, at), (((simulated, effects), waits), duplicates)) in
+        unpaid.iter().zip(unpaid_at).zip(findings)
     {
         let review = &mut response.reviews[at];
         let payment = review.payment.get_or_insert_default();
+        payment.effects = effects;
         payment
             .signals
             .extend(large_share(&viewer, item, &response.totals));
@@ -379,48 +413,4 @@ fn earlier_declines(viewer: &Viewer<'_>, item: &Item) -> Vec<Warning> {
         .iter()
         .map(|it| warning("DECLINED_BEFORE", declined(it)))
         .collect()
-}
-
-/// Simulates each call by itself, as far as the time allows.
-async fn simulate(viewer: &Viewer<'_>, unpaid: &[Known]) -> Vec<Option<Warning>> {
-    let api = viewer.api;
-    let time = if unpaid.len() > MANY {
-        SIMULATING_MANY
-    } else {
-        SIMULATING
-    };
-    let until = tokio::time::Instant::now() + time;
-    let chain = viewer.rules.settlement();
-    let calls = unpaid
-        .iter()
-        .map(|it| chain.words(&it.value).map(|_| it.value.clone()));
-    let doubts = stream::iter(calls.collect::<Vec<_>>()).map(|call| async move {
-        let call = call?;
-        let simulated = match tokio::time::Instant::now() < until {
-            true => tokio::time::timeout_at(until, api.payments.chain().simulate(&call))
-                .await
-                .ok(),
-            false => None,
-        };
-        let why = match simulated {
-            // The review reports a blocked account and an unpayable payee or token by itself.
-            Some(Ok(doubt)) => {
-                return doubt
-                    .filter(|it| {
-                        it.reason != "ACCOUNT_BLOCKED" && !it.reason.starts_with("UNPAYABLE_")
-                    })
-                    .map(|it| warning(&it.reason, it.detail));
-            }
-            Some(Err(error)) => error.to_string(),
-            None => format!(
-                "the review's {} s for simulations were used up",
-                time.as_secs()
-            ),
-        };
-        Some(warning(
-            "NOT_SIMULATED",
-            format!("the call was not simulated: {why}"),
-        ))
-    });
-    doubts.buffered(AT_ONCE).collect().await
 }

@@ -19,6 +19,7 @@ use quorate_protocol::{Choice, TxId};
 use quorate_tls::PeerInfo;
 use tokio::time::Instant;
 
+use super::calls::forbids_approval;
 use super::facts::{Facts, Viewer, answer_of};
 use super::review::{describe, error_of, read_item, standing};
 use super::{check_count, duplicates, payable};
@@ -159,12 +160,7 @@ impl<'a> Call<'a> {
             }
             new.extend(standing.facts.is_none().then(|| RequestBody {
                 memo: request.items[at].memo.clone(),
-                ..RequestBody::new(
-                    RequestAct::Request,
-                    item.tx_id.clone(),
-                    item.value.clone(),
-                    expires_ms,
-                )
+                ..item.request(expires_ms)
             }));
         }
         duplicates::refuse_second_ids(&viewer, &new).await?;
@@ -235,13 +231,26 @@ impl<'a> Call<'a> {
         let open = viewer.look_up(&names, |engine, (tx_id, digest)| {
             let request = engine.state().requested(tx_id)?.of_digest(digest)?;
             let is_approved = engine.approves(tx_id, request) && !engine.is_answering(tx_id);
-            Some((request.value.clone(), request.expires_ms, is_approved))
+            Some((
+                request.value.clone(),
+                request.attachment.clone(),
+                request.expires_ms,
+                is_approved,
+            ))
         });
         let (mut places, mut all) = (Vec::new(), Vec::new());
+        let mut outcomes = vec![AnswerResult::default(); names.len()];
         for (at, open) in open.await?.into_iter().enumerate() {
-            if let Some((value, expires_ms, is_approved)) = open
+            if let Some((value, attachment, expires_ms, is_approved)) = open
                 && !(is_approved && act == RequestAct::Approve)
             {
+                if act == RequestAct::Approve {
+                    outcomes[at].error =
+                        forbids_approval(self.api, &value, attachment.as_deref()).await;
+                }
+                if outcomes[at].error.is_some() {
+                    continue;
+                }
                 places.push(at);
                 all.push(RequestBody {
                     memo: if act == RequestAct::Decline {
@@ -254,7 +263,6 @@ impl<'a> Call<'a> {
             }
         }
         let ids = all.iter().map(|it| it.tx_id.clone()).collect();
-        let mut outcomes = vec![AnswerResult::default(); names.len()];
         for (at, verdict) in places.into_iter().zip(self.say(all).await?) {
             match verdict {
                 Ok(()) | Err(Reject::Request(RequestError::Unknown(_))) => {}

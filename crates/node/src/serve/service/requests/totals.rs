@@ -29,11 +29,11 @@ pub(super) async fn totals(
 ) -> Result<(Vec<Total>, Vec<Warning>), ApiError> {
     let (mut committed, mut reserved) = (BTreeMap::new(), BTreeMap::new());
     for it in pending.iter().filter(|it| it.is_committed) {
-        if let Some(transfer) = it.transfer() {
-            let sum: &mut u128 = committed.entry(transfer.token.clone()).or_default();
+        for transfer in it.transfers() {
+            let sum: &mut u128 = committed.entry(transfer.token).or_default();
             *sum = sum.saturating_add(transfer.units);
-            reserved.insert(&it.tx_id, transfer);
         }
+        reserved.insert(&it.tx_id, it.transfers());
     }
     let mut sums: BTreeMap<Token, Sum> = BTreeMap::new();
     for total in earlier.iter().take(super::MOST_ITEMS) {
@@ -53,10 +53,14 @@ pub(super) async fn totals(
             },
         );
     }
-    for it in unpaid {
-        let Some(transfer) = it.transfer() else {
-            continue;
-        };
+    let each = unpaid.iter().flat_map(|it| {
+        let transfers = it.transfers();
+        let is_reserved = reserved.get(&it.tx_id) == Some(&transfers);
+        transfers
+            .into_iter()
+            .map(move |transfer| (transfer, is_reserved))
+    });
+    for (transfer, is_reserved) in Vec::from_iter(each) {
         let sum = sums.entry(transfer.token.clone()).or_insert_with(|| Sum {
             committed: committed.get(&transfer.token).copied().unwrap_or(0),
             ..Sum::default()
@@ -66,7 +70,7 @@ pub(super) async fn totals(
             sum.units.saturating_add(transfer.units),
         );
         // A payment that is already approved must not count twice.
-        if reserved.get(&it.tx_id) == Some(&transfer) {
+        if is_reserved {
             sum.committed = sum.committed.saturating_sub(transfer.units);
         }
     }

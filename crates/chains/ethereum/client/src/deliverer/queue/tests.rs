@@ -15,6 +15,7 @@ fn approval(nonce: u64, call: &[u8]) -> Delivery {
         call,
         gas: 1,
         changes_owners: false,
+        is_batch: false,
     }
 }
 

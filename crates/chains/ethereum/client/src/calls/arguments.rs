@@ -1,25 +1,51 @@
-//! Parses a Solidity function signature and its arguments from the command line, and ABI-encodes
-//! the call.
+//! Parses a Solidity function signature and its arguments as people type them, and ABI-encodes the
+//! call.
 //!
 //! alloy reads the signature and the numbers, as Foundry's `cast` does, and encodes. The list of
 //! arguments is split here, because alloy accepts an address with a wrong checksum, and has no
 //! way to put a quote into a quoted text.
 
 use alloy_dyn_abi::{DynSolType, DynSolValue};
-use quorate_chain::contracts::Contracts as _;
-use quorate_chain_ethereum::Solidity;
+use quorate_ethereum_rules::{ChainAddress, ChainAddressError};
 
-use super::typed::payee;
-use quorate_console::failure::{Failure, Outcome};
+/// What is wrong with something that a person has typed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mistake {
+    /// A stable, upper-case reason.
+    pub reason: &'static str,
+    /// A human-readable description.
+    pub message: String,
+    /// What to do instead, if the description does not say so.
+    pub hint: Option<&'static str>,
+}
+
+impl Mistake {
+    fn named(reason: &'static str, message: String) -> Self {
+        Self {
+            reason,
+            message,
+            hint: None,
+        }
+    }
+
+    fn hint(self, hint: &'static str) -> Self {
+        Self {
+            hint: Some(hint),
+            ..self
+        }
+    }
+}
+
+type Outcome<T> = Result<T, Mistake>;
 
 /// The call of `function`, such as `transfer(address to, uint256 amount)`, with arguments that
 /// are separated by commas.
 ///
 /// # Errors
 /// `BAD_FUNCTION` and `BAD_ARGUMENT`, with what is wrong.
-pub(super) fn call(function: &str, args: &str) -> Outcome<Vec<u8>> {
+pub fn encode_call(function: &str, args: &str) -> Outcome<Vec<u8>> {
     let bad = |why: String| {
-        Failure::named(
+        Mistake::named(
             "BAD_FUNCTION",
             format!("the function {function:?} is not valid: {why}"),
         )
@@ -28,7 +54,7 @@ pub(super) fn call(function: &str, args: &str) -> Outcome<Vec<u8>> {
              'transfer(address,uint256)', or give the encoded call with --call-data",
         )
     };
-    let signature = Solidity.function(function).map_err(bad)?;
+    let signature = crate::signature::function(function).map_err(bad)?;
     let types = signature
         .params
         .iter()
@@ -43,15 +69,15 @@ pub(super) fn call(function: &str, args: &str) -> Outcome<Vec<u8>> {
             types.len(),
             values.len()
         );
-        return Err(Failure::named("BAD_ARGUMENT", why)
+        return Err(Mistake::named("BAD_ARGUMENT", why)
             .hint("separate the arguments with commas, as in --args 0x…,25000000"));
     }
     let encoded = DynSolValue::Tuple(values).abi_encode_params();
     Ok([&signature.selector[..], &encoded].concat())
 }
 
-fn bad_argument(arg: &str, why: &str) -> Failure {
-    Failure::named(
+fn bad_argument(arg: &str, why: &str) -> Mistake {
+    Mistake::named(
         "BAD_ARGUMENT",
         format!("the argument {arg:?} is not valid: {why}"),
     )
@@ -185,7 +211,7 @@ fn scalar(of: &DynSolType, text: &str) -> Outcome<DynSolValue> {
         bytes.ok_or_else(|| bad("write bytes as 0x followed by pairs of hexadecimal digits"))
     };
     match of {
-        DynSolType::Address => Ok(DynSolValue::Address(payee(text)?.0.into())),
+        DynSolType::Address => Ok(DynSolValue::Address(checksummed(text)?.0.into())),
         DynSolType::Bool => match text {
             "true" | "false" => Ok(DynSolValue::Bool(text == "true")),
             _ => Err(bad("it must be true or false")),
@@ -224,4 +250,32 @@ fn number(of: &DynSolType, text: &str) -> Option<DynSolValue> {
         text.push_str("er");
     }
     of.coerce_str(&text).ok()
+}
+
+/// Parses an address that money is sent to. It must have its checksum, which reveals typing errors.
+///
+/// # Errors
+/// `BAD_ADDRESS`, `ADDRESS_CHECKSUM`.
+pub fn checksummed(text: &str) -> Outcome<ChainAddress> {
+    let copy = "copy the address from the payee's wallet or from a block explorer";
+    let bad = |reason, why: &str| {
+        Mistake::named(
+            reason,
+            format!("the address {text:?} is not accepted: {why}"),
+        )
+        .hint(copy)
+    };
+    match text.parse::<ChainAddress>() {
+        // An address without letters has no case, so it passes this check.
+        Ok(address) if address.to_string() == text => Ok(address),
+        Ok(_) => Err(bad(
+            "ADDRESS_CHECKSUM",
+            "it is all in one case, so it has no checksum that would reveal a typing error. Give \
+             it in upper and lower case",
+        )),
+        Err(error @ ChainAddressError::Checksum) => {
+            Err(bad("ADDRESS_CHECKSUM", &error.to_string()))
+        }
+        Err(error) => Err(bad("BAD_ADDRESS", &error.to_string())),
+    }
 }
