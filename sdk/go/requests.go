@@ -13,6 +13,19 @@ func Replacement(failedTxID, memo string) *pb.RequestItem {
 	return &pb.RequestItem{What: &pb.RequestItem_Replace{Replace: failedTxID}, Memo: memo}
 }
 
+// Calls describes one contract call or a batch of calls on Ethereum, which the node encodes. If gas
+// is 0, the node estimates the gas of a batch.
+func Calls(txID, memo string, gas uint64, calls ...*pb.CallOrder) *pb.RequestItem {
+	order := &pb.CallsOrder{Calls: calls, Gas: gas}
+	return &pb.RequestItem{TxId: txID, What: &pb.RequestItem_Calls{Calls: order}, Memo: memo}
+}
+
+// BuilderFile describes the batch in a file from Safe's Transaction Builder. The gas is as in [Calls].
+func BuilderFile(txID, memo string, gas uint64, content []byte) *pb.RequestItem {
+	order := &pb.CallsOrder{BuilderFile: content, Gas: gas}
+	return &pb.RequestItem{TxId: txID, What: &pb.RequestItem_Calls{Calls: order}, Memo: memo}
+}
+
 // Review says what the items would do, with their digests and warnings. Nothing is signed.
 func (c *Client) Review(ctx context.Context, items ...*pb.RequestItem) (*pb.ReviewResponse, error) {
 	return call(ctx, c, c.requests.Review, &pb.ReviewRequest{Items: items})

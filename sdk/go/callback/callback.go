@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	maxBody = 64 << 10
+	maxBody = 1 << 20 // The calls of a batch alone can take 96 KiB in hexadecimal.
 	maxAge  = 5 * time.Minute
 )
 
@@ -37,6 +37,22 @@ type Request struct {
 	RequestedBy    string   `json:"requested_by"`
 	Warnings       []string `json:"warnings"`
 	Signals        []string `json:"signals"`
+	// Calls are empty unless the request is a batch. The node asks about a batch only if the
+	// callback's table in the policy has batches = true.
+	Calls []Call `json:"calls"`
+}
+
+// Call is one call of a batch. Its payee, asset and amount are empty unless it is a plain payment.
+type Call struct {
+	Description string `json:"description"`
+	To          string `json:"to"`
+	Wei         string `json:"wei"`
+	Data        string `json:"data"`
+	Payee       string `json:"payee"`
+	PayeeName   string `json:"payee_name"`
+	Asset       string `json:"asset"`
+	Token       string `json:"token"`
+	Amount      string `json:"amount"`
 }
 
 // Decision says what the node does with a request.

@@ -10,6 +10,23 @@ import (
 	"time"
 )
 
+func TestTheLargestBatchIsAnswered(t *testing.T) {
+	var calls []Call
+	service := handler{[]byte("key"), func(_ context.Context, r Request) Answer {
+		calls = r.Calls
+		return Answer{Decision: Hold}
+	}}
+	data := "0x" + strings.Repeat("ab", 48<<10)
+	body := fmt.Sprintf(`{"type": "request.review", "data": {"calls": [{"data": %q}]}}`, data)
+	request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body))
+	request.Header.Set("Webhook-Timestamp", fmt.Sprint(time.Now().Unix()))
+	request.Header.Set("Webhook-Signature", service.sign(request.Header, []byte(body)))
+	service.ServeHTTP(httptest.NewRecorder(), request)
+	if len(calls) != 1 || calls[0].Data != data {
+		t.Errorf("the service did not get the call, but %d calls", len(calls))
+	}
+}
+
 // In the cluster test, a real node asks and accepts the answer.
 func TestOnlyAuthenticQuestionsAreAnswered(t *testing.T) {
 	service := handler{[]byte("key"), func(context.Context, Request) Answer { return Answer{Decision: Hold} }}

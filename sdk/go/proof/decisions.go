@@ -44,7 +44,7 @@ func verifyDecision(proof *pb.DecisionProof, r *rules) (Decision, error) {
 			return Decision{}, errors.New("the decisions differ")
 		}
 	}
-	fact := Decision{Epoch: r.Epoch, TxID: first.TxId, Value: first.Value, Reservation: first.Reservation}
+	fact := Decision{Epoch: r.Epoch, TxID: first.TxId, Value: first.Value, Reservation: first.Reservation, Calls: proof.GetCalls()}
 	for _, vote := range votes {
 		if vote.TxId != fact.TxID || !proto.Equal(vote.Choice, fact.Value) {
 			return Decision{}, fmt.Errorf("the vote of %s is for another transaction or value", vote.NodeId)
@@ -57,7 +57,7 @@ func verifyDecision(proof *pb.DecisionProof, r *rules) (Decision, error) {
 func checkReservation(d Decision, r *rules) error {
 	account := check(d.Reservation.GetAccount() == r.Chain.Account, "the reservation is for another account")
 	if !ids.IsRules(d.TxID) {
-		payload, err := r.settlement.payload(d.TxID, d.Value)
+		payload, err := r.settlement.payload(d.TxID, d.Value, d.Calls)
 		return cmp.Or(
 			err,
 			account,
@@ -70,6 +70,8 @@ func checkReservation(d Decision, r *rules) error {
 	switch {
 	case err != nil || d.TxID != fmt.Sprintf("%s:%d", name, attempt):
 		return fmt.Errorf("a change must be named %s:TRY", name)
+	case len(d.Calls) > 0:
+		return errors.New("a change of rules cannot have the calls of a batch")
 	case len(digest) != 32:
 		return errors.New("the value of a change of rules must be a digest")
 	case !r.settlement.allowsChange(digest, d.Reservation):

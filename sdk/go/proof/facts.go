@@ -14,6 +14,8 @@ type Decision struct {
 	// Reservation is nil for a change of rules without a handover.
 	Reservation *pb.Reservation
 	Voters      []string
+	// Calls are the calls of a batch, packed for MultiSendCallOnly. Any other value has none.
+	Calls []byte
 }
 
 // Abort says that t trustees aborted a ballot, and gives the reason of each.

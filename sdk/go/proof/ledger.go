@@ -34,8 +34,9 @@ func readLedger(r, _ *rules) (settlement, error) {
 
 func (ledger) checkValue(*pb.Choice) error { return nil }
 
-func (l ledger) payload(txID string, value *pb.Choice) ([]byte, error) {
-	return l.rules.encodePayload(txID, l.rules.Chain.Destination, value)
+func (l ledger) payload(txID string, value *pb.Choice, calls []byte) ([]byte, error) {
+	payload, err := l.rules.encodePayload(txID, l.rules.Chain.Destination, value)
+	return payload, cmp.Or(err, checkNoCalls(calls))
 }
 
 func (ledger) approval(*pb.Reservation) []byte { return nil }

@@ -74,8 +74,9 @@ func isDecimal(text string, bits int) bool {
 
 func (m multisig) checkValue(value *pb.Choice) error { return m.checkPayment(m.rules.Chain, value) }
 
-func (m multisig) payload(txID string, value *pb.Choice) ([]byte, error) {
-	return m.rules.encodePayload(txID, "", value)
+func (m multisig) payload(txID string, value *pb.Choice, calls []byte) ([]byte, error) {
+	payload, err := m.rules.encodePayload(txID, "", value)
+	return payload, cmp.Or(err, checkNoCalls(calls))
 }
 
 func (multisig) approval(*pb.Reservation) []byte { return nil }

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -57,39 +58,61 @@ func readSafe(r, previous *rules) (settlement, error) {
 		chain.Destination == "" && chain.Function == ""
 	isTemplate := chain.Encoding == pb.PayloadEncoding_PAYLOAD_ENCODING_EVM_TEMPLATE &&
 		isAddress(chain.Destination) && templateForm.MatchString(chain.Function)
+	var leastNonce, mostNonce uint64
+	if chain.Adopted {
+		leastNonce, mostNonce = 2, math.MaxUint32
+	}
 	if err := cmp.Or(
 		check(err == nil && chain.ChainId[0] != '0', "the chain id is not valid"),
 		check(addressForm.MatchString(chain.Account), "the account is not valid"),
-		check(chain.FirstNonce == 0 && chain.Confirmations == 0, "the Safe has settings of a ledger"),
+		within("first_nonce", chain.FirstNonce, leastNonce, mostNonce),
+		check(chain.Confirmations == 0, "the Safe has settings of a ledger"),
 		check(isCall || isTemplate, "the encoding or its template is not valid"),
-		within("call_gas", chain.CallGas, 100_000, 10_000_000),
+		within("call_gas", chain.CallGas, leastGas, mostGas),
 	); err != nil {
 		return nil, err
 	}
 	s := &safe{chain: chain, chainID: id, account: unhex(chain.Account[2:]), epoch: r.Epoch, owners: r.chainAddresses}
 	if previous == nil {
+		if chain.Adopted {
+			return s, nil
+		}
 		return s, s.checkAccount(&r.RulesDocument, s.owners)
 	}
 	if chain.ChainId != previous.Chain.ChainId || chain.Account != previous.Chain.Account {
 		return nil, errors.New("the chain or the account has changed")
 	}
+	// Only an adopted Safe has a first nonce, so this also keeps Adopted unchanged.
+	if chain.FirstNonce != previous.Chain.FirstNonce {
+		return nil, errors.New("the adoption has changed")
+	}
 	calls, owners := s.takeOver(previous.settlement.(*safe).owners, s.owners, r.Threshold)
-	s.owners, s.handedOver = owners, append(marker(fmt.Sprint("rules:", r.Epoch), r.digest), calls...)
+	s.owners, s.handedOver = owners, append(s.handoverMarker(r.Epoch, r.digest), calls...)
 	return s, nil
 }
 
 func (s *safe) handover() []byte { return s.handedOver }
 
 func (s *safe) allowsChange(digest []byte, reservation *pb.Reservation) bool {
-	return bytes.HasPrefix(reservation.GetPayload(), marker(fmt.Sprint("rules:", s.epoch+1), digest))
+	return bytes.HasPrefix(reservation.GetPayload(), s.handoverMarker(s.epoch+1, digest))
 }
+
+// handoverMarker has another key on an adopted Safe, where an earlier cluster may have left its markers.
+func (s *safe) handoverMarker(epoch uint64, digest []byte) []byte {
+	if s.chain.Adopted {
+		return marker(fmt.Sprintf("rules:%d from nonce %d", epoch, s.chain.FirstNonce), digest)
+	}
+	return marker(fmt.Sprint("rules:", epoch), digest)
+}
+
+func (s *safe) forbidden() [][]byte { return [][]byte{make([]byte, 20), courier, s.account} }
 
 func (s *safe) checkValue(value *pb.Choice) error {
 	_, err := s.call(value)
 	return err
 }
 
-// call returns the call that a value stands for.
+// call returns the call or the batch that a value stands for.
 func (s *safe) call(value *pb.Choice) (*pb.EvmCall, error) {
 	call := &pb.EvmCall{}
 	if s.chain.Function != "" {
@@ -100,21 +123,32 @@ func (s *safe) call(value *pb.Choice) (*pb.EvmCall, error) {
 	} else if err := decode(value.GetData(), call); err != nil {
 		return nil, err
 	}
+	form := check(len(call.To) == 20 && call.Gas == 0, "the value is not a call")
+	if len(call.CallsHash) > 0 {
+		form = checkBatch(call)
+	}
 	return call, cmp.Or(
-		check(len(call.To) == 20, "the value is not a call"),
-		check(!contains([][]byte{make([]byte, 20), courier, s.account}, call.To), "the payee is forbidden"),
+		form,
+		check(!contains(s.forbidden(), call.To), "the payee is forbidden"),
 		check(len(call.Amount) <= 16 && !bytes.HasPrefix(call.Amount, []byte{0}), "the amount is not valid"),
 		check(call.Again == "" || (ids.IsTxID(call.Again) && !ids.IsRules(call.Again)), "again is not valid"),
 	)
 }
 
-func (s *safe) payload(txID string, value *pb.Choice) ([]byte, error) {
+func (s *safe) payload(txID string, value *pb.Choice, calls []byte) ([]byte, error) {
 	call, err := s.call(value)
 	if err != nil {
 		return nil, err
 	}
-	packed := pack(call.To, call.Amount, call.Data)
-	return append(marker(cmp.Or(call.Again, txID), ids.Keccak(hashText(txID), packed)), packed...), nil
+	if len(call.CallsHash) == 0 {
+		packed := pack(call.To, call.Amount, call.Data)
+		return append(paymentMarker(txID, call, packed), packed...), checkNoCalls(calls)
+	}
+	if err := checkCalls(call, calls, s.forbidden()); err != nil {
+		return nil, err
+	}
+	first := paymentMarker(txID, call, calls)
+	return reserveBatch(first, call.Gas, multiSendHash(slices.Concat(first, calls))), nil
 }
 
 // takeOver returns the calls that change the owners, and the Safe's list of owners after them.
@@ -143,12 +177,13 @@ func (s *safe) takeOver(owners, wanted [][]byte, threshold uint32) (calls []byte
 // approval returns the EIP-712 message that an owner signs for a reservation.
 func (s *safe) approval(reservation *pb.Reservation) []byte {
 	gas, payload := s.chain.CallGas, reservation.GetPayload()
-	if calls := payload[min(markerLength+1, len(payload)):]; bytes.HasPrefix(calls, s.account) {
+	data := multiSendHash(payload)
+	if batchGas, dataHash, ok := reservedBatch(payload); ok {
+		gas, data = batchGas, dataHash
+	} else if calls := payload[min(markerLength+1, len(payload)):]; bytes.HasPrefix(calls, s.account) {
 		gas += handoverGasPerByte * uint64(len(calls))
 	}
 	gas = (gas*64+62)/63 + markerGas // A call gets only 63/64 of the gas (EIP-150).
-	padding := make([]byte, -len(payload)&31)
-	data := ids.Keccak(abi("multiSend(bytes)", number(32), number(len(payload))), payload, padding)
 	domain := words(hashText(domainType), number(s.chainID), s.account)
 	safeTx := words(hashText(safeTxType), multiSend, nil, data, number(1), number(gas),
 		nil, nil, nil, nil, number(reservation.GetNonce()))
@@ -174,6 +209,15 @@ func (s *safe) checkAccount(genesis *pb.RulesDocument, owners [][]byte) error {
 // marker returns the call that stores a payment marker, with which every payload begins.
 func marker(name string, digest []byte) []byte {
 	return pack(courier, nil, slices.Concat(hashText(name), digest[:24], make([]byte, 8)))
+}
+
+func paymentMarker(txID string, call *pb.EvmCall, packed []byte) []byte {
+	return marker(cmp.Or(call.Again, txID), ids.Keccak(hashText(txID), packed))
+}
+
+func multiSendHash(packed []byte) []byte {
+	padding := make([]byte, -len(packed)&31)
+	return ids.Keccak(abi("multiSend(bytes)", number(32), number(len(packed))), packed, padding)
 }
 
 // pack encodes one call for the contract MultiSend.

@@ -42,6 +42,9 @@ func TestVectors(t *testing.T) {
 			decision, _ := fact.(proof.Decision)
 			_, err := verifier.VerifyCertificate(v.Proof, "inv-1")
 			require.Equal(t, decision.TxID == "inv-1", err == nil, v.Case)
+			if v.Case == "a batch of two calls" {
+				require.Len(t, decision.Calls, 2*85+68)
+			}
 		}
 	}
 }

@@ -31,7 +31,9 @@ type DecisionProof struct {
 	// The signed VoteStatements, sorted by node_id.
 	Votes []*SignedStatement `protobuf:"bytes,1,rep,name=votes,proto3" json:"votes,omitempty"`
 	// The signed DecisionStatements, sorted by node_id.
-	Decisions     []*SignedStatement `protobuf:"bytes,2,rep,name=decisions,proto3" json:"decisions,omitempty"`
+	Decisions []*SignedStatement `protobuf:"bytes,2,rep,name=decisions,proto3" json:"decisions,omitempty"`
+	// If the value is a batch, its calls as in Attachment. They are empty otherwise.
+	Calls         []byte `protobuf:"bytes,3,opt,name=calls,proto3" json:"calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -76,6 +78,13 @@ func (x *DecisionProof) GetVotes() []*SignedStatement {
 func (x *DecisionProof) GetDecisions() []*SignedStatement {
 	if x != nil {
 		return x.Decisions
+	}
+	return nil
+}
+
+func (x *DecisionProof) GetCalls() []byte {
+	if x != nil {
+		return x.Calls
 	}
 	return nil
 }
@@ -807,10 +816,11 @@ var File_quorate_v1_proof_proto protoreflect.FileDescriptor
 const file_quorate_v1_proof_proto_rawDesc = "" +
 	"\n" +
 	"\x16quorate/v1/proof.proto\x12\n" +
-	"quorate.v1\x1a\x1aquorate/v1/statement.proto\"}\n" +
+	"quorate.v1\x1a\x1aquorate/v1/statement.proto\"\x93\x01\n" +
 	"\rDecisionProof\x121\n" +
 	"\x05votes\x18\x01 \x03(\v2\x1b.quorate.v1.SignedStatementR\x05votes\x129\n" +
-	"\tdecisions\x18\x02 \x03(\v2\x1b.quorate.v1.SignedStatementR\tdecisions\"\xa9\x01\n" +
+	"\tdecisions\x18\x02 \x03(\v2\x1b.quorate.v1.SignedStatementR\tdecisions\x12\x14\n" +
+	"\x05calls\x18\x03 \x01(\fR\x05calls\"\xa9\x01\n" +
 	"\tRulesLink\x12\x1a\n" +
 	"\bdocument\x18\x01 \x01(\fR\bdocument\x12?\n" +
 	"\rjustification\x18\x02 \x01(\v2\x19.quorate.v1.DecisionProofR\rjustification\x12?\n" +

@@ -234,6 +234,65 @@ func (RequestChange) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_request_proto_rawDescGZIP(), []int{2}
 }
 
+// What travels beside a request's signed statement, from protocol version 9 on.
+type Attachment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The calls of a batch, which the value names by their hash. They are empty for any other
+	// value. On Ethereum they are 1 to 256 calls in at most 49,152 bytes, packed as for
+	// MultiSendCallOnly: a zero byte, the address (20 bytes), the wei (32), the length of the data
+	// (32), and the data.
+	Calls []byte `protobuf:"bytes,1,opt,name=calls,proto3" json:"calls,omitempty"`
+	// The functions that the requester claims to call, such as "deposit(uint256,address)". They
+	// have at most 8,192 printable ASCII characters in all. Nobody signs or verifies them.
+	Functions     []string `protobuf:"bytes,2,rep,name=functions,proto3" json:"functions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Attachment) Reset() {
+	*x = Attachment{}
+	mi := &file_quorate_v1_request_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Attachment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Attachment) ProtoMessage() {}
+
+func (x *Attachment) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
+func (*Attachment) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *Attachment) GetCalls() []byte {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+func (x *Attachment) GetFunctions() []string {
+	if x != nil {
+		return x.Functions
+	}
+	return nil
+}
+
 // A request and the trustees' answers to it.
 type Request struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -275,7 +334,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_quorate_v1_request_proto_msgTypes[0]
+	mi := &file_quorate_v1_request_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -287,7 +346,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_proto_msgTypes[0]
+	mi := &file_quorate_v1_request_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -300,7 +359,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_proto_rawDescGZIP(), []int{0}
+	return file_quorate_v1_request_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *Request) GetTxId() string {
@@ -414,7 +473,7 @@ type Decline struct {
 
 func (x *Decline) Reset() {
 	*x = Decline{}
-	mi := &file_quorate_v1_request_proto_msgTypes[1]
+	mi := &file_quorate_v1_request_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -426,7 +485,7 @@ func (x *Decline) String() string {
 func (*Decline) ProtoMessage() {}
 
 func (x *Decline) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_proto_msgTypes[1]
+	mi := &file_quorate_v1_request_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -439,7 +498,7 @@ func (x *Decline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decline.ProtoReflect.Descriptor instead.
 func (*Decline) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_proto_rawDescGZIP(), []int{1}
+	return file_quorate_v1_request_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Decline) GetNodeId() string {
@@ -471,7 +530,7 @@ type RequestChanged struct {
 
 func (x *RequestChanged) Reset() {
 	*x = RequestChanged{}
-	mi := &file_quorate_v1_request_proto_msgTypes[2]
+	mi := &file_quorate_v1_request_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -483,7 +542,7 @@ func (x *RequestChanged) String() string {
 func (*RequestChanged) ProtoMessage() {}
 
 func (x *RequestChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_proto_msgTypes[2]
+	mi := &file_quorate_v1_request_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -496,7 +555,7 @@ func (x *RequestChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestChanged.ProtoReflect.Descriptor instead.
 func (*RequestChanged) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_proto_rawDescGZIP(), []int{2}
+	return file_quorate_v1_request_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RequestChanged) GetChange() RequestChange {
@@ -525,7 +584,11 @@ var File_quorate_v1_request_proto protoreflect.FileDescriptor
 const file_quorate_v1_request_proto_rawDesc = "" +
 	"\n" +
 	"\x18quorate/v1/request.proto\x12\n" +
-	"quorate.v1\x1a\x1aquorate/v1/statement.proto\"\xbc\x03\n" +
+	"quorate.v1\x1a\x1aquorate/v1/statement.proto\"@\n" +
+	"\n" +
+	"Attachment\x12\x14\n" +
+	"\x05calls\x18\x01 \x01(\fR\x05calls\x12\x1c\n" +
+	"\tfunctions\x18\x02 \x03(\tR\tfunctions\"\xbc\x03\n" +
 	"\aRequest\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12(\n" +
@@ -593,22 +656,23 @@ func file_quorate_v1_request_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_request_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quorate_v1_request_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_quorate_v1_request_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_quorate_v1_request_proto_goTypes = []any{
 	(RequestAct)(0),        // 0: quorate.v1.RequestAct
 	(RequestState)(0),      // 1: quorate.v1.RequestState
 	(RequestChange)(0),     // 2: quorate.v1.RequestChange
-	(*Request)(nil),        // 3: quorate.v1.Request
-	(*Decline)(nil),        // 4: quorate.v1.Decline
-	(*RequestChanged)(nil), // 5: quorate.v1.RequestChanged
-	(*Choice)(nil),         // 6: quorate.v1.Choice
+	(*Attachment)(nil),     // 3: quorate.v1.Attachment
+	(*Request)(nil),        // 4: quorate.v1.Request
+	(*Decline)(nil),        // 5: quorate.v1.Decline
+	(*RequestChanged)(nil), // 6: quorate.v1.RequestChanged
+	(*Choice)(nil),         // 7: quorate.v1.Choice
 }
 var file_quorate_v1_request_proto_depIdxs = []int32{
-	6, // 0: quorate.v1.Request.value:type_name -> quorate.v1.Choice
+	7, // 0: quorate.v1.Request.value:type_name -> quorate.v1.Choice
 	1, // 1: quorate.v1.Request.state:type_name -> quorate.v1.RequestState
-	4, // 2: quorate.v1.Request.declines:type_name -> quorate.v1.Decline
+	5, // 2: quorate.v1.Request.declines:type_name -> quorate.v1.Decline
 	2, // 3: quorate.v1.RequestChanged.change:type_name -> quorate.v1.RequestChange
-	3, // 4: quorate.v1.RequestChanged.request:type_name -> quorate.v1.Request
+	4, // 4: quorate.v1.RequestChanged.request:type_name -> quorate.v1.Request
 	5, // [5:5] is the sub-list for method output_type
 	5, // [5:5] is the sub-list for method input_type
 	5, // [5:5] is the sub-list for extension type_name
@@ -628,7 +692,7 @@ func file_quorate_v1_request_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_proto_rawDesc), len(file_quorate_v1_request_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -157,6 +157,8 @@ type RequestItem struct {
 	//	*RequestItem_Value
 	//	*RequestItem_Order
 	//	*RequestItem_Replace
+	//	*RequestItem_Calls
+	//	*RequestItem_Attached
 	What isRequestItem_What `protobuf_oneof:"what"`
 	// A description for the other trustees: one line of at most 256 bytes.
 	Memo          string `protobuf:"bytes,4,opt,name=memo,proto3" json:"memo,omitempty"`
@@ -235,6 +237,24 @@ func (x *RequestItem) GetReplace() string {
 	return ""
 }
 
+func (x *RequestItem) GetCalls() *CallsOrder {
+	if x != nil {
+		if x, ok := x.What.(*RequestItem_Calls); ok {
+			return x.Calls
+		}
+	}
+	return nil
+}
+
+func (x *RequestItem) GetAttached() *AttachedValue {
+	if x != nil {
+		if x, ok := x.What.(*RequestItem_Attached); ok {
+			return x.Attached
+		}
+	}
+	return nil
+}
+
 func (x *RequestItem) GetMemo() string {
 	if x != nil {
 		return x.Memo
@@ -263,11 +283,232 @@ type RequestItem_Replace struct {
 	Replace string `protobuf:"bytes,5,opt,name=replace,proto3,oneof"`
 }
 
+type RequestItem_Calls struct {
+	// One contract call or a batch of calls on Ethereum, which the node encodes.
+	Calls *CallsOrder `protobuf:"bytes,6,opt,name=calls,proto3,oneof"`
+}
+
+type RequestItem_Attached struct {
+	// The exact value with its attachment, as a review has returned them.
+	Attached *AttachedValue `protobuf:"bytes,7,opt,name=attached,proto3,oneof"`
+}
+
 func (*RequestItem_Value) isRequestItem_What() {}
 
 func (*RequestItem_Order) isRequestItem_What() {}
 
 func (*RequestItem_Replace) isRequestItem_What() {}
+
+func (*RequestItem_Calls) isRequestItem_What() {}
+
+func (*RequestItem_Attached) isRequestItem_What() {}
+
+// Contract calls. Set either calls or builder_file. A file is always a batch, and so are several
+// calls, a call with gas, and a call that is too long for a value. A batch runs in order and at most
+// once, and a revert undoes all of it.
+//
+// Without gas, the order means the open or decided request that has the same id and the same
+// calls, if there is one. Otherwise the node simulates the batch, and adds half to the gas it took.
+type CallsOrder struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Up to 256 calls, which may take 48 KiB with 85 bytes for each call.
+	Calls []*CallOrder `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
+	// The content of a file from Safe's Transaction Builder, of at most 1 MiB.
+	BuilderFile []byte `protobuf:"bytes,2,opt,name=builder_file,json=builderFile,proto3" json:"builder_file,omitempty"`
+	// The gas of a batch, from 100,000 to 10,000,000. Leave it 0 to have it estimated.
+	Gas           uint64 `protobuf:"varint,3,opt,name=gas,proto3" json:"gas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallsOrder) Reset() {
+	*x = CallsOrder{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallsOrder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallsOrder) ProtoMessage() {}
+
+func (x *CallsOrder) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallsOrder.ProtoReflect.Descriptor instead.
+func (*CallsOrder) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *CallsOrder) GetCalls() []*CallOrder {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+func (x *CallsOrder) GetBuilderFile() []byte {
+	if x != nil {
+		return x.BuilderFile
+	}
+	return nil
+}
+
+func (x *CallsOrder) GetGas() uint64 {
+	if x != nil {
+		return x.Gas
+	}
+	return 0
+}
+
+// One contract call as a person writes it.
+type CallOrder struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The contract or the payee: a name or a token's symbol from the address book, or an address.
+	To string `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
+	// The ether that is sent with the call, with its unit, such as "0.1 ETH" or "17 wei". It may
+	// be empty.
+	Amount string `protobuf:"bytes,2,opt,name=amount,proto3" json:"amount,omitempty"`
+	// The function with its parameter types, such as "deposit(uint256,address)".
+	Function string `protobuf:"bytes,3,opt,name=function,proto3" json:"function,omitempty"`
+	// Its arguments, separated by commas. Write an array as [a,b], and a tuple as (a,b).
+	Args string `protobuf:"bytes,4,opt,name=args,proto3" json:"args,omitempty"`
+	// The encoded call, instead of args. A function is then only a claim.
+	Data          []byte `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallOrder) Reset() {
+	*x = CallOrder{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallOrder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallOrder) ProtoMessage() {}
+
+func (x *CallOrder) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallOrder.ProtoReflect.Descriptor instead.
+func (*CallOrder) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CallOrder) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *CallOrder) GetAmount() string {
+	if x != nil {
+		return x.Amount
+	}
+	return ""
+}
+
+func (x *CallOrder) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *CallOrder) GetArgs() string {
+	if x != nil {
+		return x.Args
+	}
+	return ""
+}
+
+func (x *CallOrder) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// A value with its attachment.
+type AttachedValue struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The value.
+	Value *Choice `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
+	// The attachment.
+	Attachment    *Attachment `protobuf:"bytes,2,opt,name=attachment,proto3" json:"attachment,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AttachedValue) Reset() {
+	*x = AttachedValue{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AttachedValue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AttachedValue) ProtoMessage() {}
+
+func (x *AttachedValue) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AttachedValue.ProtoReflect.Descriptor instead.
+func (*AttachedValue) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AttachedValue) GetValue() *Choice {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *AttachedValue) GetAttachment() *Attachment {
+	if x != nil {
+		return x.Attachment
+	}
+	return nil
+}
 
 // A payment as a person writes it.
 type PaymentOrder struct {
@@ -291,7 +532,7 @@ type PaymentOrder struct {
 
 func (x *PaymentOrder) Reset() {
 	*x = PaymentOrder{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[1]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -303,7 +544,7 @@ func (x *PaymentOrder) String() string {
 func (*PaymentOrder) ProtoMessage() {}
 
 func (x *PaymentOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[1]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -316,7 +557,7 @@ func (x *PaymentOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PaymentOrder.ProtoReflect.Descriptor instead.
 func (*PaymentOrder) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{1}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PaymentOrder) GetPayee() string {
@@ -424,14 +665,24 @@ type Payment struct {
 	ChainMemo string `protobuf:"bytes,29,opt,name=chain_memo,json=chainMemo,proto3" json:"chain_memo,omitempty"`
 	// What the payment costs beside its amount and its fee, such as rent on Solana, as a
 	// human-readable sentence. Only a review has it.
-	Cost          string `protobuf:"bytes,30,opt,name=cost,proto3" json:"cost,omitempty"`
+	Cost string `protobuf:"bytes,30,opt,name=cost,proto3" json:"cost,omitempty"`
+	// The calls of a batch in their order, or the one call of a value that is not a plain payment.
+	// The inbox and the open requests are listed without them. A batch has none once its request
+	// has ended without a result on the chain.
+	Calls []*CallReview `protobuf:"bytes,31,rep,name=calls,proto3" json:"calls,omitempty"`
+	// What came with the request. It is present in the same cases as calls, if there is one.
+	Attachment *Attachment `protobuf:"bytes,32,opt,name=attachment,proto3" json:"attachment,omitempty"`
+	// The gas of a batch. It is 0 for any other value.
+	Gas uint64 `protobuf:"varint,33,opt,name=gas,proto3" json:"gas,omitempty"`
+	// What this node's simulation of the calls has shown. Only a review has it.
+	Effects       *Effects `protobuf:"bytes,34,opt,name=effects,proto3" json:"effects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Payment) Reset() {
 	*x = Payment{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[2]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -443,7 +694,7 @@ func (x *Payment) String() string {
 func (*Payment) ProtoMessage() {}
 
 func (x *Payment) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[2]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -456,7 +707,7 @@ func (x *Payment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payment.ProtoReflect.Descriptor instead.
 func (*Payment) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{2}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Payment) GetTxId() string {
@@ -669,6 +920,300 @@ func (x *Payment) GetCost() string {
 	return ""
 }
 
+func (x *Payment) GetCalls() []*CallReview {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+func (x *Payment) GetAttachment() *Attachment {
+	if x != nil {
+		return x.Attachment
+	}
+	return nil
+}
+
+func (x *Payment) GetGas() uint64 {
+	if x != nil {
+		return x.Gas
+	}
+	return 0
+}
+
+func (x *Payment) GetEffects() *Effects {
+	if x != nil {
+		return x.Effects
+	}
+	return nil
+}
+
+// One call, decoded from the bytes that are signed. All fields but claim are verified.
+type CallReview struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its position, from 1 on.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// What the call does, according to Quorate's own token functions and this trustee's address book.
+	Description string `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
+	// The function that the requester claims this to be, with its numbered arguments. The arguments
+	// are all of the call's bytes, but another function can have the same selector. It is empty if
+	// the description names the function, or if no claim fits.
+	Claim string `protobuf:"bytes,3,opt,name=claim,proto3" json:"claim,omitempty"`
+	// The address that is called.
+	To string `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`
+	// As in Payment. This field and the next four are empty unless the call is a plain payment.
+	Payee string `protobuf:"bytes,5,opt,name=payee,proto3" json:"payee,omitempty"`
+	// As in Payment.
+	PayeeName string `protobuf:"bytes,6,opt,name=payee_name,json=payeeName,proto3" json:"payee_name,omitempty"`
+	// As in Payment.
+	Asset string `protobuf:"bytes,7,opt,name=asset,proto3" json:"asset,omitempty"`
+	// As in Payment.
+	Token string `protobuf:"bytes,8,opt,name=token,proto3" json:"token,omitempty"`
+	// As in Payment.
+	Amount        string `protobuf:"bytes,9,opt,name=amount,proto3" json:"amount,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallReview) Reset() {
+	*x = CallReview{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallReview) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallReview) ProtoMessage() {}
+
+func (x *CallReview) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallReview.ProtoReflect.Descriptor instead.
+func (*CallReview) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *CallReview) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *CallReview) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *CallReview) GetClaim() string {
+	if x != nil {
+		return x.Claim
+	}
+	return ""
+}
+
+func (x *CallReview) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *CallReview) GetPayee() string {
+	if x != nil {
+		return x.Payee
+	}
+	return ""
+}
+
+func (x *CallReview) GetPayeeName() string {
+	if x != nil {
+		return x.PayeeName
+	}
+	return ""
+}
+
+func (x *CallReview) GetAsset() string {
+	if x != nil {
+		return x.Asset
+	}
+	return ""
+}
+
+func (x *CallReview) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *CallReview) GetAmount() string {
+	if x != nil {
+		return x.Amount
+	}
+	return ""
+}
+
+// What calls would change if they were made now.
+type Effects struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The account's balances and allowances that would change.
+	Changes []*AccountChange `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	// A human-readable sentence that says what was compared, and what was not.
+	Scope         string `protobuf:"bytes,2,opt,name=scope,proto3" json:"scope,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Effects) Reset() {
+	*x = Effects{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Effects) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Effects) ProtoMessage() {}
+
+func (x *Effects) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Effects.ProtoReflect.Descriptor instead.
+func (*Effects) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Effects) GetChanges() []*AccountChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *Effects) GetScope() string {
+	if x != nil {
+		return x.Scope
+	}
+	return ""
+}
+
+// A balance or an allowance of the account before and after some calls.
+type AccountChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The asset, as in Payment.
+	Asset string `protobuf:"bytes,1,opt,name=asset,proto3" json:"asset,omitempty"`
+	// The token's address. It is empty for ether.
+	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	// For an allowance, the address that may take the tokens. It is empty for a balance.
+	Spender string `protobuf:"bytes,3,opt,name=spender,proto3" json:"spender,omitempty"`
+	// The amount before the calls, written as in Payment, or "unlimited" from 2^128 - 1 units on.
+	Before string `protobuf:"bytes,4,opt,name=before,proto3" json:"before,omitempty"`
+	// The amount after the calls.
+	After string `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`
+	// The change in one human-readable line.
+	Description   string `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AccountChange) Reset() {
+	*x = AccountChange{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AccountChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AccountChange) ProtoMessage() {}
+
+func (x *AccountChange) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AccountChange.ProtoReflect.Descriptor instead.
+func (*AccountChange) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *AccountChange) GetAsset() string {
+	if x != nil {
+		return x.Asset
+	}
+	return ""
+}
+
+func (x *AccountChange) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *AccountChange) GetSpender() string {
+	if x != nil {
+		return x.Spender
+	}
+	return ""
+}
+
+func (x *AccountChange) GetBefore() string {
+	if x != nil {
+		return x.Before
+	}
+	return ""
+}
+
+func (x *AccountChange) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *AccountChange) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
 // What a trustee's policy does with a value.
 type PolicyRuling struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -686,7 +1231,7 @@ type PolicyRuling struct {
 
 func (x *PolicyRuling) Reset() {
 	*x = PolicyRuling{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[3]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -698,7 +1243,7 @@ func (x *PolicyRuling) String() string {
 func (*PolicyRuling) ProtoMessage() {}
 
 func (x *PolicyRuling) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[3]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -711,7 +1256,7 @@ func (x *PolicyRuling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRuling.ProtoReflect.Descriptor instead.
 func (*PolicyRuling) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{3}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PolicyRuling) GetResult() string {
@@ -755,7 +1300,7 @@ type DueVote struct {
 
 func (x *DueVote) Reset() {
 	*x = DueVote{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[4]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +1312,7 @@ func (x *DueVote) String() string {
 func (*DueVote) ProtoMessage() {}
 
 func (x *DueVote) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[4]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +1325,7 @@ func (x *DueVote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueVote.ProtoReflect.Descriptor instead.
 func (*DueVote) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{4}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DueVote) GetTxId() string {
@@ -810,7 +1355,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[5]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -822,7 +1367,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[5]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -835,7 +1380,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Warning) GetReason() string {
@@ -867,7 +1412,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[6]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -879,7 +1424,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[6]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -892,7 +1437,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ItemError) GetField() string {
@@ -943,7 +1488,7 @@ type Total struct {
 
 func (x *Total) Reset() {
 	*x = Total{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[7]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -955,7 +1500,7 @@ func (x *Total) String() string {
 func (*Total) ProtoMessage() {}
 
 func (x *Total) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[7]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -968,7 +1513,7 @@ func (x *Total) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Total.ProtoReflect.Descriptor instead.
 func (*Total) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Total) GetAsset() string {
@@ -1042,7 +1587,7 @@ type LimitShare struct {
 
 func (x *LimitShare) Reset() {
 	*x = LimitShare{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1599,7 @@ func (x *LimitShare) String() string {
 func (*LimitShare) ProtoMessage() {}
 
 func (x *LimitShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1612,7 @@ func (x *LimitShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitShare.ProtoReflect.Descriptor instead.
 func (*LimitShare) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LimitShare) GetName() string {
@@ -1104,7 +1649,7 @@ type ReviewRequest struct {
 
 func (x *ReviewRequest) Reset() {
 	*x = ReviewRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1116,7 +1661,7 @@ func (x *ReviewRequest) String() string {
 func (*ReviewRequest) ProtoMessage() {}
 
 func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1129,7 +1674,7 @@ func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRequest.ProtoReflect.Descriptor instead.
 func (*ReviewRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReviewRequest) GetItems() []*RequestItem {
@@ -1163,7 +1708,7 @@ type ReviewResponse struct {
 
 func (x *ReviewResponse) Reset() {
 	*x = ReviewResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1720,7 @@ func (x *ReviewResponse) String() string {
 func (*ReviewResponse) ProtoMessage() {}
 
 func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1733,7 @@ func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewResponse.ProtoReflect.Descriptor instead.
 func (*ReviewResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReviewResponse) GetReviews() []*ItemReview {
@@ -1238,7 +1783,7 @@ type ItemReview struct {
 
 func (x *ItemReview) Reset() {
 	*x = ItemReview{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1795,7 @@ func (x *ItemReview) String() string {
 func (*ItemReview) ProtoMessage() {}
 
 func (x *ItemReview) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1808,7 @@ func (x *ItemReview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemReview.ProtoReflect.Descriptor instead.
 func (*ItemReview) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ItemReview) GetPayment() *Payment {
@@ -1307,7 +1852,7 @@ type CreateRequestsRequest struct {
 
 func (x *CreateRequestsRequest) Reset() {
 	*x = CreateRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1319,7 +1864,7 @@ func (x *CreateRequestsRequest) String() string {
 func (*CreateRequestsRequest) ProtoMessage() {}
 
 func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1332,7 +1877,7 @@ func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CreateRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CreateRequestsRequest) GetItems() []*RequestItem {
@@ -1362,7 +1907,7 @@ type CreateRequestsResponse struct {
 
 func (x *CreateRequestsResponse) Reset() {
 	*x = CreateRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1919,7 @@ func (x *CreateRequestsResponse) String() string {
 func (*CreateRequestsResponse) ProtoMessage() {}
 
 func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1932,7 @@ func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CreateRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{13}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CreateRequestsResponse) GetPayments() []*Payment {
@@ -1418,7 +1963,7 @@ type RequestName struct {
 
 func (x *RequestName) Reset() {
 	*x = RequestName{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1430,7 +1975,7 @@ func (x *RequestName) String() string {
 func (*RequestName) ProtoMessage() {}
 
 func (x *RequestName) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1443,7 +1988,7 @@ func (x *RequestName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestName.ProtoReflect.Descriptor instead.
 func (*RequestName) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{14}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RequestName) GetTxId() string {
@@ -1475,7 +2020,7 @@ type AnswerRequestsRequest struct {
 
 func (x *AnswerRequestsRequest) Reset() {
 	*x = AnswerRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1487,7 +2032,7 @@ func (x *AnswerRequestsRequest) String() string {
 func (*AnswerRequestsRequest) ProtoMessage() {}
 
 func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1500,7 +2045,7 @@ func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsRequest.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{15}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AnswerRequestsRequest) GetAct() RequestAct {
@@ -1536,7 +2081,7 @@ type AnswerRequestsResponse struct {
 
 func (x *AnswerRequestsResponse) Reset() {
 	*x = AnswerRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1548,7 +2093,7 @@ func (x *AnswerRequestsResponse) String() string {
 func (*AnswerRequestsResponse) ProtoMessage() {}
 
 func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1561,7 +2106,7 @@ func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsResponse.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{16}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AnswerRequestsResponse) GetResults() []*AnswerResult {
@@ -1582,7 +2127,7 @@ type ApproveUnlessDeclinedRequest struct {
 
 func (x *ApproveUnlessDeclinedRequest) Reset() {
 	*x = ApproveUnlessDeclinedRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1594,7 +2139,7 @@ func (x *ApproveUnlessDeclinedRequest) String() string {
 func (*ApproveUnlessDeclinedRequest) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1607,7 +2152,7 @@ func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedRequest.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{17}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ApproveUnlessDeclinedRequest) GetRequests() []*RequestName {
@@ -1628,7 +2173,7 @@ type ApproveUnlessDeclinedResponse struct {
 
 func (x *ApproveUnlessDeclinedResponse) Reset() {
 	*x = ApproveUnlessDeclinedResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +2185,7 @@ func (x *ApproveUnlessDeclinedResponse) String() string {
 func (*ApproveUnlessDeclinedResponse) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +2198,7 @@ func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedResponse.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ApproveUnlessDeclinedResponse) GetResults() []*AnswerResult {
@@ -1680,7 +2225,7 @@ type AnswerResult struct {
 
 func (x *AnswerResult) Reset() {
 	*x = AnswerResult{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +2237,7 @@ func (x *AnswerResult) String() string {
 func (*AnswerResult) ProtoMessage() {}
 
 func (x *AnswerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +2250,7 @@ func (x *AnswerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerResult.ProtoReflect.Descriptor instead.
 func (*AnswerResult) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AnswerResult) GetPayment() *Payment {
@@ -1764,7 +2309,7 @@ type ListPaymentsRequest struct {
 
 func (x *ListPaymentsRequest) Reset() {
 	*x = ListPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +2321,7 @@ func (x *ListPaymentsRequest) String() string {
 func (*ListPaymentsRequest) ProtoMessage() {}
 
 func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +2334,7 @@ func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListPaymentsRequest) GetScope() PaymentScope {
@@ -1896,7 +2441,7 @@ type ListPaymentsResponse struct {
 
 func (x *ListPaymentsResponse) Reset() {
 	*x = ListPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +2453,7 @@ func (x *ListPaymentsResponse) String() string {
 func (*ListPaymentsResponse) ProtoMessage() {}
 
 func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +2466,7 @@ func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListPaymentsResponse) GetPayments() []*Payment {
@@ -1963,7 +2508,7 @@ type GetPaymentRequest struct {
 
 func (x *GetPaymentRequest) Reset() {
 	*x = GetPaymentRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1975,7 +2520,7 @@ func (x *GetPaymentRequest) String() string {
 func (*GetPaymentRequest) ProtoMessage() {}
 
 func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1988,7 +2533,7 @@ func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentRequest.ProtoReflect.Descriptor instead.
 func (*GetPaymentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetPaymentRequest) GetTxId() string {
@@ -2012,7 +2557,7 @@ type GetPaymentResponse struct {
 
 func (x *GetPaymentResponse) Reset() {
 	*x = GetPaymentResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2569,7 @@ func (x *GetPaymentResponse) String() string {
 func (*GetPaymentResponse) ProtoMessage() {}
 
 func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2582,7 @@ func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentResponse.ProtoReflect.Descriptor instead.
 func (*GetPaymentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetPaymentResponse) GetPayments() []*Payment {
@@ -2065,7 +2610,7 @@ type GetAddressBookRequest struct {
 
 func (x *GetAddressBookRequest) Reset() {
 	*x = GetAddressBookRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2077,7 +2622,7 @@ func (x *GetAddressBookRequest) String() string {
 func (*GetAddressBookRequest) ProtoMessage() {}
 
 func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2090,7 +2635,7 @@ func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressBookRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetAddressBookRequest) GetBalances() bool {
@@ -2117,7 +2662,7 @@ type GetAddressBookResponse struct {
 
 func (x *GetAddressBookResponse) Reset() {
 	*x = GetAddressBookResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2129,7 +2674,7 @@ func (x *GetAddressBookResponse) String() string {
 func (*GetAddressBookResponse) ProtoMessage() {}
 
 func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2142,7 +2687,7 @@ func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookResponse.ProtoReflect.Descriptor instead.
 func (*GetAddressBookResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetAddressBookResponse) GetPayees() []*Payee {
@@ -2188,7 +2733,7 @@ type Payee struct {
 
 func (x *Payee) Reset() {
 	*x = Payee{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2200,7 +2745,7 @@ func (x *Payee) String() string {
 func (*Payee) ProtoMessage() {}
 
 func (x *Payee) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2213,7 +2758,7 @@ func (x *Payee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payee.ProtoReflect.Descriptor instead.
 func (*Payee) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Payee) GetName() string {
@@ -2256,7 +2801,7 @@ type Asset struct {
 
 func (x *Asset) Reset() {
 	*x = Asset{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +2813,7 @@ func (x *Asset) String() string {
 func (*Asset) ProtoMessage() {}
 
 func (x *Asset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +2826,7 @@ func (x *Asset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asset.ProtoReflect.Descriptor instead.
 func (*Asset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Asset) GetSymbol() string {
@@ -2324,20 +2869,38 @@ var File_quorate_v1_request_service_proto protoreflect.FileDescriptor
 const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\n" +
 	" quorate/v1/request_service.proto\x12\n" +
-	"quorate.v1\x1a\x16quorate/v1/board.proto\x1a\x18quorate/v1/request.proto\x1a\x1aquorate/v1/statement.proto\x1a\x1dquorate/v1/vote_service.proto\"\xb8\x01\n" +
+	"quorate.v1\x1a\x16quorate/v1/board.proto\x1a\x18quorate/v1/request.proto\x1a\x1aquorate/v1/statement.proto\x1a\x1dquorate/v1/vote_service.proto\"\xa1\x02\n" +
 	"\vRequestItem\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x12.quorate.v1.ChoiceH\x00R\x05value\x120\n" +
 	"\x05order\x18\x03 \x01(\v2\x18.quorate.v1.PaymentOrderH\x00R\x05order\x12\x1a\n" +
-	"\areplace\x18\x05 \x01(\tH\x00R\areplace\x12\x12\n" +
+	"\areplace\x18\x05 \x01(\tH\x00R\areplace\x12.\n" +
+	"\x05calls\x18\x06 \x01(\v2\x16.quorate.v1.CallsOrderH\x00R\x05calls\x127\n" +
+	"\battached\x18\a \x01(\v2\x19.quorate.v1.AttachedValueH\x00R\battached\x12\x12\n" +
 	"\x04memo\x18\x04 \x01(\tR\x04memoB\x06\n" +
-	"\x04what\"q\n" +
+	"\x04what\"n\n" +
+	"\n" +
+	"CallsOrder\x12+\n" +
+	"\x05calls\x18\x01 \x03(\v2\x15.quorate.v1.CallOrderR\x05calls\x12!\n" +
+	"\fbuilder_file\x18\x02 \x01(\fR\vbuilderFile\x12\x10\n" +
+	"\x03gas\x18\x03 \x01(\x04R\x03gas\"w\n" +
+	"\tCallOrder\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\tR\x02to\x12\x16\n" +
+	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x1a\n" +
+	"\bfunction\x18\x03 \x01(\tR\bfunction\x12\x12\n" +
+	"\x04args\x18\x04 \x01(\tR\x04args\x12\x12\n" +
+	"\x04data\x18\x05 \x01(\fR\x04data\"q\n" +
+	"\rAttachedValue\x12(\n" +
+	"\x05value\x18\x01 \x01(\v2\x12.quorate.v1.ChoiceR\x05value\x126\n" +
+	"\n" +
+	"attachment\x18\x02 \x01(\v2\x16.quorate.v1.AttachmentR\n" +
+	"attachment\"q\n" +
 	"\fPaymentOrder\x12\x14\n" +
 	"\x05payee\x18\x01 \x01(\tR\x05payee\x12\x16\n" +
 	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x14\n" +
 	"\x05asset\x18\x03 \x01(\tR\x05asset\x12\x1d\n" +
 	"\n" +
-	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\x9b\b\n" +
+	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xc2\t\n" +
 	"\aPayment\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12(\n" +
@@ -2373,7 +2936,35 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06advice\x18\x1c \x01(\tR\x06advice\x12\x1d\n" +
 	"\n" +
 	"chain_memo\x18\x1d \x01(\tR\tchainMemo\x12\x12\n" +
-	"\x04cost\x18\x1e \x01(\tR\x04cost\"p\n" +
+	"\x04cost\x18\x1e \x01(\tR\x04cost\x12,\n" +
+	"\x05calls\x18\x1f \x03(\v2\x16.quorate.v1.CallReviewR\x05calls\x126\n" +
+	"\n" +
+	"attachment\x18  \x01(\v2\x16.quorate.v1.AttachmentR\n" +
+	"attachment\x12\x10\n" +
+	"\x03gas\x18! \x01(\x04R\x03gas\x12-\n" +
+	"\aeffects\x18\" \x01(\v2\x13.quorate.v1.EffectsR\aeffects\"\xe5\x01\n" +
+	"\n" +
+	"CallReview\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12 \n" +
+	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x14\n" +
+	"\x05claim\x18\x03 \x01(\tR\x05claim\x12\x0e\n" +
+	"\x02to\x18\x04 \x01(\tR\x02to\x12\x14\n" +
+	"\x05payee\x18\x05 \x01(\tR\x05payee\x12\x1d\n" +
+	"\n" +
+	"payee_name\x18\x06 \x01(\tR\tpayeeName\x12\x14\n" +
+	"\x05asset\x18\a \x01(\tR\x05asset\x12\x14\n" +
+	"\x05token\x18\b \x01(\tR\x05token\x12\x16\n" +
+	"\x06amount\x18\t \x01(\tR\x06amount\"T\n" +
+	"\aEffects\x123\n" +
+	"\achanges\x18\x01 \x03(\v2\x19.quorate.v1.AccountChangeR\achanges\x12\x14\n" +
+	"\x05scope\x18\x02 \x01(\tR\x05scope\"\xa5\x01\n" +
+	"\rAccountChange\x12\x14\n" +
+	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\x12\x18\n" +
+	"\aspender\x18\x03 \x01(\tR\aspender\x12\x16\n" +
+	"\x06before\x18\x04 \x01(\tR\x06before\x12\x14\n" +
+	"\x05after\x18\x05 \x01(\tR\x05after\x12 \n" +
+	"\vdescription\x18\x06 \x01(\tR\vdescription\"p\n" +
 	"\fPolicyRuling\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\tR\x06result\x12\x12\n" +
 	"\x04rule\x18\x02 \x01(\tR\x04rule\x12\x18\n" +
@@ -2522,103 +3113,119 @@ func file_quorate_v1_request_service_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_quorate_v1_request_service_proto_goTypes = []any{
 	(PaymentScope)(0),                     // 0: quorate.v1.PaymentScope
 	(PaymentSort)(0),                      // 1: quorate.v1.PaymentSort
 	(*RequestItem)(nil),                   // 2: quorate.v1.RequestItem
-	(*PaymentOrder)(nil),                  // 3: quorate.v1.PaymentOrder
-	(*Payment)(nil),                       // 4: quorate.v1.Payment
-	(*PolicyRuling)(nil),                  // 5: quorate.v1.PolicyRuling
-	(*DueVote)(nil),                       // 6: quorate.v1.DueVote
-	(*Warning)(nil),                       // 7: quorate.v1.Warning
-	(*ItemError)(nil),                     // 8: quorate.v1.ItemError
-	(*Total)(nil),                         // 9: quorate.v1.Total
-	(*LimitShare)(nil),                    // 10: quorate.v1.LimitShare
-	(*ReviewRequest)(nil),                 // 11: quorate.v1.ReviewRequest
-	(*ReviewResponse)(nil),                // 12: quorate.v1.ReviewResponse
-	(*ItemReview)(nil),                    // 13: quorate.v1.ItemReview
-	(*CreateRequestsRequest)(nil),         // 14: quorate.v1.CreateRequestsRequest
-	(*CreateRequestsResponse)(nil),        // 15: quorate.v1.CreateRequestsResponse
-	(*RequestName)(nil),                   // 16: quorate.v1.RequestName
-	(*AnswerRequestsRequest)(nil),         // 17: quorate.v1.AnswerRequestsRequest
-	(*AnswerRequestsResponse)(nil),        // 18: quorate.v1.AnswerRequestsResponse
-	(*ApproveUnlessDeclinedRequest)(nil),  // 19: quorate.v1.ApproveUnlessDeclinedRequest
-	(*ApproveUnlessDeclinedResponse)(nil), // 20: quorate.v1.ApproveUnlessDeclinedResponse
-	(*AnswerResult)(nil),                  // 21: quorate.v1.AnswerResult
-	(*ListPaymentsRequest)(nil),           // 22: quorate.v1.ListPaymentsRequest
-	(*ListPaymentsResponse)(nil),          // 23: quorate.v1.ListPaymentsResponse
-	(*GetPaymentRequest)(nil),             // 24: quorate.v1.GetPaymentRequest
-	(*GetPaymentResponse)(nil),            // 25: quorate.v1.GetPaymentResponse
-	(*GetAddressBookRequest)(nil),         // 26: quorate.v1.GetAddressBookRequest
-	(*GetAddressBookResponse)(nil),        // 27: quorate.v1.GetAddressBookResponse
-	(*Payee)(nil),                         // 28: quorate.v1.Payee
-	(*Asset)(nil),                         // 29: quorate.v1.Asset
-	(*Choice)(nil),                        // 30: quorate.v1.Choice
-	(*Request)(nil),                       // 31: quorate.v1.Request
-	(BallotState)(0),                      // 32: quorate.v1.BallotState
-	(RequestAct)(0),                       // 33: quorate.v1.RequestAct
-	(FailureEvidence)(0),                  // 34: quorate.v1.FailureEvidence
-	(*Ballot)(nil),                        // 35: quorate.v1.Ballot
+	(*CallsOrder)(nil),                    // 3: quorate.v1.CallsOrder
+	(*CallOrder)(nil),                     // 4: quorate.v1.CallOrder
+	(*AttachedValue)(nil),                 // 5: quorate.v1.AttachedValue
+	(*PaymentOrder)(nil),                  // 6: quorate.v1.PaymentOrder
+	(*Payment)(nil),                       // 7: quorate.v1.Payment
+	(*CallReview)(nil),                    // 8: quorate.v1.CallReview
+	(*Effects)(nil),                       // 9: quorate.v1.Effects
+	(*AccountChange)(nil),                 // 10: quorate.v1.AccountChange
+	(*PolicyRuling)(nil),                  // 11: quorate.v1.PolicyRuling
+	(*DueVote)(nil),                       // 12: quorate.v1.DueVote
+	(*Warning)(nil),                       // 13: quorate.v1.Warning
+	(*ItemError)(nil),                     // 14: quorate.v1.ItemError
+	(*Total)(nil),                         // 15: quorate.v1.Total
+	(*LimitShare)(nil),                    // 16: quorate.v1.LimitShare
+	(*ReviewRequest)(nil),                 // 17: quorate.v1.ReviewRequest
+	(*ReviewResponse)(nil),                // 18: quorate.v1.ReviewResponse
+	(*ItemReview)(nil),                    // 19: quorate.v1.ItemReview
+	(*CreateRequestsRequest)(nil),         // 20: quorate.v1.CreateRequestsRequest
+	(*CreateRequestsResponse)(nil),        // 21: quorate.v1.CreateRequestsResponse
+	(*RequestName)(nil),                   // 22: quorate.v1.RequestName
+	(*AnswerRequestsRequest)(nil),         // 23: quorate.v1.AnswerRequestsRequest
+	(*AnswerRequestsResponse)(nil),        // 24: quorate.v1.AnswerRequestsResponse
+	(*ApproveUnlessDeclinedRequest)(nil),  // 25: quorate.v1.ApproveUnlessDeclinedRequest
+	(*ApproveUnlessDeclinedResponse)(nil), // 26: quorate.v1.ApproveUnlessDeclinedResponse
+	(*AnswerResult)(nil),                  // 27: quorate.v1.AnswerResult
+	(*ListPaymentsRequest)(nil),           // 28: quorate.v1.ListPaymentsRequest
+	(*ListPaymentsResponse)(nil),          // 29: quorate.v1.ListPaymentsResponse
+	(*GetPaymentRequest)(nil),             // 30: quorate.v1.GetPaymentRequest
+	(*GetPaymentResponse)(nil),            // 31: quorate.v1.GetPaymentResponse
+	(*GetAddressBookRequest)(nil),         // 32: quorate.v1.GetAddressBookRequest
+	(*GetAddressBookResponse)(nil),        // 33: quorate.v1.GetAddressBookResponse
+	(*Payee)(nil),                         // 34: quorate.v1.Payee
+	(*Asset)(nil),                         // 35: quorate.v1.Asset
+	(*Choice)(nil),                        // 36: quorate.v1.Choice
+	(*Attachment)(nil),                    // 37: quorate.v1.Attachment
+	(*Request)(nil),                       // 38: quorate.v1.Request
+	(BallotState)(0),                      // 39: quorate.v1.BallotState
+	(RequestAct)(0),                       // 40: quorate.v1.RequestAct
+	(FailureEvidence)(0),                  // 41: quorate.v1.FailureEvidence
+	(*Ballot)(nil),                        // 42: quorate.v1.Ballot
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
-	30, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
-	3,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
-	30, // 2: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
-	31, // 3: quorate.v1.Payment.request:type_name -> quorate.v1.Request
-	32, // 4: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
-	33, // 5: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
-	6,  // 6: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
-	7,  // 7: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
-	5,  // 8: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
-	7,  // 9: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
-	34, // 10: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
-	30, // 11: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
-	10, // 12: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
-	2,  // 13: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
-	9,  // 14: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
-	13, // 15: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
-	9,  // 16: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
-	7,  // 17: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
-	4,  // 18: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
-	8,  // 19: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
-	4,  // 20: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
-	2,  // 21: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
-	4,  // 22: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
-	33, // 23: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
-	16, // 24: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	21, // 25: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	16, // 26: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
-	21, // 27: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
-	4,  // 28: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
-	8,  // 29: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
-	0,  // 30: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	1,  // 31: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	4,  // 32: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	4,  // 33: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
-	4,  // 34: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	35, // 35: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	28, // 36: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	29, // 37: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	11, // 38: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	14, // 39: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	17, // 40: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	19, // 41: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	22, // 42: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	24, // 43: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	26, // 44: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	12, // 45: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	15, // 46: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	18, // 47: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	20, // 48: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	23, // 49: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	25, // 50: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	27, // 51: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	45, // [45:52] is the sub-list for method output_type
-	38, // [38:45] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	36, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
+	6,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
+	3,  // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
+	5,  // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
+	4,  // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
+	36, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
+	37, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
+	36, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
+	38, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
+	39, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
+	40, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
+	12, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
+	13, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
+	11, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
+	13, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
+	41, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
+	8,  // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
+	37, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
+	9,  // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
+	10, // 19: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
+	36, // 20: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
+	16, // 21: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
+	2,  // 22: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
+	15, // 23: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
+	19, // 24: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
+	15, // 25: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
+	13, // 26: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
+	7,  // 27: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
+	14, // 28: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
+	7,  // 29: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
+	2,  // 30: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
+	7,  // 31: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
+	40, // 32: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
+	22, // 33: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	27, // 34: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	22, // 35: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
+	27, // 36: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
+	7,  // 37: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
+	14, // 38: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
+	0,  // 39: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	1,  // 40: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	7,  // 41: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	7,  // 42: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
+	7,  // 43: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	42, // 44: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	34, // 45: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	35, // 46: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	17, // 47: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	20, // 48: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	23, // 49: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	25, // 50: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	28, // 51: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	30, // 52: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	32, // 53: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	18, // 54: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	21, // 55: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	24, // 56: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	26, // 57: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	29, // 58: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	31, // 59: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	33, // 60: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	54, // [54:61] is the sub-list for method output_type
+	47, // [47:54] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }
@@ -2634,6 +3241,8 @@ func file_quorate_v1_request_service_proto_init() {
 		(*RequestItem_Value)(nil),
 		(*RequestItem_Order)(nil),
 		(*RequestItem_Replace)(nil),
+		(*RequestItem_Calls)(nil),
+		(*RequestItem_Attached)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2641,7 +3250,7 @@ func file_quorate_v1_request_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_service_proto_rawDesc), len(file_quorate_v1_request_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   28,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -577,7 +577,7 @@ func (x *Payload) GetValue() *Choice {
 	return nil
 }
 
-// A payment or a contract call. Trustees vote for its canonical bytes under
+// A payment, a contract call or a batch of calls. Trustees vote for its canonical bytes under
 // PAYLOAD_ENCODING_EVM_CALL.
 type EvmCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -590,7 +590,13 @@ type EvmCall struct {
 	// Set this to retry a payment safely. It is the tx_id of the first attempt, whose payment
 	// marker this payment then uses instead of its own. The chain executes at most one of the
 	// payments that share a marker. Leave it empty for a first attempt.
-	Again         string `protobuf:"bytes,4,opt,name=again,proto3" json:"again,omitempty"`
+	Again string `protobuf:"bytes,4,opt,name=again,proto3" json:"again,omitempty"`
+	// For a batch, the Keccak-256 of Attachment.calls (32 bytes). A batch has no to, amount and
+	// data. It exists from protocol version 9 on, and only as a request.
+	CallsHash []byte `protobuf:"bytes,5,opt,name=calls_hash,json=callsHash,proto3" json:"calls_hash,omitempty"`
+	// For a batch, the gas that its calls are guaranteed to get together, from 100,000 to
+	// 10,000,000. It is 0 for a single call, which gets the call_gas of the rules.
+	Gas           uint64 `protobuf:"varint,6,opt,name=gas,proto3" json:"gas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -651,6 +657,20 @@ func (x *EvmCall) GetAgain() string {
 		return x.Again
 	}
 	return ""
+}
+
+func (x *EvmCall) GetCallsHash() []byte {
+	if x != nil {
+		return x.CallsHash
+	}
+	return nil
+}
+
+func (x *EvmCall) GetGas() uint64 {
+	if x != nil {
+		return x.Gas
+	}
+	return 0
 }
 
 // A payment of bitcoin. Trustees vote for its canonical bytes.
@@ -960,7 +980,7 @@ type ChainTarget struct {
 	Destination string `protobuf:"bytes,4,opt,name=destination,proto3" json:"destination,omitempty"`
 	// How values are turned into payloads.
 	Encoding PayloadEncoding `protobuf:"varint,5,opt,name=encoding,proto3,enum=quorate.v1.PayloadEncoding" json:"encoding,omitempty"`
-	// The nonce of the first submission. It is absent on Ethereum, where the first nonce is 0.
+	// The nonce of the first submission. On Ethereum it is 0, or at least 2 for an adopted Safe.
 	FirstNonce uint64 `protobuf:"varint,6,opt,name=first_nonce,json=firstNonce,proto3" json:"first_nonce,omitempty"`
 	// The depth at which a block counts as final, from 1 to 1000. The latest block has
 	// depth 1. It is absent on Ethereum, where the chain itself reports which blocks are
@@ -989,7 +1009,12 @@ type ChainTarget struct {
 	// mints in Base58.
 	HandoverAssets []string `protobuf:"bytes,13,rep,name=handover_assets,json=handoverAssets,proto3" json:"handover_assets,omitempty"`
 	// The network, on Cosmos only. It never changes.
-	Cosmos        *CosmosNetwork `protobuf:"bytes,14,opt,name=cosmos,proto3" json:"cosmos,omitempty"`
+	Cosmos *CosmosNetwork `protobuf:"bytes,14,opt,name=cosmos,proto3" json:"cosmos,omitempty"`
+	// On Ethereum, true if the account is a Safe that existed before the cluster, so that its address
+	// is not derived from the genesis. This field and first_nonce then never change. The key of a
+	// handover's marker is the Keccak-256 of "rules:EPOCH from nonce FIRST_NONCE" instead of
+	// "rules:EPOCH", because an earlier cluster may have owned the same Safe.
+	Adopted       bool `protobuf:"varint,15,opt,name=adopted,proto3" json:"adopted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1120,6 +1145,13 @@ func (x *ChainTarget) GetCosmos() *CosmosNetwork {
 		return x.Cosmos
 	}
 	return nil
+}
+
+func (x *ChainTarget) GetAdopted() bool {
+	if x != nil {
+		return x.Adopted
+	}
+	return false
 }
 
 // An asset of the development ledger.
@@ -1361,12 +1393,15 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x13\n" +
 	"\x05tx_id\x18\x02 \x01(\tR\x04txId\x12 \n" +
 	"\vdestination\x18\x03 \x01(\tR\vdestination\x12(\n" +
-	"\x05value\x18\x04 \x01(\v2\x12.quorate.v1.ChoiceR\x05value\"[\n" +
+	"\x05value\x18\x04 \x01(\v2\x12.quorate.v1.ChoiceR\x05value\"\x8c\x01\n" +
 	"\aEvmCall\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\fR\x02to\x12\x16\n" +
 	"\x06amount\x18\x02 \x01(\fR\x06amount\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
-	"\x05again\x18\x04 \x01(\tR\x05again\"^\n" +
+	"\x05again\x18\x04 \x01(\tR\x05again\x12\x1d\n" +
+	"\n" +
+	"calls_hash\x18\x05 \x01(\fR\tcallsHash\x12\x10\n" +
+	"\x03gas\x18\x06 \x01(\x04R\x03gas\"^\n" +
 	"\x0eBitcoinPayment\x12\x16\n" +
 	"\x06script\x18\x01 \x01(\fR\x06script\x12\x1a\n" +
 	"\bsatoshis\x18\x02 \x01(\x04R\bsatoshis\x12\x18\n" +
@@ -1386,7 +1421,7 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	"\x05payee\x18\x01 \x01(\fR\x05payee\x12\x12\n" +
 	"\x04mint\x18\x02 \x01(\fR\x04mint\x12\x16\n" +
 	"\x06amount\x18\x03 \x01(\x04R\x06amount\x12\x19\n" +
-	"\bchain_id\x18\x04 \x01(\tR\achainId\"\x97\x04\n" +
+	"\bchain_id\x18\x04 \x01(\tR\achainId\"\xb1\x04\n" +
 	"\vChainTarget\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.quorate.v1.ChainKindR\x04kind\x12\x19\n" +
 	"\bchain_id\x18\x02 \x01(\tR\achainId\x12\x18\n" +
@@ -1404,7 +1439,8 @@ const file_quorate_v1_rules_proto_rawDesc = "" +
 	"\vfirst_block\x18\f \x01(\x04R\n" +
 	"firstBlock\x12'\n" +
 	"\x0fhandover_assets\x18\r \x03(\tR\x0ehandoverAssets\x121\n" +
-	"\x06cosmos\x18\x0e \x01(\v2\x19.quorate.v1.CosmosNetworkR\x06cosmos\"[\n" +
+	"\x06cosmos\x18\x0e \x01(\v2\x19.quorate.v1.CosmosNetworkR\x06cosmos\x12\x18\n" +
+	"\aadopted\x18\x0f \x01(\bR\aadopted\"[\n" +
 	"\vLedgerAsset\x12\x16\n" +
 	"\x06symbol\x18\x01 \x01(\tR\x06symbol\x12\x1a\n" +
 	"\bdecimals\x18\x02 \x01(\rR\bdecimals\x12\x18\n" +

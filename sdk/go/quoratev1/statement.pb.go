@@ -523,7 +523,8 @@ type Reservation struct {
 	Account string `protobuf:"bytes,1,opt,name=account,proto3" json:"account,omitempty"`
 	// The account's nonce for this transaction.
 	Nonce uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// The exact bytes that are sent. They depend only on the rules, the tx_id and the value.
+	// The exact bytes that are sent. They depend only on the rules, the tx_id and the value. For a
+	// batch of calls, they name what is sent by its hash.
 	Payload       []byte `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1,11 +1,13 @@
-"""Questions that must be refused. In test_cluster.py, a real node asks and accepts the answer."""
+"""Forged questions and batches. In test_cluster.py, a real node asks and accepts the answer."""
 
+import json
+from dataclasses import fields
 from datetime import datetime, timedelta, timezone
 
 import pytest
 from standardwebhooks.webhooks import Webhook
 
-from quorate.callback import Callback, CallbackError
+from quorate.callback import Call, Callback, CallbackError, Request
 
 
 @pytest.mark.parametrize(
@@ -21,3 +23,15 @@ def test_a_bad_question_is_refused(secret: str, age: int, cause: str) -> None:
     }
     with pytest.raises(CallbackError, match=cause):
         Callback("whsec_AAAA\n").read(headers, body)
+
+
+def test_a_batch_has_its_calls() -> None:
+    call = {it.name: it.name for it in fields(Call)}
+    data = {**{it.name: "" for it in fields(Request)}, "calls": [call]}
+    time, body = datetime.now(timezone.utc), json.dumps({"type": "request.review", "data": data})
+    headers = {
+        "Webhook-Id": "1",
+        "Webhook-Timestamp": str(int(time.timestamp())),
+        "Webhook-Signature": Webhook("whsec_AAAA").sign("1", time, body),
+    }
+    assert Callback("whsec_AAAA").read(headers, body.encode()).request.calls == [Call(**call)]

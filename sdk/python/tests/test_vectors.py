@@ -8,9 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from eth_hash.auto import keccak
 
 import quorate
 from quorate import evm
+from quorate.v1.rules_pb2 import EvmCall
 
 FIXED = Path(__file__).parents[3] / "proto/vectors"
 DIRECTORIES = [str(it) for it in (FIXED, os.environ.get("QUORATE_VECTORS")) if it]
@@ -99,6 +101,14 @@ def test_another_valid_proof_is_not_the_certificate(name: str, tx_id: str) -> No
         quorate.Verifier(case["cluster_id"]).verify_certificate(
             base64.b64decode(case["proof"]), tx_id
         )
+
+
+def test_a_decision_has_the_calls_of_its_batch() -> None:
+    [case] = [it for it in read(FIXED, "proofs.json") if it["case"] == "a batch of two calls"]
+    proof = base64.b64decode(case["proof"])
+    decision = quorate.Verifier(case["cluster_id"]).verify_certificate(proof, "inv-1")
+    batch = EvmCall(calls_hash=keccak(decision.calls), gas=250_000)
+    assert decision.value == batch.SerializeToString()
 
 
 def test_payments() -> None:

@@ -23,6 +23,21 @@ export interface Question {
   requested_by: string;
   warnings: string[];
   signals: string[];
+  /** The calls of a batch. The node asks about one only if the policy has `batches = true`. */
+  calls?: Call[];
+}
+
+/** One call of a batch. Its payee, asset and amount are empty unless it is a plain payment. */
+export interface Call {
+  description: string;
+  to: string;
+  wei: string;
+  data: string;
+  payee: string;
+  payee_name: string;
+  asset: string;
+  token: string;
+  amount: string;
 }
 
 /** `hold` leaves the request to a person, and `later` makes the node ask again. */

@@ -23,10 +23,30 @@ export type Wait = "recorded" | "decided" | "confirmed";
 /**
  * An exact value, or a payment that the node encodes with its trustee's address book.
  * `chainMemo` is the public memo of the transaction on Cosmos. Other chains refuse it.
+ *
+ * On Ethereum, `calls` is one contract call or a batch of calls, and `builderFile` is the content
+ * of a file from Safe's Transaction Builder. Without `gas`, the node estimates the gas of a batch.
  */
 export type RequestItem = { txId: string; memo?: string } & (
-  { value: Value } | { order: { payee: string; amount: string; asset: string; chainMemo?: string } }
+  | { value: Value }
+  | { order: { payee: string; amount: string; asset: string; chainMemo?: string } }
+  | { calls: CallOrder[]; gas?: bigint }
+  | { builderFile: Uint8Array; gas?: bigint }
 );
+
+/** One contract call, which the node encodes. */
+export interface CallOrder {
+  /** A name or a token's symbol from the address book, or an address. */
+  to: string;
+  /** The ether that is sent with the call, such as `0.1 ETH`. */
+  amount?: string;
+  /** The function with its parameter types, such as `deposit(uint256,address)`. */
+  function?: string;
+  /** Its arguments, separated by commas. Write an array as `[a,b]`, and a tuple as `(a,b)`. */
+  args?: string;
+  /** The encoded call, instead of `args`. */
+  data?: Uint8Array;
+}
 
 /**
  * Repeats the FAILED payment with this id as `replace:ID`, on a chain without payment markers.
@@ -77,6 +97,8 @@ export function encodeItem(item: RequestItem | Replacement): requests.RequestIte
     what:
       "order" in item
         ? { case: "order", value: item.order }
-        : { case: "value", value: encodeChoice(item.value) },
+        : "calls" in item || "builderFile" in item
+          ? { case: "calls", value: item }
+          : { case: "value", value: encodeChoice(item.value) },
   });
 }

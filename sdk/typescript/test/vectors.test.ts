@@ -117,6 +117,15 @@ test("another valid proof is not the certificate", () => {
   }
 });
 
+test("a decision has the calls of its batch", () => {
+  const { cluster_id, proof } = proofs.find((it) => it.case === "a batch of two calls")!;
+  const { calls } = new Verifier(cluster_id).verifyCertificate(
+    Buffer.from(proof, "base64"),
+    "inv-1",
+  );
+  assert.equal(calls.length, 2 * 85 + 68);
+});
+
 test("payments", () => {
   const [payee, token] = ["11".repeat(20), "22".repeat(20)];
   assert.equal(bytesToHex(evm.payment(`0x${payee}`, 256n)), `0a14${payee}12020100`);

@@ -13,14 +13,22 @@ from quorate._errors import (
     QuorateError,
     Reason,
 )
-from quorate._messages import ABSTAIN, Vote, Wait, replacement_item, request_item
+from quorate._messages import (
+    ABSTAIN,
+    Vote,
+    Wait,
+    builder_file_item,
+    calls_item,
+    replacement_item,
+    request_item,
+)
 from quorate._signer import KeySigner, Signer
 from quorate._verify.bitcoin import BitcoinTransfer, read_bitcoin_transfer
 from quorate._verify.facts import Abort, Accusation, Decision, Fact, Misbehaviour
 from quorate._verify.solana import SolanaTransfer, read_solana_transfer
 from quorate._verify.verifier import Verifier
 from quorate.v1.board_pb2 import BallotState, BoardEvent
-from quorate.v1.request_service_pb2 import Payment, PaymentOrder
+from quorate.v1.request_service_pb2 import CallOrder, Payment, PaymentOrder
 from quorate.v1.vote_service_pb2 import Ballot
 
 __all__ = [
@@ -32,6 +40,7 @@ __all__ = [
     "BallotState",
     "BitcoinTransfer",
     "BoardEvent",
+    "CallOrder",
     "Client",
     "Config",
     "ConfigError",
@@ -52,6 +61,8 @@ __all__ = [
     "Verifier",
     "Vote",
     "Wait",
+    "builder_file_item",
+    "calls_item",
     "evm",
     "read_bitcoin_transfer",
     "read_solana_transfer",

@@ -34,6 +34,25 @@ def request_item(
     return requests.RequestItem(tx_id=tx_id, value=choice(what), memo=memo)
 
 
+def calls_item(
+    tx_id: str, *calls: requests.CallOrder, gas: int = 0, memo: str = ""
+) -> requests.RequestItem:
+    """Describes one contract call or a batch of calls on Ethereum, which the node encodes.
+
+    Without `gas`, the node estimates the gas of a batch.
+    """
+    order = requests.CallsOrder(calls=calls, gas=gas)
+    return requests.RequestItem(tx_id=tx_id, calls=order, memo=memo)
+
+
+def builder_file_item(
+    tx_id: str, content: bytes, *, gas: int = 0, memo: str = ""
+) -> requests.RequestItem:
+    """Describes the batch in a file from Safe's Transaction Builder. `gas` is as for calls."""
+    order = requests.CallsOrder(builder_file=content, gas=gas)
+    return requests.RequestItem(tx_id=tx_id, calls=order, memo=memo)
+
+
 def replacement_item(failed_tx_id: str, memo: str = "") -> requests.RequestItem:
     """Repeats a FAILED payment as `replace:ID`, on a chain without payment markers.
 

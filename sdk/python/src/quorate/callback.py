@@ -2,19 +2,34 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, field, fields
 from datetime import datetime, timezone
-from typing import Literal
+from typing import Any, Literal
 
 from standardwebhooks.webhooks import EmptyWebhookSecretError, Webhook, WebhookVerificationError
 
 from quorate._errors import ConfigError, QuorateError
 
-__all__ = ["Answer", "Callback", "CallbackError", "Question", "Reply", "Request"]
+__all__ = ["Answer", "Call", "Callback", "CallbackError", "Question", "Reply", "Request"]
 
 
 class CallbackError(QuorateError):
     """The HTTP request is not a fresh question from the node. Respond with the status 401."""
+
+
+@dataclass(frozen=True)
+class Call:
+    """One call of a batch. Its payee, asset and amount are empty unless it is a plain payment."""
+
+    description: str
+    to: str
+    wei: str
+    data: str
+    payee: str
+    payee_name: str
+    asset: str
+    token: str
+    amount: str
 
 
 @dataclass(frozen=True)
@@ -35,6 +50,15 @@ class Request:
     requested_by: str
     warnings: list[str]
     signals: list[str]
+    calls: list[Call] = field(default_factory=list)
+    """The calls of a batch. The node asks about one only if the policy has `batches = true`."""
+
+
+def _read_request(data: dict[str, Any]) -> Request:
+    calls = [Call(*(call[it.name] for it in fields(Call))) for call in data.get("calls", [])]
+    return Request(
+        **{it.name: data[it.name] for it in fields(Request) if it.name != "calls"}, calls=calls
+    )
 
 
 @dataclass(frozen=True)
@@ -79,7 +103,7 @@ class Callback:
             message = self._webhook.verify(body, lower)
             if message["type"] != "request.review":
                 raise ValueError(f"its type is {message['type']}")
-            request = Request(*(message["data"][field.name] for field in fields(Request)))
+            request = _read_request(dict(message["data"]))
             time = datetime.fromtimestamp(int(lower["webhook-timestamp"]), timezone.utc)
         except (WebhookVerificationError, KeyError, TypeError, ValueError) as error:
             raise CallbackError(f"the question is not valid: {error}") from error

@@ -27,7 +27,15 @@ export function verifyDecision(proof: DecisionProof | undefined, rules: Rules): 
     check(isSameChoice(vote.choice, decided.value), `${vote.nodeId} voted for another value`);
   }
   const voters = votes.map((it) => it.nodeId);
-  const fact: Decision = { kind: "decision", epoch: rules.epoch, txId, value, reservation, voters };
+  const fact: Decision = {
+    kind: "decision",
+    epoch: rules.epoch,
+    txId,
+    value,
+    reservation,
+    voters,
+    calls: proof.calls,
+  };
   checkReservation(fact, rules);
   return fact;
 }
@@ -59,8 +67,9 @@ export function verifyLink(link: RulesLink, previous?: Rules): Rules {
   return rules;
 }
 
-function checkReservation({ txId, value, reservation }: Decision, rules: Rules): void {
+function checkReservation({ txId, value, reservation, calls }: Decision, rules: Rules): void {
   if (isRules(txId)) {
+    check(!calls.length, "a change of rules cannot have the calls of a batch");
     const name = `rules:${rules.epoch + 1n}`;
     const attempt = new RegExp(`^${name}:(0|[1-9]\\d*)$`).exec(txId)?.[1];
     check(attempt && BigInt(attempt) < 1n << 64n, `a change must be named ${name}:TRY`);
@@ -72,7 +81,9 @@ function checkReservation({ txId, value, reservation }: Decision, rules: Rules):
     if (!reservation) return;
   } else {
     check(reservation, "the reservation is missing");
-    const payload = rules.settlement.payload(txId, value);
+    const batch = rules.settlement.batchPayload?.(txId, value, calls);
+    check(batch || !calls.length, "the value comes with calls, but is not a batch");
+    const payload = batch ?? rules.settlement.payload(txId, value);
     check(equalBytes(reservation.payload, payload), "the payload does not follow from the value");
     check(reservation.nonce >= rules.chain.firstNonce, "the nonce is below the first nonce");
   }

@@ -12,6 +12,8 @@ export interface Decision {
   value: bigint | Uint8Array;
   reservation: Reservation | undefined;
   voters: string[];
+  /** The calls of a batch, packed for MultiSendCallOnly. They are empty for any other value. */
+  calls: Uint8Array;
 }
 
 /** t trustees aborted a ballot. `reasons` has the reason of each. */

@@ -90,6 +90,7 @@ function kindOf(chain: wire.ChainTarget): Chain {
     first_block: chain.firstBlock,
     handover_assets: chain.handoverAssets.length,
     cosmos: chain.cosmos,
+    adopted: chain.adopted,
   };
   for (const [field, isSet] of Object.entries(reserved)) {
     check(!isSet || kind.ownFields?.includes(field), `this chain does not use ${field}`);

@@ -8,6 +8,7 @@ import * as wire from "../gen/quorate/v1/rules_pb.js";
 import type { Reservation } from "../gen/quorate/v1/statement_pb.js";
 import type { Value } from "../messages.js";
 import { isRules, isTxId } from "../names.js";
+import { checkBatch, checkCalls, reserve, reserved } from "./batch.js";
 import { check, decode, startsWith, within } from "./checks.js";
 import type { Epoch, Settlement } from "./settlement.js";
 
@@ -33,6 +34,7 @@ const HANDOVER_GAS_PER_BYTE = 400;
 /** Derives what the owners of the paying account sign on Ethereum. */
 export class Safe implements Settlement {
   static readonly curve = "secp256k1";
+  static readonly ownFields = ["adopted"];
   readonly handover?: Uint8Array;
   readonly #epoch: bigint;
   readonly #chain: wire.ChainTarget;
@@ -44,7 +46,9 @@ export class Safe implements Settlement {
     const isNumber = /^[1-9]\d{0,19}$/.test(chain.chainId);
     check(isNumber && BigInt(chain.chainId) < 1n << 64n, "the chain id is not valid");
     check(/^0x[0-9a-f]{40}$/.test(chain.account), "the account is not valid");
-    check(!chain.firstNonce && !chain.confirmations, "the Safe has settings of a ledger");
+    if (chain.adopted) within("first_nonce", chain.firstNonce, 2, 2 ** 32 - 1);
+    else check(!chain.firstNonce, "only an adopted Safe has a first nonce");
+    check(!chain.confirmations, "the Safe has settings of a ledger");
     within("call_gas", chain.callGas, 100_000, 10_000_000);
     if (chain.encoding === wire.PayloadEncoding.EVM_TEMPLATE) {
       check(isAddress(chain.destination), "the destination is not valid");
@@ -59,8 +63,8 @@ export class Safe implements Settlement {
     this.#epoch = document.epoch;
     if (previous instanceof Safe) {
       const calls = this.#takeOver(previous, document.threshold);
-      this.handover = concatBytes(marker(`rules:${this.#epoch}`, digest), calls);
-    } else {
+      this.handover = concatBytes(this.#handoverMarker(this.#epoch, digest), calls);
+    } else if (!chain.adopted) {
       this.#checkAccount(document);
     }
   }
@@ -70,8 +74,18 @@ export class Safe implements Settlement {
   }
 
   allowsChange(digest: Uint8Array, reservation?: Reservation): boolean {
-    const first = marker(`rules:${this.#epoch + 1n}`, digest);
+    const first = this.#handoverMarker(this.#epoch + 1n, digest);
     return reservation !== undefined && startsWith(reservation.payload, first);
+  }
+
+  /** An earlier cluster may have left its markers on an adopted Safe, so the key differs. */
+  #handoverMarker(epoch: bigint, digest: Uint8Array): Uint8Array {
+    const since = this.#chain.adopted ? ` from nonce ${this.#chain.firstNonce}` : "";
+    return marker(`rules:${epoch}${since}`, digest);
+  }
+
+  #mayCall(to: Uint8Array): boolean {
+    return to.some(Boolean) && !equalBytes(to, COURIER) && !equalBytes(to, this.#account);
   }
 
   /** Requires the CREATE2 address of the Safe that has these owners and no hidden ones. */
@@ -88,6 +102,8 @@ export class Safe implements Settlement {
   #takeOver(previous: Safe, threshold: number): Uint8Array {
     check(this.#chain.chainId === previous.#chain.chainId, "the chain has changed");
     check(this.#chain.account === previous.#chain.account, "the account has changed");
+    // Only an adopted Safe has a first nonce, so this also keeps `adopted` unchanged.
+    check(this.#chain.firstNonce === previous.#chain.firstNonce, "the adoption has changed");
     const added = this.#owners.filter((it) => !previous.#owners.includes(it));
     const calls = added.map((it) =>
       encodeFunction("addOwnerWithThreshold(address,uint256)", it, 1n),
@@ -103,7 +119,7 @@ export class Safe implements Settlement {
     return concatBytes(...calls.map((it) => pack(this.#account, 0, it)));
   }
 
-  /** Returns the call that a value stands for. */
+  /** Returns the call or the batch that a value stands for. */
   call(value: Value): wire.EvmCall {
     const { destination, function: template } = this.#chain;
     check((typeof value === "bigint") === (template !== ""), "the value is of the wrong kind");
@@ -115,8 +131,12 @@ export class Safe implements Settlement {
           })
         : decode(wire.EvmCallSchema, value);
     const { to, amount, again } = call;
-    check(to.length === 20 && to.some(Boolean), "the payee is not valid");
-    check(!equalBytes(to, COURIER) && !equalBytes(to, this.#account), "the payee is forbidden");
+    if (call.callsHash.length) {
+      checkBatch(call);
+    } else {
+      check(to.length === 20 && !call.gas, "the value is not a call");
+      check(this.#mayCall(to), "the payee is forbidden");
+    }
     check(amount.length <= 16 && amount[0] !== 0, "the amount is not valid");
     check(!again || (isTxId(again) && !isRules(again)), "again is not valid");
     return call;
@@ -125,16 +145,27 @@ export class Safe implements Settlement {
   payload(txId: string, value: Value): Uint8Array {
     const { to, amount, data, again } = this.call(value);
     const packed = pack(to, amount, data);
-    return concatBytes(marker(again || txId, keccak(keccak(txId), packed)), packed);
+    return concatBytes(paymentMarker(txId, again, packed), packed);
+  }
+
+  batchPayload(txId: string, value: Value, calls: Uint8Array): Uint8Array | undefined {
+    const batch = this.call(value);
+    if (!batch.callsHash.length) return undefined;
+    checkCalls(batch, calls, (to) => this.#mayCall(to));
+    const first = paymentMarker(txId, batch.again, calls);
+    const dataHash = multiSendHash(concatBytes(first, calls));
+    return concatBytes(first, reserve({ gas: batch.gas, dataHash }));
   }
 
   /** Returns the EIP-712 message that an owner signs for a reservation. */
   approval({ payload, nonce }: Reservation): Uint8Array {
     const calls = payload.subarray(MARKER_LENGTH + 1);
     const extra = startsWith(calls, this.#account) ? HANDOVER_GAS_PER_BYTE * calls.length : 0;
+    const batch = reserved(payload.subarray(MARKER_LENGTH));
+    const callGas = batch ? Number(batch.gas) : Number(this.#chain.callGas) + extra;
     // A call gets only 63/64 of the gas (EIP-150).
-    const gas = Math.ceil(((Number(this.#chain.callGas) + extra) * 64) / 63) + MARKER_GAS;
-    const data = keccak(encodeFunction("multiSend(bytes)", payload));
+    const gas = Math.ceil((callGas * 64) / 63) + MARKER_GAS;
+    const data = batch?.dataHash ?? multiSendHash(payload);
     const domain = [keccak(DOMAIN_TYPE), BigInt(this.#chain.chainId), this.#account].map(word);
     const safeTx = [keccak(SAFE_TX_TYPE), MULTI_SEND, 0, data, 1, gas, 0, 0, 0, 0, nonce].map(word);
     return concatBytes(Uint8Array.of(0x19, 0x01), keccak(...domain), keccak(...safeTx));
@@ -144,6 +175,14 @@ export class Safe implements Settlement {
 /** Returns the call that stores a payment marker, with which every payload begins. */
 function marker(name: string, digest: Uint8Array): Uint8Array {
   return pack(COURIER, 0, concatBytes(keccak(name), digest.subarray(0, 24), new Uint8Array(8)));
+}
+
+function paymentMarker(txId: string, again: string, packed: Uint8Array): Uint8Array {
+  return marker(again || txId, keccak(keccak(txId), packed));
+}
+
+function multiSendHash(packed: Uint8Array): Uint8Array {
+  return keccak(encodeFunction("multiSend(bytes)", packed));
 }
 
 /** Encodes one call for the contract MultiSend. */

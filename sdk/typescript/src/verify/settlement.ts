@@ -30,8 +30,10 @@ export interface Settlement {
   readonly handover?: Uint8Array;
   /** Requires a value that the chain can use. */
   checkValue(value: Value): void;
-  /** Returns the bytes that are reserved for a decided value. */
+  /** Returns the bytes that are reserved for a decided value that is not a batch. */
   payload(txId: string, value: Value): Uint8Array;
+  /** If the value is a batch, checks its calls and returns the bytes that are reserved for it. */
+  batchPayload?(txId: string, value: Value, calls: Uint8Array): Uint8Array | undefined;
   /** Checks the payload of a change of rules, as far as the new document's digest allows. */
   allowsChange(digest: Uint8Array, reservation?: Reservation): boolean;
   /** Returns the message that a chain key signs together with a decision, if the chain has one. */

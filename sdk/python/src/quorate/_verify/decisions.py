@@ -25,9 +25,11 @@ def verify_decision(proof: DecisionProof, rules: Rules) -> Decision:
     reservation = same(
         "reservation", (it.reservation if it.HasField("reservation") else None for it in decisions)
     )
-    _check_reservation(decisions[0], rules)
+    _check_reservation(decisions[0], proof.calls, rules)
     voters = tuple(it.node_id for it in votes)
-    return Decision(rules.epoch, tx_id, value.data or value.number, reservation, voters)
+    return Decision(
+        rules.epoch, tx_id, value.data or value.number, reservation, voters, proof.calls
+    )
 
 
 def verify_link(link: RulesLink, previous: Rules | None) -> Rules:
@@ -54,9 +56,10 @@ def verify_link(link: RulesLink, previous: Rules | None) -> Rules:
     return rules
 
 
-def _check_reservation(decision: wire.DecisionStatement, rules: Rules) -> None:
+def _check_reservation(decision: wire.DecisionStatement, calls: bytes, rules: Rules) -> None:
     chain, reservation = rules.document.chain, decision.reservation
     if is_rules(decision.tx_id):
+        require(not calls, "a change of rules cannot have the calls of a batch")
         name, digest = f"rules:{rules.epoch + 1}", decision.value.data
         attempt = re.fullmatch(f"{name}:(0|[1-9][0-9]*)", decision.tx_id)
         require(attempt and int(attempt[1]) < 2**64, f"a change must be named {name}:TRY")
@@ -69,7 +72,7 @@ def _check_reservation(decision: wire.DecisionStatement, rules: Rules) -> None:
         if handover is None:
             return
     else:
-        payload = rules.settlement.payload(decision.tx_id, decision.value)
+        payload = rules.settlement.payload_with(decision.tx_id, decision.value, calls)
         require(reservation.payload == payload, "the payload does not follow from the value")
         require(reservation.nonce >= chain.first_nonce, "the nonce is below the first nonce")
     require(reservation.account == chain.account, "the reservation is for another account")

@@ -15,6 +15,8 @@ class Decision:
     value: int | bytes
     reservation: Reservation | None
     voters: tuple[str, ...]
+    calls: bytes = b""
+    """The calls of a batch, packed for MultiSendCallOnly. Any other value has none."""
 
 
 @dataclass(frozen=True)

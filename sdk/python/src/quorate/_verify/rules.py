@@ -22,7 +22,7 @@ _CHAINS: dict[int, type[Settlement]] = {
     wire.CHAIN_KIND_COSMOS: Cosmos,
     wire.CHAIN_KIND_SOLANA: Solana,
 }
-_RESERVED_FIELDS = ("start", "first_block", "handover_assets", "cosmos")
+_RESERVED_FIELDS = ("start", "first_block", "handover_assets", "cosmos", "adopted")
 
 
 def digest_of(document: bytes) -> bytes:

@@ -8,7 +8,8 @@ from eth_hash.auto import keccak
 from eth_utils.address import to_checksum_address
 
 from quorate._names import TX_ID, is_rules
-from quorate._verify.checks import decode, require
+from quorate._verify.batch import check_batch, check_calls, reserve, reserved
+from quorate._verify.checks import decode, require, within
 from quorate._verify.settlement import Epoch, Settlement
 from quorate.v1 import rules_pb2 as wire
 from quorate.v1.statement_pb2 import Choice, Reservation
@@ -37,13 +38,16 @@ class Safe(Settlement):
     """A validated chain target of the kind Ethereum."""
 
     curve = "secp256k1"
+    own_fields = ("adopted",)
 
     def __init__(self, epoch: Epoch, previous: "Safe | None") -> None:
         document, chain = epoch.document, epoch.document.chain
         is_number = re.fullmatch(r"[1-9][0-9]{0,19}", chain.chain_id)
         require(is_number and int(chain.chain_id) < 2**64, "the chain id is not valid")
         require(re.fullmatch(r"0x[0-9a-f]{40}", chain.account), "the account is not valid")
-        require(chain.first_nonce == chain.confirmations == 0, "the Safe has settings of a ledger")
+        require(chain.confirmations == 0, "the Safe has settings of a ledger")
+        least, most = (2, 2**32 - 1) if chain.adopted else (0, 0)
+        within("first_nonce", chain.first_nonce, least, most)
         require(100_000 <= chain.call_gas <= 10_000_000, "the call gas is out of range")
         if chain.encoding == wire.PAYLOAD_ENCODING_EVM_TEMPLATE:
             require(_is_address(chain.destination), "the destination is not valid")
@@ -53,17 +57,20 @@ class Safe(Settlement):
             require(not chain.destination and not chain.function, "calls need no template")
         self._chain: wire.ChainTarget = chain
         self.account = bytes.fromhex(chain.account[2:])
+        self._forbidden = (_ZERO, _COURIER, self.account)
         self._epoch = document.epoch
         # The owners, in the order of the Safe's own list.
         self._owners: list[bytes] = list(epoch.chain_keys)
         if previous:
             require(chain.chain_id == previous._chain.chain_id, "the chain has changed")
             require(chain.account == previous._chain.account, "the account has changed")
+            # Only an adopted Safe has a first nonce, so this also keeps `adopted` unchanged.
+            require(chain.first_nonce == previous._chain.first_nonce, "the adoption has changed")
             calls, self._owners = self._take_over(
                 previous._owners, self._owners, document.threshold
             )
-            self.handover = marker(f"rules:{self._epoch}", epoch.digest) + calls
-        else:
+            self.handover = self._handover_marker(self._epoch, epoch.digest) + calls
+        elif not chain.adopted:
             derived = derive_account(document, self._owners)
             require(self.account == derived, "the account is not derived from the genesis")
 
@@ -71,19 +78,27 @@ class Safe(Settlement):
         self.call(value)
 
     def allows_change(self, digest: bytes, reservation: Reservation | None) -> bool:
-        first = marker(f"rules:{self._epoch + 1}", digest)
+        first = self._handover_marker(self._epoch + 1, digest)
         return reservation is not None and reservation.payload.startswith(first)
 
+    def _handover_marker(self, epoch: int, digest: bytes) -> bytes:
+        """An earlier cluster may have left its markers on an adopted Safe, so the key differs."""
+        since = f" from nonce {self._chain.first_nonce}" if self._chain.adopted else ""
+        return marker(f"rules:{epoch}{since}", digest)
+
     def call(self, value: Choice) -> wire.EvmCall:
-        """Returns the call that a value stands for."""
+        """Returns the call or the batch that a value stands for."""
         if self._chain.function:
             require(value.HasField("number"), "the value is not a number")
             to = bytes.fromhex(self._chain.destination[2:])
             call = wire.EvmCall(to=to, data=_abi(self._chain.function, value.number))
         else:
             call = decode(wire.EvmCall, value.data)
-        require(len(call.to) == 20, "the value is not a call")
-        require(call.to not in (_ZERO, _COURIER, self.account), "the payee is forbidden")
+        if call.calls_hash:
+            check_batch(call)
+        else:
+            require(len(call.to) == 20 and not call.gas, "the value is not a call")
+        require(call.to not in self._forbidden, "the payee is forbidden")
         require(len(call.amount) <= 16 and call.amount[:1] != b"\0", "the amount is not valid")
         if call.again:
             require(TX_ID.fullmatch(call.again) and not is_rules(call.again), "again is not valid")
@@ -92,7 +107,15 @@ class Safe(Settlement):
     def payload(self, tx_id: str, value: Choice) -> bytes:
         call = self.call(value)
         packed = _pack(call.to, call.data, call.amount)
-        return marker(call.again or tx_id, keccak(keccak(tx_id.encode()) + packed)) + packed
+        return _payment_marker(tx_id, call, packed) + packed
+
+    def payload_with(self, tx_id: str, value: Choice, calls: bytes) -> bytes:
+        batch = self.call(value)
+        if not batch.calls_hash:
+            return super().payload_with(tx_id, value, calls)
+        check_calls(batch, calls, self._forbidden)
+        first = _payment_marker(tx_id, batch, calls)
+        return first + reserve(batch.gas, _multi_send_hash(first + calls))
 
     def _take_over(
         self, owners: list[bytes], wanted: list[bytes], threshold: int
@@ -112,10 +135,12 @@ class Safe(Settlement):
     def approval(self, reservation: Reservation) -> bytes:
         """Returns the EIP-712 message that an owner signs for a reservation."""
         gas, calls = self._chain.call_gas, reservation.payload[_MARKER_LENGTH + 1 :]
-        if calls.startswith(self.account):
+        data = _multi_send_hash(reservation.payload)
+        if batch := reserved(reservation.payload[_MARKER_LENGTH:]):
+            gas, data = batch
+        elif calls.startswith(self.account):
             gas += _HANDOVER_GAS_PER_BYTE * len(calls)
         gas = (gas * 64 + 62) // 63 + _MARKER_GAS  # A call gets only 63/64 of the gas (EIP-150).
-        data = keccak(_abi("multiSend(bytes)", reservation.payload))
         domain = _words(_DOMAIN_TYPE, int(self._chain.chain_id), self.account)
         safe_tx = _words(_SAFE_TX_TYPE, _MULTI_SEND, 0, data, 1, gas, 0, 0, 0, 0, reservation.nonce)
         return b"\x19\x01" + keccak(domain) + keccak(safe_tx)
@@ -133,6 +158,14 @@ def derive_account(genesis: wire.RulesDocument, owners: list[bytes]) -> bytes:
     setup = _abi(_SETUP, owners, genesis.threshold, _ZERO, b"", _FALLBACK, _ZERO, 0, _ZERO)
     salt = keccak(keccak(setup) + keccak(unnamed.SerializeToString()))
     return keccak(b"\xff" + _FACTORY + salt + _CREATION_HASH)[12:]
+
+
+def _payment_marker(tx_id: str, call: wire.EvmCall, packed: bytes) -> bytes:
+    return marker(call.again or tx_id, keccak(keccak(tx_id.encode()) + packed))
+
+
+def _multi_send_hash(packed: bytes) -> bytes:
+    return keccak(_abi("multiSend(bytes)", packed))
 
 
 def _is_address(text: str) -> bool:

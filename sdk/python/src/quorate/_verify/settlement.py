@@ -6,6 +6,7 @@ from typing import ClassVar, Literal
 
 from typing_extensions import Self
 
+from quorate._verify.checks import require
 from quorate.v1.rules_pb2 import Payload, RulesDocument
 from quorate.v1.statement_pb2 import Choice, Reservation
 
@@ -45,7 +46,12 @@ class Settlement(ABC):
 
     @abstractmethod
     def payload(self, tx_id: str, value: Choice) -> bytes:
-        """Returns the bytes that are reserved for a decided value."""
+        """Returns the bytes that are reserved for a decided value that is not a batch."""
+
+    def payload_with(self, tx_id: str, value: Choice, calls: bytes) -> bytes:
+        """Checks the calls that came with a value, and returns the bytes that are reserved."""
+        require(not calls, "the value comes with calls, but is not a batch")
+        return self.payload(tx_id, value)
 
     @abstractmethod
     def allows_change(self, digest: bytes, reservation: Reservation | None) -> bool:

@@ -48,6 +48,9 @@ class VectorsTest {
       String verdict;
       try {
         verdict = describe(verifier.verify(proof));
+        if (text(it, "case").equals("a batch of two calls")) {
+          assertEquals(2 * 85 + 68, verifier.verifyCertificate(proof, "inv-1").getCalls().size());
+        }
         String other = verdict.startsWith("decided") ? "other" : "inv-1";
         assertThrows(ProofException.class, () -> verifier.verifyCertificate(proof, other));
       } catch (ProofException e) {

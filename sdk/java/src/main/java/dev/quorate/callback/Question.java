@@ -4,6 +4,7 @@ import static java.util.stream.Collectors.toList;
 
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
+import java.util.Collections;
 import java.util.List;
 
 /** The request that the node asks about. Never rely on its memo. */
@@ -68,6 +69,19 @@ public final class Question {
 
   public List<String> getSignals() {
     return list("signals");
+  }
+
+  /**
+   * Returns the calls of a batch, and no calls for any other request. The node asks about a batch
+   * only if the callback's table in the policy has {@code batches = true}.
+   */
+  public List<BatchCall> getCalls() {
+    if (!data.has("calls")) {
+      return Collections.emptyList();
+    }
+    return data.getAsJsonArray("calls").asList().stream()
+        .map(it -> new BatchCall(it.getAsJsonObject()))
+        .collect(toList());
   }
 
   private List<String> list(String name) {

@@ -14,7 +14,7 @@ import org.jspecify.annotations.Nullable;
 enum Chain {
   NONE(ChainKind.CHAIN_KIND_NONE, null, Ledger::new),
   LEDGER(ChainKind.CHAIN_KIND_LEDGER, null, Ledger::new),
-  ETHEREUM(ChainKind.CHAIN_KIND_ETHEREUM, Signatures::approvingKey, Safe::new),
+  ETHEREUM(ChainKind.CHAIN_KIND_ETHEREUM, Signatures::approvingKey, Safe::new, "adopted"),
   BITCOIN(
       ChainKind.CHAIN_KIND_BITCOIN, Signatures::approvingKey, Bitcoin::new, "start", "first_block"),
   COSMOS(
@@ -68,6 +68,7 @@ enum Chain {
         it.checkField("first_block", target.getFirstBlock() != 0);
         it.checkField("handover_assets", target.getHandoverAssetsCount() > 0);
         it.checkField("cosmos", target.hasCosmos());
+        it.checkField("adopted", target.getAdopted());
         return it;
       }
     }

@@ -41,13 +41,14 @@ final class Decisions {
       require(vote.getTxId().equals(decided.getTxId()), "a vote is for another transaction");
       require(vote.getChoice().equals(decided.getValue()), "a vote is for another value");
     }
-    checkReservation(decided, rules);
+    checkReservation(decided, proof.getCalls(), rules);
     return new Fact.Decision(
         rules.epoch,
         decided.getTxId(),
         decided.getValue(),
         decided.getReservation(),
-        Statements.signers(votes));
+        Statements.signers(votes),
+        proof.getCalls());
   }
 
   /** Returns the link's rules, if they are a genesis or the previous epoch has decided them. */
@@ -84,10 +85,11 @@ final class Decisions {
     return rules;
   }
 
-  private static void checkReservation(DecisionStatement decided, Rules rules) {
+  private static void checkReservation(DecisionStatement decided, ByteString calls, Rules rules) {
     String txId = decided.getTxId();
     Reservation reservation = decided.getReservation();
     if (Ids.isRules(txId)) {
+      require(calls.isEmpty(), "a change of rules cannot have the calls of a batch");
       String name = "rules:" + (rules.epoch + 1);
       require(
           txId.matches(name + ":(0|[1-9][0-9]*)")
@@ -103,7 +105,9 @@ final class Decisions {
       }
     } else {
       require(
-          reservation.getPayload().equals(rules.settlement.payload(txId, decided.getValue())),
+          reservation
+              .getPayload()
+              .equals(rules.settlement.payloadWith(txId, decided.getValue(), calls)),
           "the payload does not follow from the value");
       require(
           Long.compareUnsigned(reservation.getNonce(), rules.chain.getFirstNonce()) >= 0,

@@ -1,5 +1,6 @@
 package dev.quorate.proof;
 
+import com.google.protobuf.ByteString;
 import dev.quorate.v1.AbortReason;
 import dev.quorate.v1.Choice;
 import dev.quorate.v1.Reservation;
@@ -30,13 +31,21 @@ public abstract class Fact {
     private final Choice value;
     private final Reservation reservation;
     private final List<String> voters;
+    private final ByteString calls;
 
-    Decision(long epoch, String txId, Choice value, Reservation reservation, List<String> voters) {
+    Decision(
+        long epoch,
+        String txId,
+        Choice value,
+        Reservation reservation,
+        List<String> voters,
+        ByteString calls) {
       super(epoch);
       this.txId = txId;
       this.value = value;
       this.reservation = reservation;
       this.voters = Collections.unmodifiableList(voters);
+      this.calls = calls;
     }
 
     public String getTxId() {
@@ -53,6 +62,11 @@ public abstract class Fact {
 
     public List<String> getVoters() {
       return voters;
+    }
+
+    /** Returns the calls of a batch, packed for MultiSendCallOnly. Any other value has none. */
+    public ByteString getCalls() {
+      return calls;
     }
   }
 

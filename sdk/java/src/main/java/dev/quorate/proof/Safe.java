@@ -69,7 +69,8 @@ final class Safe extends Settlement {
         id.matches("[1-9][0-9]{0,19}") && new BigInteger(id).bitLength() <= 64,
         "the chain id is not valid");
     require(chain.getAccount().matches("0x[0-9a-f]{40}"), "the account is not valid");
-    within("first_nonce", chain.getFirstNonce(), 0, 0);
+    boolean adopted = chain.getAdopted();
+    within("first_nonce", chain.getFirstNonce(), adopted ? 2 : 0, adopted ? 0xffff_ffffL : 0);
     within("confirmations", chain.getConfirmations(), 0, 0);
     within("call_gas", chain.getCallGas(), 100_000, 10_000_000);
     if (chain.getEncoding() == PayloadEncoding.PAYLOAD_ENCODING_EVM_TEMPLATE) {
@@ -89,11 +90,13 @@ final class Safe extends Settlement {
             .map(it -> Address.toChecksumAddress("0x" + Ids.hex(it.getChainAddress())))
             .collect(toList());
     if (previous == null) {
-      checkAccount(rules.document);
+      if (!adopted) {
+        checkAccount(rules.document);
+      }
       handover = ByteString.EMPTY;
     } else {
       ByteString calls = takeOver((Safe) previous.settlement, rules.document.getThreshold());
-      handover = marker("rules:" + epoch, rules.digest).concat(calls);
+      handover = handoverMarker(epoch, rules.digest).concat(calls);
     }
   }
 
@@ -105,12 +108,22 @@ final class Safe extends Settlement {
   @Override
   boolean allowsChange(ByteString digest, @Nullable Reservation reservation) {
     return reservation != null
-        && reservation.getPayload().startsWith(marker("rules:" + (epoch + 1), digest));
+        && reservation.getPayload().startsWith(handoverMarker(epoch + 1, digest));
   }
 
   @Override
   void checkValue(Choice value) {
     call(value);
+  }
+
+  /** An earlier cluster may have left its markers on an adopted Safe, so the key differs. */
+  private ByteString handoverMarker(long newEpoch, ByteString digest) {
+    String since = chain.getAdopted() ? " from nonce " + chain.getFirstNonce() : "";
+    return marker("rules:" + newEpoch + since, digest);
+  }
+
+  private List<ByteString> forbidden() {
+    return Arrays.asList(zeros(20), COURIER, account);
   }
 
   /** Requires the CREATE2 address of the Safe that has these owners and no hidden ones. */
@@ -127,6 +140,8 @@ final class Safe extends Settlement {
   private ByteString takeOver(Safe previous, int threshold) {
     require(chain.getChainId().equals(previous.chain.getChainId()), "the chain has changed");
     require(account.equals(previous.account), "the account has changed");
+    // Only an adopted Safe has a first nonce, so this also keeps `adopted` unchanged.
+    require(chain.getFirstNonce() == previous.chain.getFirstNonce(), "the adoption has changed");
     List<ByteString> calls = new ArrayList<>();
     List<String> kept = new ArrayList<>();
     for (String owner : owners) {
@@ -149,7 +164,7 @@ final class Safe extends Settlement {
     return ByteString.copyFrom(calls);
   }
 
-  /** Returns the call that a value stands for. */
+  /** Returns the call or the batch that a value stands for. */
   private EvmCall call(Choice value) {
     EvmCall call;
     if (chain.getFunction().isEmpty()) {
@@ -163,10 +178,12 @@ final class Safe extends Settlement {
                   hashText(chain.getFunction()).substring(0, 4).concat(word(value.getNumber())))
               .build();
     }
-    require(call.getTo().size() == 20, "the value is not a call");
-    require(
-        !Arrays.asList(zeros(20), COURIER, account).contains(call.getTo()),
-        "the payee is forbidden");
+    if (call.getCallsHash().isEmpty()) {
+      require(call.getTo().size() == 20 && call.getGas() == 0, "the value is not a call");
+    } else {
+      CallBatch.checkValue(call);
+    }
+    require(!forbidden().contains(call.getTo()), "the payee is forbidden");
     require(
         call.getAmount().size() <= 16 && !call.getAmount().startsWith(zeros(1)),
         "the amount is not valid");
@@ -179,8 +196,18 @@ final class Safe extends Settlement {
   ByteString payload(String txId, Choice value) {
     EvmCall call = call(value);
     ByteString packed = pack(call.getTo(), call.getAmount(), call.getData());
-    String first = call.getAgain().isEmpty() ? txId : call.getAgain();
-    return marker(first, keccak(hashText(txId), packed)).concat(packed);
+    return paymentMarker(txId, call, packed).concat(packed);
+  }
+
+  @Override
+  ByteString payloadWith(String txId, Choice value, ByteString calls) {
+    EvmCall batch = call(value);
+    if (batch.getCallsHash().isEmpty()) {
+      return super.payloadWith(txId, value, calls);
+    }
+    CallBatch.checkCalls(batch, calls, forbidden());
+    ByteString first = paymentMarker(txId, batch, calls);
+    return first.concat(new CallBatch(batch.getGas(), multiSendHash(first.concat(calls))).encode());
   }
 
   /** Returns the EIP-712 message that an owner signs for a reservation. */
@@ -189,9 +216,11 @@ final class Safe extends Settlement {
     ByteString payload = reservation.getPayload();
     ByteString calls = payload.substring(Math.min(MARKER_LENGTH + 1, payload.size()));
     long extra = calls.startsWith(account) ? HANDOVER_GAS_PER_BYTE * calls.size() : 0;
+    CallBatch batch = CallBatch.read(payload.substring(Math.min(MARKER_LENGTH, payload.size())));
+    long callGas = batch == null ? chain.getCallGas() + extra : batch.gas;
     // A call gets only 63/64 of the gas (EIP-150).
-    long gas = ((chain.getCallGas() + extra) * 64 + 62) / 63 + MARKER_GAS;
-    ByteString data = keccak(abi("multiSend(bytes)", payload.toByteArray()));
+    long gas = (callGas * 64 + 62) / 63 + MARKER_GAS;
+    ByteString data = batch == null ? multiSendHash(payload) : batch.dataHash;
     ByteString domain =
         keccak(DOMAIN_TYPE, word(Long.parseUnsignedLong(chain.getChainId())), word(account));
     ByteString safeTx =
@@ -211,6 +240,15 @@ final class Safe extends Settlement {
   private static ByteString marker(String name, ByteString digest) {
     return pack(
         COURIER, ByteString.EMPTY, hashText(name).concat(digest.substring(0, 24)).concat(zeros(8)));
+  }
+
+  private static ByteString paymentMarker(String txId, EvmCall call, ByteString packed) {
+    String first = call.getAgain().isEmpty() ? txId : call.getAgain();
+    return marker(first, keccak(hashText(txId), packed));
+  }
+
+  private static ByteString multiSendHash(ByteString packed) {
+    return keccak(abi("multiSend(bytes)", packed.toByteArray()));
   }
 
   /** Encodes one call for the contract MultiSend. */

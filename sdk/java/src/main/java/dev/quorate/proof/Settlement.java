@@ -10,8 +10,14 @@ abstract class Settlement {
   /** Requires a value that the chain can use. */
   abstract void checkValue(Choice value);
 
-  /** Returns the bytes that are reserved for a decided value. */
+  /** Returns the bytes that are reserved for a decided value that is not a batch. */
   abstract ByteString payload(String txId, Choice value);
+
+  /** Checks the calls that came with a value, and returns the bytes that are reserved. */
+  ByteString payloadWith(String txId, Choice value, ByteString calls) {
+    Checks.require(calls.isEmpty(), "the value comes with calls, but is not a batch");
+    return payload(txId, value);
+  }
 
   /** Checks the payload of a change of rules, as far as the new document's digest allows. */
   abstract boolean allowsChange(ByteString digest, @Nullable Reservation reservation);

@@ -3,6 +3,9 @@ package dev.quorate.callback;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import com.google.gson.JsonObject;
+import com.google.gson.JsonParser;
+import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
 
@@ -14,6 +17,13 @@ class CallbackTest {
     assertEquals(401, ask("whsec_BBBB", "request.review", 0));
     assertEquals(401, ask("whsec_AAAA", "request.review", 600));
     assertEquals(400, ask("whsec_AAAA", "ballot.failed", 0));
+  }
+
+  @Test
+  void onlyBatchesHaveCalls() {
+    var batch = JsonParser.parseString("{\"calls\": [{\"wei\": \"17\"}]}").getAsJsonObject();
+    assertEquals("17", new Question(batch).getCalls().get(0).getWei());
+    assertEquals(List.of(), new Question(new JsonObject()).getCalls());
   }
 
   private static int ask(String secret, String type, int age) {
