@@ -95,6 +95,8 @@ const COMMANDS: &[&[&str]] = &[
     &["chain", "recover", "send"],
     &["safe"],
     &["safe", "create"],
+    &["safe", "adopt"],
+    &["safe", "leave"],
     &["certs"],
     &["certs", "init"],
     &["certs", "request"],
