@@ -285,10 +285,16 @@ impl Recorder {
         format!("Transaction({payment}, {})", boolean(succeeded))
     }
 
-    /// The call of a payment contains its payload, and that of a cancellation contains none.
+    /// The call of a payment contains its payload, and that of a cancellation contains none. The
+    /// payload of a batch ends with a tag, the gas and a hash, which its call does not contain.
     fn delivered(&self, delivery: &Delivery) -> String {
         let mut payloads = self.payloads.keys().filter(|it| !it.is_empty());
-        match payloads.find(|it| delivery.call.windows(it.len()).any(|part| part == *it)) {
+        let unsent = if delivery.is_batch { 1 + 8 + 32 } else { 0 };
+        let is_sent = |payload: &&Vec<u8>| {
+            let sent = &payload[..payload.len() - unsent];
+            delivery.call.windows(sent.len()).any(|part| part == sent)
+        };
+        match payloads.find(is_sent) {
             Some(payload) => self.transaction(payload, true),
             None => "Cancellation".into(),
         }
