@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 254] = messages![
+const MESSAGES: [(&str, Again); 262] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
