@@ -1,5 +1,7 @@
 //! Defines [`Chain`], the trait that every chain implements, with its errors and health reports.
 
+pub mod history;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -8,6 +10,8 @@ use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
 use quorate_protocol::payment::{Address, Token, Transfer};
 pub use quorate_protocol::settlement::ChainTransaction;
 use quorate_protocol::{Rules, TxId, Value};
+
+use self::history::History;
 
 /// A block.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -370,6 +374,16 @@ pub trait Chain: Send + Sync + 'static {
     async fn block_time_ms(&self, _number: u64) -> Result<u64, ChainError> {
         Err(ChainError::Settings(
             "this chain does not have blocks".into(),
+        ))
+    }
+
+    /// Begins to read the account's past for one statement.
+    ///
+    /// # Errors
+    /// [`ChainError::Unavailable`], or [`ChainError::Settings`] if the chain has no balances.
+    async fn history(&self) -> Result<Box<dyn History>, ChainError> {
+        Err(ChainError::Settings(
+            "this chain does not have balances".into(),
         ))
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A [`ChainProvider`] holds a chain's settings and opens its [`Chain`], which sends decided
 //! payments and observes their outcome. [`contracts`] and [`source`] serve policies and watchers.
-//! [`recovery`] empties the paying account without a node.
+//! [`recovery`] empties the paying account without a node, and [`history`] serves its statements.
 
 mod api;
 pub mod contracts;
@@ -20,7 +20,7 @@ pub mod suite;
 
 pub use api::{
     Block, BlockTransaction, Chain, ChainError, ChainTransaction, Change, Cost, Doubt, Inspection,
-    Ownership, Report, Trial, Trouble, TroubleKind, Wallet,
+    Ownership, Report, Trial, Trouble, TroubleKind, Wallet, history,
 };
 pub use none::NoChain;
 pub use poller::Poller;

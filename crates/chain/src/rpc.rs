@@ -11,6 +11,7 @@ use quorate_http::{Endpoint, Http};
 use serde_json::{Value, json};
 
 use crate::api::ChainError;
+use crate::api::history::Kept;
 use crate::locked;
 use crate::remote::Remote;
 
@@ -233,6 +234,26 @@ impl Endpoints {
         } else {
             errors
         }))
+    }
+
+    /// Like [`Self::first`], for a fact that endpoints drop after some time. It counts as dropped
+    /// only if every usable endpoint refuses.
+    pub async fn kept<'a, T, F: Future<Output = Result<T, RpcError>>>(
+        &'a self,
+        ask: impl Fn(&'a Server) -> F,
+    ) -> Result<Kept<T>, RpcError> {
+        let mut errors = Vec::new();
+        for server in Vec::from_iter(self.usable()) {
+            match ask(server).await {
+                Ok(answer) => return Ok(Ok(answer)),
+                Err(error) => errors.push(error),
+            }
+        }
+        match errors.iter().all(|it| matches!(it, RpcError::Refused(..))) {
+            _ if errors.is_empty() => Err(combined(self.left_out())),
+            true => Ok(Err(combined(errors).into())),
+            false => Err(combined(errors)),
+        }
     }
 
     /// How often each method was called.

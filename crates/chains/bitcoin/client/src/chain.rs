@@ -10,6 +10,7 @@ use bitcoin::hashes::Hash as _;
 use bitcoin::{BlockHash, Transaction};
 use futures_util::future::try_join_all;
 use quorate_bitcoin_rules::{MAX_DEPOSITS, Outcome, Payments, Planner, Terms, digests, id_of};
+use quorate_chain::history::History;
 use quorate_chain::{
     Block, Chain, ChainError, ChainTransaction, Cost, Doubt, Ownership, Report, Setup, Trouble,
     TroubleKind,
@@ -24,6 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::follower::{Demand, Follower, Seen, final_height};
+use crate::history::Past;
 use crate::locked;
 use crate::rpc::{Rpc, RpcError};
 use crate::settings::BitcoinSettings;
@@ -351,6 +353,11 @@ impl Chain for Bitcoin {
         let time_ms = u64::from(header.time) * 1_000;
         *locked(&self.block_time) = Some((number, time_ms));
         Ok(time_ms)
+    }
+
+    async fn history(&self) -> Result<Box<dyn History>, ChainError> {
+        let now = self.settled().await.map_err(ChainError::Unavailable)?;
+        Ok(Box::new(Past::new(self.rpc.clone(), &now)))
     }
 
     fn expect_owners(&self, owners: Ownership) {

@@ -241,6 +241,9 @@ impl Follower {
             {
                 return Ok(false);
             }
+            if view.coins != self.scan.view.coins {
+                self.scan.active.insert(height);
+            }
             self.scan.view = View { height, ..view };
             self.scan.hashes.insert(height, hash);
             self.scan.trim(named);
@@ -279,6 +282,7 @@ impl Follower {
                     spent: None,
                 };
                 self.scan.view.coins.insert(at, coin);
+                self.scan.active.insert(mined.height);
                 lacking.remove(&at);
             }
             // An answer without a coin does not say for which block it holds.

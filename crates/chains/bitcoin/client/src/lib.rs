@@ -9,6 +9,7 @@
 //! | `scan`, `store` | hold what the blocks say about the account, in memory and in a file |
 //! | `follower` | keep that at the endpoint's latest block |
 //! | `chain`, `standing` | answer the engine, and report the balance and the problems |
+//! | `history` | find earlier balances, deposits and fees for a statement |
 //! | `check` | test what a payment needs |
 //! | `recovery` | empty the account without a node |
 #![cfg_attr(
@@ -19,6 +20,7 @@
 mod chain;
 mod check;
 mod follower;
+mod history;
 mod provider;
 mod recovery;
 mod rpc;

@@ -80,6 +80,10 @@ pub(crate) struct Scan {
     pub(crate) doubted: BTreeSet<OutPoint>,
     /// The first block with a notable coin that was dropped for lack of room.
     pub(crate) dropped_from: Option<u64>,
+    /// The blocks that have created or spent a coin, so that a statement can skip all others.
+    pub(crate) active: BTreeSet<u64>,
+    /// `active` is complete from this height on.
+    pub(crate) active_from: u64,
 }
 
 impl Scan {
@@ -91,6 +95,8 @@ impl Scan {
         self.view.rewind(height);
         self.hashes.split_off(&(height + 1));
         self.dropped_from.take_if(|it| *it > height);
+        self.active.split_off(&(height + 1));
+        self.active_from = self.active_from.min(height + 1);
     }
 
     pub(crate) fn restart(&mut self, from: u64) {
@@ -100,6 +106,7 @@ impl Scan {
         self.from = from;
         self.hashes.clear();
         self.rewind(from - 1);
+        self.active_from = from;
     }
 
     /// Chooses the next block to read, from the settings, the addresses and what is not pruned.

@@ -42,6 +42,8 @@ fn encode(scan: &Scan) -> Vec<u8> {
         list(scan.last_final, |it| serialize(&(it.height, it.hash))),
         list(&scan.doubted, serialize),
         list(&scan.dropped_from, serialize),
+        serialize(&scan.active_from),
+        list(&scan.active, serialize),
     ]
     .concat();
     bytes.extend(sha256::Hash::hash(&bytes).to_byte_array());
@@ -78,7 +80,7 @@ fn decode(bytes: &[u8]) -> Option<Scan> {
     let (bytes, sum) = bytes.split_last_chunk()?;
     (sha256::Hash::hash(bytes).as_byte_array() == sum).then_some(())?;
     let mut from = Reader(bytes.strip_prefix(FORMAT)?);
-    Some(Scan {
+    let mut scan = Scan {
         view: View {
             height: from.one()?,
             coins: from
@@ -94,7 +96,17 @@ fn decode(bytes: &[u8]) -> Option<Scan> {
         last_final: from.list(Reader::mined)?.pop(),
         doubted: from.list(Reader::one)?.into_iter().collect(),
         dropped_from: from.list(Reader::one)?.pop(),
-    })
+        ..Scan::default()
+    };
+    // The file of an earlier version ends here, and such a version ignores the rest.
+    (scan.active_from, scan.active) = match from.0.is_empty() {
+        true => {
+            let mined = scan.view.coins.values().map(|it| it.mined.height);
+            (scan.view.height + 1, mined.collect())
+        }
+        false => (from.one()?, from.list(Reader::one)?.into_iter().collect()),
+    };
+    Some(scan)
 }
 
 pub(crate) fn read(dir: &Path) -> io::Result<Scan> {

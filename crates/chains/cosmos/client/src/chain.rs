@@ -22,6 +22,7 @@ use quorate_signer::AccountKey;
 
 use crate::check::{payment, stale};
 use crate::follower::{Follower, Outgoing, USUAL_GAS};
+use crate::history::Past;
 use crate::results::{self, Found, Used};
 use crate::settings::CosmosSettings;
 
@@ -547,6 +548,11 @@ impl Chain for Cosmos {
         let time_ms = self.follower.node.block_time_ms(number).await?;
         *locked(&self.block_time) = Some((number, time_ms));
         Ok(time_ms)
+    }
+
+    async fn history(&self) -> Result<Box<dyn quorate_chain::history::History>, ChainError> {
+        let work = self.settled().await.map_err(ChainError::Unavailable)?;
+        Ok(Box::new(Past::new(self.follower.clone(), &work.rules)))
     }
 
     fn expect_owners(&self, owners: Ownership) {

@@ -9,6 +9,7 @@
 //! | `follower` | keep the account's view current, simulate, and send in order |
 //! | `results` | find what has used a sequence |
 //! | `chain` | answer the engine and the node |
+//! | `history` | find earlier balances and fees for a statement |
 //! | `check` | test what a payment needs |
 //! | `recovery` | empty the account without a node |
 #![cfg_attr(
@@ -19,6 +20,7 @@
 mod chain;
 mod check;
 mod follower;
+mod history;
 mod networks;
 mod node;
 mod provider;

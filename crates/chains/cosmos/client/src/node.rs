@@ -177,6 +177,27 @@ pub(crate) async fn account_at(
     }
 }
 
+/// What an address holds at a height, including coins that are still vesting.
+pub(crate) async fn balance_at(
+    server: &Server,
+    address: &str,
+    denom: &str,
+    height: u64,
+) -> Result<u128, RpcError> {
+    let asked = ("bank.v1beta1.Query/Balance", &*two(address, denom));
+    query(server, asked, height, |it| units(&inner(it)?))
+        .await?
+        .1
+}
+
+/// The time of a block. For a block that it has pruned, CometBFT refuses or sends no header.
+pub(crate) async fn time_at(server: &Server, height: u64) -> Result<u64, RpcError> {
+    let params = json!({ "height": height.to_string() });
+    let read = |it: Value| Some(time_ms(&it["header"]["time"]));
+    let found = server.call("header", params, read).await?;
+    found.ok_or_else(|| RpcError::Refused(0, format!("block {height} has no header")))
+}
+
 /// Offers a transaction to one endpoint's mempool.
 pub(crate) async fn broadcast(
     server: &Server,
@@ -398,10 +419,7 @@ impl Node {
     }
 
     pub(crate) async fn block_time_ms(&self, height: u64) -> Result<u64, RpcError> {
-        let read = |it: Value| time_ms(&it["header"]["time"]);
-        self.endpoints
-            .first(|server| server.call("header", json!({ "height": height.to_string() }), read))
-            .await
+        self.endpoints.first(|it| time_at(it, height)).await
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_chain::rpc::{RpcError, Server};
-use quorate_cosmos_rules::tag_in;
+use quorate_cosmos_rules::{fee_in, tag_in};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -16,6 +16,8 @@ pub(crate) struct Used {
     pub(crate) hash: [u8; 32],
     pub(crate) height: u64,
     pub(crate) has_succeeded: bool,
+    /// The fee in the native asset, if a cluster has built the transaction.
+    pub(crate) fee: Option<u128>,
 }
 
 /// Transactions by their sequence.
@@ -46,6 +48,7 @@ fn used(raw: &Value, code: u64, height: u64) -> Option<Used> {
         tag: tag_in(&raw)?,
         hash: Sha256::digest(&raw).into(),
         height,
+        fee: fee_in(&raw),
         has_succeeded: code == 0,
     })
 }

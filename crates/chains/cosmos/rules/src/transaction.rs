@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::account::Account;
 use crate::payments::{Payments, units_in};
-use crate::sdk::{Fee, MsgSend, One, TxBody, TxRaw, two};
+use crate::sdk::{Fee, MsgSend, One, Two, TxBody, TxRaw, two};
 
 /// Every tag has this bit, which makes it a height that no chain reaches. JavaScript can still hold
 /// such a number exactly.
@@ -77,6 +77,14 @@ pub fn is_cancellation(tag: u64) -> bool {
 pub fn tag_in(raw: &[u8]) -> Option<u64> {
     let body = TxBody::decode(&*One::decode(raw).ok()?.value);
     Some(body.ok()?.timeout_height)
+}
+
+/// The fee of a transaction in a block, if it has a tag. Others may pay in any denomination.
+pub fn fee_in(raw: &[u8]) -> Option<u128> {
+    tag_in(raw).filter(|it| it / TAGGED == 1)?;
+    let auth_info = Two::decode(raw).ok()?.second;
+    let fee = Fee::decode(&*Two::decode(&*auth_info).ok()?.second).ok()?;
+    fee.amount.first()?.amount.parse().ok()
 }
 
 fn coins_json(coins: &[CosmosCoin]) -> String {

@@ -4,7 +4,7 @@
 //! |-|-|
 //! | `rpc` | talk to Ethereum nodes, within their rate limits |
 //! | `blocks`, `follower`, `account` | follow the final block, and check the account there |
-//! | `balance` | read what the account holds |
+//! | `balance`, `history` | read what the account holds, and what it held and received earlier |
 //! | `outcome`, `events` | find out what became of a payment |
 //! | `deliverer`, `courier`, `gas`, `fees`, `refusal`, `wallet` | send approved payments in bundles |
 //! | `settings` | read the configuration, and open the chain with it |
@@ -30,6 +30,7 @@ mod events;
 mod fees;
 mod follower;
 mod gas;
+mod history;
 mod network;
 mod outcome;
 mod recovery;
@@ -83,6 +84,7 @@ use self::network::Network;
 use self::outcome::{Outcomes, Question};
 use self::wallet::GasWallet;
 use quorate_chain::Ownership;
+use quorate_chain::history::History;
 use quorate_chain::{
     Block, Chain, ChainError, ChainTransaction, Doubt, Report, Trial, TroubleKind, check_keys,
 };
@@ -502,6 +504,11 @@ impl Chain for Ethereum {
             ChainError::Unavailable(format!("block {number} could not be read: {error}"))
         })?;
         Ok(header.timestamp.0.saturating_mul(1_000))
+    }
+
+    async fn history(&self) -> Result<Box<dyn History>, ChainError> {
+        let past = history::Past::new(self.endpoints.clone(), self.safe.account);
+        Ok(Box::new(past))
     }
 
     fn expect_owners(&self, owners: Ownership) {

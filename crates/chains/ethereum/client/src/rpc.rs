@@ -214,6 +214,14 @@ impl Endpoints {
         Self { budget, ..self }
     }
 
+    /// Waits until the budget has room for a request that is less urgent than a payment.
+    pub(super) async fn spare_turn(&self) {
+        let wait = || Some(locked(self.budget.as_ref()?).until_spare(Instant::now()));
+        while let Some(wait) = wait().filter(|it| !it.is_zero()) {
+            tokio::time::sleep(wait).await;
+        }
+    }
+
     /// Asks one endpoint after the other until one answers.
     ///
     /// # Errors

@@ -32,10 +32,21 @@ pub(super) const SCHEMA: &str = "
 ";
 
 pub(super) fn of(file: &Connection, account: &str, asset: &LedgerAsset) -> rusqlite::Result<u128> {
-    let sql = "SELECT balance FROM payments WHERE account = ?1 AND asset = ?2 ORDER BY id DESC";
+    after(file, account, asset, i64::MAX)
+}
+
+/// The balance after a block.
+pub(super) fn after(
+    file: &Connection,
+    account: &str,
+    asset: &LedgerAsset,
+    block: i64,
+) -> rusqlite::Result<u128> {
+    let sql = "SELECT balance FROM payments INDEXED BY payments_of_asset
+        WHERE account = ?1 AND asset = ?2 AND block <= ?3 ORDER BY id DESC";
     let last: Option<String> = file
         .prepare_cached(sql)?
-        .query_row([account, &asset.symbol], |row| row.get(0))
+        .query_row(params![account, asset.symbol, block], |row| row.get(0))
         .optional()?;
     let balance = last.as_ref().unwrap_or(&asset.balance).parse();
     Ok(balance.map_err(|_| FromSqlError::InvalidType)?)
@@ -68,6 +79,13 @@ pub(super) fn debit(
     file.prepare_cached(sql)?
         .execute(params![block, account, asset.symbol, payee, units, left])?;
     Ok(true)
+}
+
+/// When the last payment up to a block was made, or 0 if there is none.
+pub(super) fn time_up_to(file: &Connection, block: u64) -> rusqlite::Result<u64> {
+    let sql = "SELECT coalesce(max(block), 0) FROM payments WHERE block <= ?1";
+    let last: i64 = file.query_row(sql, [block.cast_signed()], |row| row.get(0))?;
+    time_ms(file, last.unsigned_abs())
 }
 
 /// When a block's payments were made, or 0 if it has none.

@@ -29,9 +29,11 @@ use rusqlite::{
 };
 use tokio::sync::Mutex;
 
+use quorate_chain::history::History;
 use quorate_chain::{Block, Chain, ChainError};
 
 mod balances;
+mod history;
 mod integrity;
 mod key;
 mod settings;
@@ -415,6 +417,10 @@ impl Chain for Ledger {
     async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
         self.run(move |file| balances::time_ms(file, number).map_err(unavailable))
             .await
+    }
+
+    async fn history(&self) -> Result<Box<dyn History>, ChainError> {
+        Ok(Box::new(history::Past(self.clone())))
     }
 
     fn kind(&self) -> &'static str {

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
 use async_trait::async_trait;
+use quorate_chain::history::History;
 use quorate_chain::rpc::RpcError;
 use quorate_chain::{
     Block, Chain, ChainError, ChainTransaction, Doubt, Inspection, Ownership, Poller, Report,
@@ -22,6 +23,7 @@ use quorate_solana_rules::{Account, CLOCK, Marker, Message, Payment, Payments, P
 use crate::account::{Fault, account_of};
 use crate::check::stale;
 use crate::follower::Follower;
+use crate::history::Past;
 use crate::inspect::Payable;
 use crate::node::{Commitment, Node, key_of};
 use crate::settings::SolanaSettings;
@@ -448,6 +450,11 @@ impl Chain for Solana {
 
     async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
         Ok(self.follower.node.block_time_ms(number).await?)
+    }
+
+    async fn history(&self) -> Result<Box<dyn History>, ChainError> {
+        let work = self.settled().await.map_err(ChainError::Unavailable)?;
+        Ok(Box::new(Past::new(self.follower.clone(), &work.rules)))
     }
 
     fn expect_owners(&self, owners: Ownership) {

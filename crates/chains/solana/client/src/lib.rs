@@ -9,6 +9,7 @@
 //! | `inspect` | say whether a payee and a token can be paid, and what that costs |
 //! | `follower` | read the account and the markers, and simulate what is to be signed |
 //! | `chain` | answer the engine and the node |
+//! | `history` | find earlier balances for a statement |
 //! | `account`, `check` | create and verify the account, and test what a payment needs |
 //! | `recovery` | empty the account without a node |
 #![cfg_attr(
@@ -20,6 +21,7 @@ mod account;
 mod chain;
 mod check;
 mod follower;
+mod history;
 mod inspect;
 mod node;
 mod provider;

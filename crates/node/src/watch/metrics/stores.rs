@@ -12,6 +12,7 @@ use quorate_audit::rows::{
 };
 use quorate_audit::seal::Head;
 use quorate_audit::{AuditError, AuditStore, Lineage, Mark, SubmissionCounts};
+use quorate_chain::history::History;
 use quorate_chain::{
     Block, Chain, ChainError, ChainTransaction, Doubt, Inspection, Ownership, Report, Trial,
 };
@@ -258,6 +259,10 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
 
     fn unknown_spends(&self) -> Vec<[u8; 32]> {
         self.inner.unknown_spends()
+    }
+
+    async fn history(&self) -> Result<Box<dyn History>, ChainError> {
+        self.inner.history().await
     }
 
     fn expect_owners(&self, owners: Ownership) {

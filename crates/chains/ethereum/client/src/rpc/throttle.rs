@@ -16,6 +16,8 @@ const SPACING: (Duration, Duration) = (Duration::from_millis(50), Duration::from
 /// How long a limit is still reported after it was last met.
 const REPORTED: Duration = Duration::from_secs(60);
 
+const DAY: Duration = Duration::from_secs(86_400);
+
 /// Adapts to one endpoint's rate limit. Each refusal doubles the time between two requests,
 /// and each success shortens it by a fiftieth.
 #[derive(Debug, Default)]
@@ -96,7 +98,6 @@ impl Budget {
 
     /// Reserves the time at which a request is sent.
     pub(super) fn turn(&mut self, now: Instant) -> Instant {
-        const DAY: Duration = Duration::from_secs(86_400);
         let gap = DAY.div_f64(self.per_day.max(1) as f64 * 0.8);
         let paid = self.paid.map_or(now, |paid| paid.max(now)) + gap;
         self.paid = Some(paid);
@@ -106,6 +107,12 @@ impl Budget {
             self.delayed = Some(now + wait);
         }
         now + wait
+    }
+
+    /// How long work that can wait must do so, to leave payments half of what may be sent at once.
+    pub(super) fn until_spare(&self, now: Instant) -> Duration {
+        let owed = self.paid.map(|paid| paid.saturating_duration_since(now));
+        owed.unwrap_or_default().saturating_sub(DAY / 8)
     }
 
     /// Whether the budget has delayed a request lately.
@@ -134,6 +141,16 @@ mod tests {
             assert!(budget.is_used_up(now));
             assert!(!budget.is_used_up(now + 2 * REPORTED));
         }
+    }
+
+    #[test]
+    fn a_statement_never_makes_a_payment_wait_for_the_budget() {
+        let (mut now, mut budget) = (Instant::now(), Budget::new(1_000));
+        for _ in 0..5_000 {
+            now += budget.until_spare(now);
+            assert_eq!(budget.turn(now), now);
+        }
+        assert!((0..98).all(|_| budget.turn(now) == now));
     }
 
     #[test]

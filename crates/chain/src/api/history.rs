@@ -1,0 +1,91 @@
+//! Defines [`History`], through which an account statement reads the past of the paying account.
+
+use std::ops::RangeInclusive;
+
+use async_trait::async_trait;
+use quorate_protocol::payment::{Action, Address, Token};
+
+use super::ChainError;
+
+/// A fact about the past, or the reason why no endpoint has it any more. Asking again does not
+/// help, whereas it may help after a [`ChainError`].
+pub type Kept<T> = Result<T, String>;
+
+/// Something that has changed a balance, and that is not a payment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Movement {
+    /// True for a fee that the account has paid in the native asset, and false for a deposit.
+    pub is_fee: bool,
+    /// The asset.
+    pub token: Token,
+    /// The amount in the asset's smallest unit. A larger amount than this holds is `u128::MAX`.
+    pub units: u128,
+    /// The sender of a deposit, if the chain names one.
+    pub sender: Option<Address>,
+    /// The hash of the transaction.
+    pub transaction: [u8; 32],
+    /// The block of the transaction.
+    pub block: u64,
+}
+
+/// What some consecutive blocks hold.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stretch {
+    /// The last of the blocks.
+    pub last: u64,
+    /// The deposits and fees, oldest first.
+    pub movements: Vec<Movement>,
+    /// A sentence that says which movements of these blocks cannot be listed, and why.
+    pub missing: Option<String>,
+}
+
+impl Stretch {
+    /// Blocks without movements, up to this one.
+    pub fn empty(last: u64) -> Self {
+        Self {
+            last,
+            ..Self::default()
+        }
+    }
+}
+
+/// The final blocks, as one statement reads them. The account includes its addresses of all epochs.
+///
+/// The caller asks for the opening balances, then for the movements in the order of the blocks, and
+/// then for the closing balances. A call that has failed can be repeated.
+#[async_trait]
+pub trait History: Send + Sync {
+    /// The last final block.
+    async fn last_final(&mut self) -> Result<u64, ChainError>;
+
+    /// The time of a block after block 0, in milliseconds since the Unix epoch.
+    async fn time_ms(&mut self, block: u64) -> Result<Kept<u64>, ChainError>;
+
+    /// The balance after a block. A larger balance than the type holds is `u128::MAX`.
+    async fn balance(&mut self, token: &Token, block: u64) -> Result<Kept<u128>, ChainError>;
+
+    /// The movements of these assets in the first of these blocks, as many as fit into one step.
+    async fn movements(
+        &mut self,
+        _tokens: &[Token],
+        blocks: RangeInclusive<u64>,
+    ) -> Result<Stretch, ChainError> {
+        Ok(Stretch::empty(*blocks.end()))
+    }
+
+    /// Whether [`Self::movements`] lists deposits.
+    fn lists_deposits(&self) -> bool;
+
+    /// Whether the amount of a payment or a call leaves the account. A minted token does not.
+    fn is_debit(&self, _action: &Action) -> bool {
+        true
+    }
+
+    /// A sentence that says who pays the fees, unless the account does.
+    fn fee_note(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Waits until the budget of requests has room that payments do not need.
+    async fn spare_turn(&mut self) {}
+}

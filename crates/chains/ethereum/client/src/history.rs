@@ -1,0 +1,224 @@
+//! Reads the account's earlier balances, and finds its deposits in the logs of the Safe and of the
+//! tokens. Ether that arrives without a call of the Safe has no log, and is not found.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use quorate_chain::ChainError;
+use quorate_chain::history::{History, Kept, Movement, Stretch};
+use quorate_ethereum_rules::{ChainAddress, abi, keccak};
+use quorate_protocol::payment::{Action, Address, Asset, Token};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::blocks::Header;
+use super::encoding::{Bytes, Data, Quantity, data, quantity};
+use super::events::RANGES;
+use super::invalid;
+use super::rpc::{Endpoints, RpcError};
+
+/// The widest log query, in blocks.
+const WIDEST: u64 = 10_000;
+
+/// After so many queries a wider range is tried again, because a few busy blocks may have been the
+/// reason for a refusal.
+const WIDEN_AFTER: u32 = 50;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Log {
+    address: Bytes<20>,
+    topics: Vec<Bytes<32>>,
+    data: Data,
+    block_number: Quantity,
+    transaction_hash: Bytes<32>,
+}
+
+pub(super) struct Past {
+    endpoints: Arc<Endpoints>,
+    account: ChainAddress,
+    /// The range of the next log query, and how many queries of that range have succeeded.
+    width: (u64, u32),
+}
+
+fn neutral(address: ChainAddress) -> Address {
+    Address::canonical(&address.to_string())
+}
+
+/// The first word of some data as a number.
+fn units_in(bytes: &[u8]) -> Option<u128> {
+    Some(abi::read_number(bytes.first_chunk()?).unwrap_or(u128::MAX))
+}
+
+impl Past {
+    pub(super) fn new(endpoints: Arc<Endpoints>, account: ChainAddress) -> Self {
+        Self {
+            endpoints,
+            account,
+            width: (WIDEST, 0),
+        }
+    }
+
+    async fn ask<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        params: Value,
+    ) -> Result<Kept<T>, ChainError> {
+        self.endpoints.spare_turn().await;
+        match self.endpoints.ask(method, params).await {
+            Ok(answer) => Ok(Ok(answer)),
+            Err(RpcError::Unavailable(why)) => Err(ChainError::Unavailable(why)),
+            Err(refused) => Ok(Err(format!("{method} was {refused}"))),
+        }
+    }
+
+    async fn header(&self, block: Value) -> Result<Kept<Header>, ChainError> {
+        let header = self.ask("eth_getBlockByNumber", json!([block, false]));
+        let header: Kept<Option<Header>> = header.await?;
+        Ok(header.and_then(|it| it.ok_or_else(|| "the endpoint has no such block".to_owned())))
+    }
+
+    async fn deposits(
+        &self,
+        tokens: &[ChainAddress],
+        (from, to): (u64, u64),
+    ) -> Result<Kept<Vec<Movement>>, ChainError> {
+        let event = |text: &str| data(&keccak(&[text.as_bytes()]));
+        let (own, mut all) = (data(&abi::address(&self.account)), Vec::new());
+        let ether = [event("SafeReceived(address,uint256)")];
+        let transfers = [event("Transfer(address,address,uint256)"), Value::Null, own];
+        let filters = [(&[self.account][..], &ether[..]), (tokens, &transfers[..])];
+        for (sources, topics) in filters.into_iter().filter(|it| !it.0.is_empty()) {
+            let filter = json!([{
+                "address": Vec::from_iter(sources.iter().map(|it| it.to_lower())),
+                "fromBlock": quantity(from),
+                "toBlock": quantity(to),
+                "topics": topics,
+            }]);
+            let logs: Vec<Log> = match self.ask("eth_getLogs", filter).await? {
+                Ok(logs) => logs,
+                Err(why) => return Ok(Err(why)),
+            };
+            all.extend(logs.into_iter().filter_map(|log| {
+                let (source, block) = (ChainAddress(log.address.0), log.block_number.0);
+                let is_asked_for = sources.contains(&source) && (from..=to).contains(&block);
+                // Anybody can send transfers of nothing, to plant an address that looks familiar.
+                let units = units_in(&log.data.0).filter(|it| is_asked_for && *it > 0)?;
+                Some(Movement {
+                    is_fee: false,
+                    token: (source != self.account).then(|| neutral(source)),
+                    units,
+                    sender: abi::read_address(&log.topics.get(1)?.0).map(neutral),
+                    transaction: log.transaction_hash.0,
+                    block,
+                })
+            }));
+        }
+        all.sort_by_key(|it| it.block);
+        Ok(Ok(all))
+    }
+}
+
+#[async_trait]
+impl History for Past {
+    async fn last_final(&mut self) -> Result<u64, ChainError> {
+        let header = self.header("finalized".into()).await?;
+        Ok(header.map_err(ChainError::Unavailable)?.number.0)
+    }
+
+    async fn time_ms(&mut self, block: u64) -> Result<Kept<u64>, ChainError> {
+        let header = self.header(quantity(block)).await?;
+        Ok(header.map(|it| it.timestamp.0.saturating_mul(1_000)))
+    }
+
+    async fn balance(&mut self, token: &Token, block: u64) -> Result<Kept<u128>, ChainError> {
+        let Some(token) = token else {
+            let params = json!([self.account.to_lower(), quantity(block)]);
+            let wei: Kept<Quantity<u128>> = self.ask("eth_getBalance", params).await?;
+            return Ok(wei.map(|it| it.0));
+        };
+        let selector = abi::selector("balanceOf(address)");
+        let input = [&selector[..], &abi::address(&self.account)].concat();
+        let call = json!({"to": token.as_str().to_lowercase(), "data": data(&input)});
+        let answer: Kept<Data> = self.ask("eth_call", json!([call, quantity(block)])).await?;
+        Ok(answer.and_then(|Data(bytes)| match bytes.is_empty() {
+            // The token did not exist yet.
+            true => Ok(0),
+            false => units_in(&bytes).ok_or_else(|| "balanceOf returns no number".to_owned()),
+        }))
+    }
+
+    async fn movements(
+        &mut self,
+        tokens: &[Token],
+        blocks: RangeInclusive<u64>,
+    ) -> Result<Stretch, ChainError> {
+        let tokens = tokens.iter().flatten().map(|it| it.as_str().parse());
+        let tokens: Vec<ChainAddress> = tokens.collect::<Result<_, _>>().map_err(invalid)?;
+        let (from, end) = blocks.into_inner();
+        if self.width.1 >= WIDEN_AFTER {
+            let wider = RANGES.into_iter().rfind(|it| *it > self.width.0);
+            self.width = (wider.unwrap_or(WIDEST), 0);
+        }
+        let why = loop {
+            let last = end.min(from.saturating_add(self.width.0 - 1));
+            let narrower = RANGES.into_iter().find(|it| *it <= last - from);
+            match (self.deposits(&tokens, (from, last)).await, narrower) {
+                (Ok(Ok(movements)), _) => {
+                    self.width.1 += 1;
+                    return Ok(Stretch {
+                        movements,
+                        ..Stretch::empty(last)
+                    });
+                }
+                (Ok(Err(_)), Some(narrower)) => self.width = (narrower, 0),
+                (Ok(Err(why)), None) => break why,
+                // A wide query may have timed out.
+                (Err(error), _) => {
+                    self.width = (narrower.unwrap_or(1), 0);
+                    return Err(error);
+                }
+            }
+        };
+        // Even one block is refused. Endpoints drop the oldest logs, so find where the others begin.
+        let (mut last, mut kept) = (from, end.saturating_add(1));
+        while last + 1 < kept {
+            let middle = last.midpoint(kept);
+            match self.deposits(&tokens, (middle, middle)).await? {
+                Ok(_) => kept = middle,
+                Err(_) => last = middle,
+            }
+        }
+        self.width = (WIDEST, 0);
+        Ok(Stretch {
+            missing: Some(format!(
+                "The deposits in the blocks {from} to {last} are not listed, because no endpoint \
+                 shows their logs ({why})."
+            )),
+            ..Stretch::empty(last)
+        })
+    }
+
+    fn lists_deposits(&self) -> bool {
+        true
+    }
+
+    fn is_debit(&self, action: &Action) -> bool {
+        let data = action.call.as_ref().map_or(&[][..], |it| &it.data);
+        let calls = |function| data.starts_with(&abi::selector(function));
+        let is_own = data.get(4..36) == Some(&abi::address(&self.account)[..]);
+        action.asset == Some(Asset::Money(None))
+            || calls("transfer(address,uint256)")
+            || calls("transferFrom(address,address,uint256)") && is_own
+    }
+
+    fn fee_note(&self) -> Option<&'static str> {
+        Some("The trustees' gas wallets pay for gas, so the account itself pays no fees.")
+    }
+
+    async fn spare_turn(&mut self) {
+        self.endpoints.spare_turn().await;
+    }
+}
