@@ -28,11 +28,13 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 262] = messages![
+const MESSAGES: [(&str, Again); 267] = messages![
     AbortProof,
     AbortProven,
     AbortStatement,
     Abstention,
+    AccountLine,
+    AccountSummary,
     AccusationProof,
     AccusationRecord,
     AccusationStatement,
@@ -246,10 +248,13 @@ const MESSAGES: [(&str, Again); 262] = messages![
     ApproveUnlessDeclinedResponse,
     LimitShare,
     Asset,
+    AssetSummary,
     CreateRequestsRequest,
     CreateRequestsResponse,
     Decline,
     DueVote,
+    GetAccountStatementRequest,
+    GetAccountStatementResponse,
     GetAddressBookRequest,
     GetAddressBookResponse,
     GetPaymentRequest,

@@ -234,6 +234,11 @@ impl Book {
         &self.former_names
     }
 
+    /// The name of an address.
+    pub(crate) fn name(&self, address: &Address) -> Option<&str> {
+        self.names.get(address).map(String::as_str)
+    }
+
     /// The payees' names and addresses, sorted by name.
     pub(crate) fn payees(&self) -> Vec<(&str, Address)> {
         let mut all: Vec<_> = self

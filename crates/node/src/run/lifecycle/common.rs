@@ -297,6 +297,7 @@ impl Common {
         certificates: Arc<Certificates>,
     ) -> CancellationToken {
         let api = Arc::new(Api {
+            statements: tokio::sync::Semaphore::new(crate::serve::service::MOST_STATEMENTS).into(),
             certificates,
             claims: self.claims.clone(),
             history: History::new(SegmentReader::in_dir(&self.data_dir), self.rules.clone()).into(),

@@ -90,6 +90,7 @@ fn allowed(path: &str) -> Allowed {
         },
         Some(("RequestService", method)) => match method {
             "Review" | "ListPayments" | "GetPayment" | "GetAddressBook" => Rights::Read,
+            "GetAccountStatement" => Rights::Read,
             "CreateRequests" => Rights::Request,
             "AnswerRequests" | "ApproveUnlessDeclined" => Rights::Approve,
             _ => Rights::Vote,
@@ -354,7 +355,7 @@ where
 }
 
 /// The methods that have their own metric label. All other paths share the label `other`.
-const METHODS: [&str; 36] = [
+const METHODS: [&str; 37] = [
     "Replicate",
     "MoveLog",
     "Exchange",
@@ -375,6 +376,7 @@ const METHODS: [&str; 36] = [
     "ListPayments",
     "GetPayment",
     "GetAddressBook",
+    "GetAccountStatement",
     "GetPolicy",
     "ExplainPolicy",
     "Pause",
@@ -527,7 +529,7 @@ mod tests {
             ),
             (
                 "Request",
-                "Review ListPayments GetPayment GetAddressBook",
+                "Review ListPayments GetPayment GetAddressBook GetAccountStatement",
                 Reader,
             ),
             ("Request", "CreateRequests", Requester),

@@ -54,7 +54,7 @@ use view::ballot_of;
 
 pub(crate) use gate::{Cluster, GateLayer, Rules as GateRules};
 pub(crate) use quota::Quota;
-pub(crate) use requests::MAX_ITEMS_LEN;
+pub(crate) use requests::{MAX_ITEMS_LEN, MOST_STATEMENTS};
 pub(crate) use route::Routes;
 
 /// How long a call may take when it names no deadline of its own.
@@ -96,6 +96,8 @@ pub(crate) struct Api {
     pub(crate) payments: Arc<Payments>,
     pub(crate) requests: Arc<VoteRequests>,
     pub(crate) streams: Arc<stream::OpenStreams>,
+    /// A permit for each account statement that may be made at once.
+    pub(crate) statements: Arc<tokio::sync::Semaphore>,
 }
 
 impl From<Gone> for ApiError {

@@ -31,6 +31,9 @@ const PAGE_LEN: usize = 8 << 20;
 /// The most payments of which one step asks an endpoint for details.
 const DETAILED: usize = 4 * AT_ONCE;
 
+/// How many ballots a statement holds at once.
+const DECIDED: usize = 100;
+
 /// How far a block's time can be before the opening of its ballot, when clocks differ.
 const CLOCKS_MS: u64 = 3_600_000;
 
@@ -96,8 +99,8 @@ pub(super) async fn get(api: &Api, tx_id: TxId) -> Result<GetPaymentResponse, Ap
 }
 
 /// A payment, and the hash that the trustees observed for it.
-struct Found {
-    payment: Payment,
+pub(super) struct Found {
+    pub(super) payment: Payment,
     observed: Vec<u8>,
 }
 
@@ -109,7 +112,7 @@ impl Found {
         Self { payment, observed }
     }
 
-    async fn add_details(&mut self, viewer: &Viewer<'_>) -> Result<(), String> {
+    pub(super) async fn add_details(&mut self, viewer: &Viewer<'_>) -> Result<(), String> {
         let (chain, block) = (viewer.api.payments.chain(), self.payment.block_number);
         let Ok(observed) = <[u8; 32]>::try_from(&*self.observed) else {
             return Ok(());
@@ -200,6 +203,21 @@ pub(super) async fn page(
         }
     }
     Ok((page, after))
+}
+
+/// The matches among the next decided ballots, without their details, and the position at which
+/// the search goes on.
+pub(super) async fn decided(
+    viewer: &mut Viewer<'_>,
+    filter: &Filter,
+    after: Option<ListCursor>,
+) -> Result<(Vec<Found>, Option<ListCursor>), ApiError> {
+    let places = places(viewer, true, after, DECIDED).await?;
+    let ballots = viewer.look_up(&places, entry).await?;
+    viewer.catch_up().await?;
+    let found = places.iter().zip(ballots);
+    let found = found.flat_map(|(place, facts)| at(viewer, filter, place, facts));
+    Ok((found.collect(), places.get(DECIDED - 1).cloned()))
 }
 
 /// The next positions of ballots and of requests that ended without a ballot.

@@ -4,7 +4,7 @@
 //! and answers, and `list` and `history` list payments. `review` checks values with `duplicates`,
 //! `limits` and `totals`, which compare them with the payments from `known`. `payable` finds those
 //! that would not reach their payee, and `calls` encodes and simulates contract calls. `policy`
-//! implements `PolicyService`.
+//! implements `PolicyService`, and `statement` makes account statements.
 
 mod calls;
 mod duplicates;
@@ -18,6 +18,7 @@ mod policy;
 mod review;
 mod say;
 mod simulated;
+mod statement;
 mod totals;
 mod uses;
 
@@ -39,6 +40,8 @@ use tonic::{Request, Response, Status};
 use super::{Api, tx_id};
 use crate::shared::book::Book;
 use crate::shared::status::{ApiError, invalid};
+
+pub(crate) use statement::MOST_STATEMENTS;
 
 /// The most items in one call.
 const MOST_ITEMS: usize = 1_000;
@@ -137,6 +140,15 @@ impl RequestService for Api {
     ) -> Result<Response<GetPaymentResponse>, Status> {
         let tx_id = tx_id(&id::typed(&request.get_ref().tx_id))?.user_id();
         Ok(Response::new(history::get(self, tx_id).await?))
+    }
+
+    type GetAccountStatementStream = statement::Parts;
+
+    async fn get_account_statement(
+        &self,
+        request: Request<wire::GetAccountStatementRequest>,
+    ) -> Result<Response<statement::Parts>, Status> {
+        Ok(Response::new(statement::start(self, request.into_inner())?))
     }
 
     async fn get_address_book(
