@@ -16,6 +16,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::error::Error;
+use crate::statement::AccountStatement;
 use crate::verbatim::Verbatim;
 
 /// How long to wait beyond a call's deadline, so that the node can report the timeout itself.
@@ -96,6 +97,19 @@ impl Client {
         Ok(Watch {
             from_revision: first.and_then(|value| value.to_str().ok()?.parse().ok()),
             events: answer.into_inner(),
+        })
+    }
+
+    /// Asks for an account statement. The timeout applies to each of its parts.
+    pub async fn account_statement(
+        &self,
+        period: wire::GetAccountStatementRequest,
+    ) -> Result<AccountStatement, Error> {
+        let mut stub = stub!(RequestServiceClient, self);
+        let parts = self.answer(stub.get_account_statement(self.named(period)));
+        Ok(AccountStatement {
+            parts: parts.await?,
+            timeout: self.timeout + GRACE,
         })
     }
 

@@ -27,6 +27,7 @@ use quorate_chains::CHAINS;
 mod client;
 mod connect;
 mod error;
+mod statement;
 mod verbatim;
 
 pub use client::{Client, GRACE, Watch};
@@ -35,6 +36,7 @@ pub use error::Error;
 pub use quorate_protocol::proof::{Fact, ProofError, Verified};
 pub use quorate_protocol::{ClusterId, wire};
 pub use quorate_tls::ClientPaths;
+pub use statement::AccountStatement;
 
 /// Verifies an encoded `quorate.v1.Proof` from the cluster id alone. Without `min_epoch`, keys
 /// that were replaced long ago could still have signed the proof.

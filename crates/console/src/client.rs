@@ -125,6 +125,14 @@ impl Client {
         Ok(self.explained(watch)?.events)
     }
 
+    /// Asks for an account statement.
+    pub async fn account_statement(
+        &self,
+        period: quorate_wire::v1::GetAccountStatementRequest,
+    ) -> Outcome<quorate_client::AccountStatement> {
+        self.explained_with_upgrade(self.inner.account_statement(period).await)
+    }
+
     /// The requests and the ballots of a transaction id.
     pub async fn get_payment(&self, tx_id: &str) -> Outcome<GetPaymentResponse> {
         let request = GetPaymentRequest {
@@ -158,7 +166,8 @@ impl Client {
         })
     }
 
-    fn explained<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
+    /// Turns the error of a call into a failure with advice.
+    pub fn explained<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
         explained(&self.endpoint, answer).map_err(|it| {
             match self.account().filter(|_| it.exit() == Exit::NotFound) {
                 Some(own) => {

@@ -4,6 +4,7 @@
 mod events;
 mod export;
 mod openapi;
+mod statement;
 
 use std::sync::{Arc, LazyLock};
 
@@ -75,6 +76,7 @@ pub(crate) const ROUTES: [(&str, &str, &str); 23] = [
 pub(crate) const PROOF: &str = "/v1/ballots/{tx_id}/proof";
 pub(crate) const EVENTS: &str = "/v1/events";
 pub(crate) const EXPORT: &str = "/v1/export";
+pub(crate) const STATEMENT: &str = "/v1/statement";
 
 /// Names and values of a path or a query.
 pub(crate) type Pairs = Vec<(String, String)>;
@@ -99,6 +101,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         )
         .route(EVENTS, get(events::serve))
         .route(EXPORT, get(export::serve))
+        .route(STATEMENT, get(statement::serve))
         .route(PROOF, get(download))
         .route(&by_query(PROOF), get(download));
     ROUTES.into_iter().fold(own, |router, (verb, path, name)| {

@@ -98,7 +98,7 @@ pub fn export_cells(payment: &Payment) -> [String; 12] {
 /// Quotes a cell if necessary, and puts an apostrophe before a character that would start a
 /// formula. That includes a character after a semicolon, because a spreadsheet program that splits
 /// lines at semicolons starts a new cell there.
-fn cell(text: &str) -> String {
+pub(crate) fn cell(text: &str) -> String {
     let (mut safe, mut at_start) = (String::new(), true);
     for c in text.chars().map(|c| if c.is_control() { ' ' } else { c }) {
         if at_start && "=+-@＝＋－＠".contains(c) {
@@ -113,6 +113,6 @@ fn cell(text: &str) -> String {
     }
 }
 
-fn utc(ms: u64) -> Option<String> {
+pub(crate) fn utc(ms: u64) -> Option<String> {
     quorate_date::Style::Iso.format(ms).filter(|_| ms >= 1_000)
 }

@@ -1,4 +1,4 @@
-//! Reads spreadsheets of payments, and writes the export of paid ones.
+//! Reads spreadsheets of payments, and writes the export of paid ones and account statements.
 //!
 //! [`read`] turns a CSV or xlsx file into a [`Sheet`]. Every line and cell that is not empty is a
 //! payment, a header, a title or a checked total, or else is named in an error or a warning. Payees
@@ -17,6 +17,7 @@ mod grid;
 mod header;
 mod note;
 mod rows;
+mod statement;
 mod totals;
 mod unread;
 mod workbook;
@@ -28,3 +29,7 @@ pub use grid::{MAX_FILE_LEN, MAX_ROWS, MAX_UNPACKED_LEN};
 pub use header::{COLUMNS, Options};
 pub use note::Note;
 pub use rows::Row;
+pub use statement::{
+    STATEMENT_COLUMNS, SUMMARY_COLUMNS, statement_cells, statement_header, statement_row,
+    summary_cells,
+};

@@ -3,7 +3,7 @@
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
-use crate::api::{EVENTS, EXPORT, PROOF, ROUTES, describe, export};
+use crate::api::{EVENTS, EXPORT, PROOF, ROUTES, STATEMENT, describe, export, statement};
 use crate::error::Problem;
 
 pub(crate) fn document() -> Result<Value, Problem> {
@@ -48,6 +48,9 @@ pub(crate) fn document() -> Result<Value, Problem> {
         "description": "The file. If an error occurs after it has begun, the connection is closed before the end of the body.",
         "content": { "text/csv": { "schema": text } },
     });
+    let mut statement = schemas.operation("get", STATEMENT, statement::METHOD, None)?;
+    statement["responses"]["200"] = csv["responses"]["200"].clone();
+    paths[STATEMENT]["get"] = statement;
     paths[EXPORT]["get"] = csv;
 
     let error = json!({ "type": "object", "properties": {

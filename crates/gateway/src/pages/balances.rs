@@ -1,7 +1,8 @@
 //! The page with the account's balances and the trustee's address book.
 
 use maud::{Markup, html};
-use quorate_protocol::wire::{GetAddressBookRequest, GetAddressBookResponse};
+use prost::Message as _;
+use quorate_protocol::wire::{GetAddressBookRequest, GetAddressBookResponse, RulesDocument};
 
 use super::words::{copyable, moment, table};
 use super::{Page, View};
@@ -30,12 +31,24 @@ fn assets(book: &GetAddressBookResponse) -> Markup {
     table(["Asset", "Balance", "Token address"], assets)
 }
 
+/// The account's address under the rules in force, and the link to its statement.
+fn account(view: &View) -> Markup {
+    let link = view.rules.rules.as_ref().and_then(|it| it.links.last());
+    let chain = link.and_then(|it| RulesDocument::decode(&*it.document).ok()?.chain);
+    html! {
+        @if let Some(chain) = chain {
+            p { "The account's address is " (copyable(&chain.account, "account's address")) " " (view.network()) "." }
+        }
+        p { a href=(view.link("./statement")) { "Account statement" } }
+    }
+}
+
 /// One account's part of the balances of all accounts.
 pub(super) async fn part(view: &View) -> Result<Markup, Problem> {
     let book = book(view).await?;
     Ok(html! {
         @for warning in &book.warnings { p .notice.bad { "Warning: " (warning) } }
-        @if book.assets.is_empty() { p .faint { "This account has no assets." } } @else { div .bare { (assets(&book)) } }
+        @if book.assets.is_empty() { p .faint { "This account has no assets." } } @else { div .bare { (assets(&book)) } (account(view)) }
     })
 }
 
@@ -53,6 +66,7 @@ pub(super) async fn page(view: View) -> Page {
         } @else {
             p .faint { "The balances were read at " (moment(view.rules.server_time_ms)) ". " a href="./balances" { "Read them again" } }
             div #assets .bare { (assets(&book)) }
+            (account(&view))
             h2 { "Payees" }
             @if book.payees.is_empty() { p { "Your address book has no payees." } }
             @else { div .bare { (table(["Name", "Address"], payees)) } }

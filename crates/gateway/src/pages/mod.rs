@@ -19,6 +19,7 @@ mod policy;
 mod request;
 mod review;
 mod rules;
+mod statement;
 mod trustees;
 mod upload;
 mod words;
@@ -80,6 +81,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route("/review", post(review::ticked))
         .route("/confirm", post(confirm::submit))
         .route("/balances", get(accounts::balances))
+        .route("/statement", get(statement::page))
         .route("/policy", get(policy::page))
         .route("/ballots", get(list::page))
         // The tx_id is in the query, because a browser would resolve the tx_id ".." in a path.

@@ -1,6 +1,7 @@
 //! `quorate export` writes the confirmed payments as CSV, xlsx or JSON. It holds one page at a
 //! time, so its memory does not grow with the history.
 
+mod statement;
 mod workbook;
 
 use std::fs::Permissions;
@@ -9,7 +10,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use quorate_wire::v1::{ListPaymentsRequest, ListPaymentsResponse, Payment, PaymentScope};
+use quorate_wire::v1::{
+    AccountSummary, GetAccountStatementRequest, ListPaymentsRequest, ListPaymentsResponse, Payment,
+    PaymentScope,
+};
 use serde_json::json;
 
 use super::{count, payments_json};
@@ -24,23 +28,31 @@ Examples:
   quorate export --payee acme --asset USDC -o acme.xlsx
   quorate export --all-accounts -o all.csv         with the further column `account`
   quorate export --json | jq -r '.payments[].transaction_hash'
+  quorate export --statement --from 2026-03-01 --to 2026-03-31 -o march.xlsx
 
 The export has the CONFIRMED ballots of any age, newest first. Dates are in UTC, and are compared
 with the time of the block. A CSV cell that a spreadsheet would run as a formula gets an apostrophe
 in front. The file is written only if the whole export succeeds.
 
 A payment that the chain has undone gets a warning, and a row `UNDONE ID` without an amount. In JSON
-it is listed under `undone`. It counts as a payment only if it was paid again.";
+it is listed under `undone`. It counts as a payment only if it was paid again.
+
+A statement also has the opening and closing balances, the deposits and the fees. What these do not
+explain, and what no endpoint has any more, gets a line of its own. See docs/guides/statement.md.";
 
 const DAY_MS: u64 = 86_400_000;
 
 /// The node asks the chain about each payment of a page, and must do so within the timeout.
 const PAGE: u32 = 250;
 
-/// Export the confirmed payments as CSV, xlsx or JSON
+/// Export the confirmed payments or an account statement as CSV, xlsx or JSON
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ExportArgs {
+    /// Write an account statement with balances, deposits, payments and fees
+    #[arg(long, requires = "from", conflicts_with_all = ["payee", "asset", "all_accounts"])]
+    statement: bool,
+
     /// The first day to include
     #[arg(long, value_name = "YYYY-MM-DD", value_parser = day_ms)]
     from: Option<u64>,
@@ -129,12 +141,32 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
         names_accounts: args.nodes.all_accounts,
     };
     warn_of_unknown_names(&source, &request, out).await?;
+    let client = source.clients.first().filter(|_| args.statement);
+    let statement = client.map(|client| statement::Wanted {
+        client,
+        period: GetAccountStatementRequest {
+            from_ms: request.from_ms,
+            until_ms: request.until_ms,
+        },
+        out,
+        shows_progress: path.is_some(),
+    });
     let Some(path) = path else {
         let print = |bytes: &[u8]| {
             output::write_file(bytes);
             Ok(())
         };
-        export(&source, request, is_json, print).await?.warn(out);
+        match statement {
+            Some(wanted) => {
+                let summary = statement::export(wanted, is_json, print).await?;
+                let totals = statement::totals(&summary);
+                totals
+                    .iter()
+                    .filter(|_| !is_json)
+                    .for_each(|it| out.note(it));
+            }
+            None => export(&source, request, is_json, print).await?.warn(out),
+        }
         return Ok(());
     };
 
@@ -150,15 +182,20 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
         .tempfile_in(directory)
         .map_err(cannot)?;
     let write = async {
-        match format {
-            Format::Xlsx => workbook::export(&source, request, directory, file.as_file_mut()).await,
-            _ => {
-                export(&source, request, is_json, |bytes| {
-                    file.write_all(bytes).map_err(cannot)
-                })
-                .await
+        let file = file.as_file_mut();
+        let write = |bytes: &[u8]| (&*file).write_all(bytes).map_err(cannot);
+        let summary = match (statement, format) {
+            (None, Format::Xlsx) => {
+                return workbook::export(&source, request, directory, file).await;
             }
-        }
+            (None, _) => return export(&source, request, is_json, write).await,
+            (Some(wanted), Format::Xlsx) => workbook::statement(wanted, directory, file).await?,
+            (Some(wanted), _) => statement::export(wanted, is_json, write).await?,
+        };
+        Ok(Exported {
+            summary: Some(summary),
+            ..Exported::default()
+        })
     };
     let exported = tokio::select! {
         exported = write => exported?,
@@ -169,6 +206,15 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
     };
     file.as_file().sync_all().map_err(cannot)?;
     file.persist(path).map_err(|e| cannot(e.error))?;
+    if let Some(summary) = &exported.summary {
+        let (totals, path) = (statement::totals(summary), path.display().to_string());
+        totals.iter().for_each(|it| out.line(it));
+        out.line(format!("statement exported to {path}"));
+        out.json_pretty(
+            &json!({ "file": path, "summary": message_json("AccountSummary", summary) }),
+        );
+        return Ok(());
+    }
     exported.warn(out);
     let (number, path) = (count(exported.paid, "payment"), path.display());
     out.line(format!("{number} exported to {path}"));
@@ -213,6 +259,8 @@ async fn warn_of_unknown_names(source: &Source, filter: &ListPaymentsRequest, ou
 struct Exported {
     paid: usize,
     undone: Vec<Payment>,
+    /// The totals, if it is a statement.
+    summary: Option<AccountSummary>,
 }
 
 impl Exported {

@@ -1,0 +1,95 @@
+//! `quorate export --statement` writes the lines of an account statement as the node sends them,
+//! and then shows its totals.
+
+use indicatif::ProgressBar;
+use quorate_sheet::{SUMMARY_COLUMNS, statement_header, statement_row, summary_cells};
+use quorate_wire::v1::{AccountLine, AccountSummary, GetAccountStatementRequest};
+
+use crate::client::Client;
+use crate::failure::{Failure, Outcome};
+use crate::output::{self, Out, message_json};
+
+/// The node and the period of a statement.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub(super) client: &'a Client,
+    pub(super) period: GetAccountStatementRequest,
+    pub(super) out: Out,
+    /// Lines that go to standard output must not be mixed with a spinner.
+    pub(super) shows_progress: bool,
+}
+
+/// Passes each line to `take`.
+pub(super) async fn each_line(
+    wanted: Wanted<'_>,
+    mut take: impl FnMut(&AccountLine) -> Outcome,
+) -> Outcome<AccountSummary> {
+    let bar = match wanted.out.is_live() && wanted.shows_progress {
+        true => ProgressBar::new_spinner(),
+        false => ProgressBar::hidden(),
+    };
+    let mut statement = wanted.client.account_statement(wanted.period).await?;
+    while !output::is_closed() {
+        let part = wanted.client.explained(statement.next().await)?;
+        for line in &part.lines {
+            take(line)?;
+            if line.kind == "missing" {
+                bar.suspend(|| wanted.out.note(format!("warning: {}", line.description)));
+            }
+        }
+        if let Some(summary) = part.summary {
+            return Ok(summary);
+        }
+        if !part.progress.is_empty() {
+            bar.set_message(part.progress);
+        }
+    }
+    Err(Failure::failed(
+        "the output was closed before the statement ended",
+    ))
+}
+
+/// Writes the statement as CSV or JSON.
+pub(super) async fn export(
+    wanted: Wanted<'_>,
+    is_json: bool,
+    mut write: impl FnMut(&[u8]) -> Outcome,
+) -> Outcome<AccountSummary> {
+    // Nothing is written before the first line, so that an early error is the only output.
+    let mut before = match is_json {
+        true => b"{\"lines\":[\n".to_vec(),
+        false => statement_header(),
+    };
+    let summary = each_line(wanted, |line| {
+        let (row, next) = match is_json {
+            true => (message_json("AccountLine", line).to_string().into(), ",\n"),
+            false => (statement_row(line), ""),
+        };
+        write(&[std::mem::replace(&mut before, next.into()), row].concat())
+    })
+    .await?;
+    if is_json {
+        let summary = message_json("AccountSummary", &summary);
+        write(format!("\n],\"summary\":{summary}}}\n").as_bytes())?;
+    }
+    Ok(summary)
+}
+
+/// Says which account and which blocks a statement covers.
+pub(super) fn heading(summary: &AccountSummary) -> String {
+    format!(
+        "Account {}, after block {} up to block {}",
+        summary.address, summary.opening_block, summary.closing_block
+    )
+}
+
+/// The totals as lines of text. A table would break long amounts across lines.
+pub(super) fn totals(summary: &AccountSummary) -> Vec<String> {
+    let mut lines = vec![heading(summary)];
+    for [asset, figures @ .., result] in summary.assets.iter().map(summary_cells) {
+        lines.push(format!("{asset}: {result}"));
+        let named = SUMMARY_COLUMNS[1..].iter().zip(figures);
+        lines.extend(named.map(|(name, figure)| format!("  {name:<12} {figure}")));
+    }
+    [lines, summary.notes.clone()].concat()
+}

@@ -1,0 +1,111 @@
+//! Writes an account statement as CSV, one line at a time.
+
+use quorate_protocol::wire::{AccountLine, AssetSummary};
+
+use crate::export::{cell, utc};
+
+/// The headings of a statement's lines.
+pub const STATEMENT_COLUMNS: [&str; 14] = [
+    "kind",
+    "time",
+    "asset",
+    "amount",
+    "id",
+    "counterparty",
+    "counterparty_name",
+    "memo",
+    "approvers",
+    "people",
+    "token",
+    "transaction_hash",
+    "block_number",
+    "description",
+];
+
+/// The headings of a statement's totals.
+pub const SUMMARY_COLUMNS: [&str; 8] = [
+    "Asset",
+    "Opening",
+    "Deposits",
+    "Payments",
+    "Fees",
+    "Unexplained",
+    "Closing",
+    "Result",
+];
+
+/// The first line of the file, with the byte-order mark that Excel needs.
+pub fn statement_header() -> Vec<u8> {
+    format!("\u{feff}{}\r\n", STATEMENT_COLUMNS.join(",")).into()
+}
+
+/// The cells of one line, in the order of [`STATEMENT_COLUMNS`].
+pub fn statement_cells(line: &AccountLine) -> [String; 14] {
+    let block = Some(line.block_number).filter(|it| *it > 0);
+    let cells: [&str; 14] = [
+        &line.kind,
+        &utc(line.time_ms).unwrap_or_default(),
+        &line.asset,
+        &line.amount,
+        &line.tx_id,
+        &line.counterparty,
+        &line.counterparty_name,
+        &line.memo,
+        &line.approved_by.join(" "),
+        &line.approved_by_people.join(" "),
+        &line.token,
+        &line.transaction_hash,
+        &block.map(|it| it.to_string()).unwrap_or_default(),
+        &line.description,
+    ];
+    cells.map(str::to_owned)
+}
+
+/// One line of the file. No cell can become a formula, but a negative amount stays a number.
+pub fn statement_row(line: &AccountLine) -> Vec<u8> {
+    let cells = STATEMENT_COLUMNS.into_iter().zip(statement_cells(line));
+    let cells = cells.map(|(name, text)| match text.parse::<f64>() {
+        Ok(number) if name == "amount" && number.is_finite() => text,
+        _ => cell(&text),
+    });
+    (Vec::from_iter(cells).join(",") + "\r\n").into_bytes()
+}
+
+/// The totals of one asset, in the order of [`SUMMARY_COLUMNS`].
+pub fn summary_cells(it: &AssetSummary) -> [String; 8] {
+    let result = match &*it.unexplained {
+        _ if it.reconciled => "agrees with the chain",
+        "" | "0" => "incomplete",
+        _ => "differs from the chain",
+    };
+    let cells: [&str; 8] = [
+        &it.asset,
+        &it.opening,
+        &it.deposits,
+        &it.payments,
+        &it.fees,
+        &it.unexplained,
+        &it.closing,
+        result,
+    ];
+    cells.map(|it| if it.is_empty() { "not known" } else { it }.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_amount_may_start_with_a_minus_sign() {
+        let row = |amount: &str| {
+            statement_row(&AccountLine {
+                amount: amount.into(),
+                tx_id: "-1".into(),
+                memo: "=1+1".into(),
+                ..AccountLine::default()
+            })
+        };
+        assert_eq!(row("-1.50"), b",,,-1.50,'-1,,,'=1+1,,,,,,\r\n");
+        assert!(row("-1+A1").starts_with(b",,,'-1+A1,"));
+    }
+}
