@@ -463,6 +463,9 @@ fn with_requests(home: &Home, seen: &mut Seen, payee: &str) {
     });
     seen.run(home, "export", &[]);
     seen.run(home, "export", &["-o", "paid.csv"]);
+    let statement = ["--statement", "--from", "2020-01-01", "-o", "all.csv"];
+    seen.run(home, "export", &statement[..3]);
+    seen.run(home, "export", &statement);
     seen.run(home, "addresses", &[]);
 }
 

@@ -1,6 +1,8 @@
 //! Tests that limits, balances, signals and reviews work on a chain other than Ethereum.
 
-use crate::common::{Home, run, until, until_status};
+use crate::common::statement::{ALL, Statement};
+use crate::common::ui::Ui;
+use crate::common::{Home, has, run, until, until_status};
 use crate::policy::{alone, until_policy};
 
 const POLICY: &str = "
@@ -69,6 +71,55 @@ fn payments_on_the_ledger_pass_the_same_guards() {
     let warning = |payee| home.run(&["export", "--payee", payee]).expect(0).stderr;
     assert!(warning("acmee").contains("Check its spelling"));
     assert!(!warning("Acme").contains("warning"));
+    check_statement(home);
+}
+
+/// The account has opened with a million of each asset, and has paid 60 USD.
+fn check_statement(home: &Home) {
+    let statement = Statement::of(home, ALL);
+    statement.assert_totals(0, 0, [1_000_000, 0, 60, 0, 0, 999_940]);
+    statement.assert_splits(home);
+    let later = Statement::of(home, "--from 2999-01-01");
+    later.assert_totals(0, 0, [999_940, 0, 0, 0, 0, 999_940]);
+    let before = Statement::of(home, "--from 2020-01-01 --to 2020-01-31");
+    before.assert_totals(0, 0, [1_000_000, 0, 0, 0, 0, 1_000_000]);
+    let export = |flags: &str| {
+        let words = format!("export --statement {flags}");
+        home.run(&Vec::from_iter(words.split_whitespace()))
+    };
+    has(
+        &export(ALL).expect(0).stdout,
+        &[",USD,-60,first,dev:acme,acme,,node1,"],
+    );
+    let said = export(&format!("{ALL} -o all.xlsx")).expect(0).stdout;
+    has(
+        &said,
+        &["999940", "agrees with the chain", "exported to all.xlsx"],
+    );
+    has(&export("").expect(2).stderr, &["--from"]);
+    export(&format!("{ALL} --payee acme")).expect(2);
+
+    let (ui, address) = (Ui::start(home), &statement.0["summary"]["address"]);
+    let address = format!("<code>{}</code>", address.as_str().unwrap());
+    has(&ui.page("/balances"), &[&address, "./statement"]);
+    assert!(!ui.page("/statement").contains("Opening"));
+    has(
+        &ui.page("/statement?from=2020-01-01&to="),
+        &[
+            "999940",
+            "-60 USD",
+            "./payment?tx_id=first",
+            "./v1/statement?from_ms=1577836800000",
+        ],
+    );
+    has(
+        &ui.page("/statement?from=2020-02-01&to=2020-01-31"),
+        &["Swap the two dates"],
+    );
+    has(
+        &ui.page("/v1/statement?from_ms=5&until_ms=5"),
+        &["until_ms"],
+    );
 }
 
 #[test]

@@ -1,10 +1,13 @@
 //! Tests that trustees with separate files pay each invoice once, whatever goes wrong.
 
+use std::collections::BTreeSet;
+
 use quorate_testkit::servers::Bitcoin;
 
 use super::network::{Net, satoshis};
 use super::{Club, mine_until};
 use crate::common::invoices::{NAMES, Network as _, RULES, approve, confirm, pay_through_faults};
+use crate::common::statement::{ALL, Statement};
 use crate::common::trustee::CONFIG;
 use crate::common::until;
 
@@ -19,6 +22,45 @@ fn pay(invoices: u32, awaits_quarantine: bool) {
         invoices,
         awaits_quarantine,
     );
+    check_statements(&chain, &club, invoices);
+}
+
+/// The account got 10 BTC, has paid the invoices, and has moved to a new address.
+fn check_statements(chain: &Bitcoin, club: &Club, invoices: u32) {
+    let (bob, proxy) = (&club.trustees[1], &club.proxies[1]);
+    let paid = i128::from((0..invoices).map(satoshis).sum::<u64>());
+    let last = chain.transactions().pop().expect("a payment");
+    let change = i128::from(last.output[0].value.to_sat());
+    let fees = 1_000_000_000 - paid - change;
+    let statement = Statement::until(&bob.home, ALL, invoices as usize, "payment");
+    statement.assert_totals(0, 8, [0, 1_000_000_000, paid, fees, 0, change]);
+    statement.assert_splits(&bob.home);
+
+    let height = chain.height();
+    let account = statement.0["summary"]["address"]
+        .as_str()
+        .expect("an address");
+    let coins = chain.fund_many(account, &[70_000, 5_000]);
+    chain.mine(7);
+    let latest = chain.height();
+    until("the latest block", || {
+        let statement = Statement::of(&bob.home, ALL);
+        (statement.0["summary"]["closing_block"] == latest - 5).then_some(())
+    });
+    let read = proxy.calls("getblock");
+    let statement = Statement::of(&bob.home, ALL);
+    statement.assert_totals(0, 8, [0, 1_000_075_000, paid, fees, 0, change + 75_000]);
+    let deposits = statement.lines("deposit");
+    assert_eq!(deposits[1]["transaction_hash"], coins[0].txid.to_string());
+    let all = deposits.into_iter().chain(statement.lines("fee"));
+    let blocks = BTreeSet::from_iter(all.map(|it| it["block_number"].as_u64()));
+    assert_eq!(proxy.calls("getblock") - read, blocks.len());
+
+    proxy.prune_below(height);
+    let pruned = Statement::of(&bob.home, ALL);
+    let totals = [Some(0), Some(75_000), Some(paid), Some(0), None, None];
+    assert_eq!(pruned.totals(0, 8), totals, "{:#}", pruned.0);
+    assert_eq!(pruned.lines("missing").len(), 2, "{:#}", pruned.0);
 }
 
 #[test]

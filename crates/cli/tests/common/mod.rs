@@ -4,6 +4,7 @@
 
 pub(crate) mod chain;
 pub(crate) mod invoices;
+pub(crate) mod statement;
 pub(crate) mod trustee;
 pub(crate) mod ui;
 

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::cluster::{ETHER, start_anvil};
 use super::team::{PAYEE, Team};
+use crate::common::statement::{ALL, Statement};
 use crate::common::trustee::{CONFIG, Trustee};
 use crate::common::ui::Ui;
 use crate::common::{Running, has, until};
@@ -341,6 +342,12 @@ fn a_batch_is_reviewed_call_by_call_and_runs_whole_or_not_at_all() {
         ),
         (101, 1)
     );
+    // Each call has a line. Neither the allowance nor the batch that has failed is a payment.
+    let statement = Statement::until(&carol.home, ALL, 258, "payment");
+    let [_, _, payments, _, _, closing] = statement.totals(1, 6);
+    assert_eq!([payments, closing], [Some(356_000_000), Some(644_000_000)]);
+    assert_eq!(statement.totals(0, 18)[2], Some(17));
+    assert_eq!(statement.lines("call").len(), 4);
     until("the audit record", || {
         (bob.try_run(&format!("audit verify --config {CONFIG}")).code == 0).then_some(())
     });

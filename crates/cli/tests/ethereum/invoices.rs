@@ -115,6 +115,7 @@ fn pay(invoices: u32, awaits_quarantine: bool) {
     all.iter()
         .for_each(|it| drop(it.until_ready_says(r#""ready":true"#)));
     pay_through_faults(&net, &mut all, &mut nodes, invoices, awaits_quarantine);
+    super::statement::check(&anvil, &net.1, &all[4], invoices);
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod refusals;
 mod repair;
 mod rolling;
 mod spreadsheet;
+mod statement;
 mod stored;
 mod stored_ids;
 pub(crate) mod team;

@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 
 use super::{Club, facts, fund, judge, start, text};
 use crate::common::invoices::{NAMES, Network, RULES, pay_through_faults};
+use crate::common::statement::{ALL, Statement};
+use crate::common::trustee::Trustee;
 
 /// A chain, the trustees' endpoints, and what was sent to them.
 pub(super) struct Net<'a> {
@@ -112,6 +114,32 @@ impl Network for Net<'_> {
     }
 }
 
+/// The account was filled up to 1,000 ATOM or SOL, has paid the invoices, and has a new address.
+fn check_statement(net: &Net<'_>, who: &Trustee, invoices: u32) {
+    let statement = Statement::until(&who.home, ALL, invoices as usize, "payment");
+    let (decimals, address) = (facts(net.chain).2, &statement.0["summary"]["address"]);
+    let funded = 1_000 * 10_u128.pow(decimals);
+    let paid: u128 = (0..invoices).map(|it| net.units(it)).sum();
+    let (deposits, fees, transactions) = match net.chain {
+        Devnet::Cosmos(_) => {
+            let left = net.chain.balance(text(address)).expect("a balance");
+            (funded, funded - paid - left, invoices + 1)
+        }
+        Devnet::Solana(_) => {
+            let rent = net
+                .chain
+                .ask("getMinimumBalanceForRentExemption", json!([355]));
+            let rent = rent.expect("the rent").as_u64().expect("a number");
+            (funded - u128::from(rent), 0, 0)
+        }
+    };
+    let totals = [0, deposits, paid, fees, 0, deposits - paid - fees];
+    statement.assert_totals(0, decimals, totals.map(u128::cast_signed));
+    let counts = ["deposit", "fee"].map(|it| statement.lines(it).len());
+    assert_eq!(counts, [1, transactions as usize]);
+    statement.assert_splits(&who.home);
+}
+
 /// Returns the distinct transactions that were sent, and the summaries of the first and the last rules.
 fn pay(
     kind: fn(u16) -> Devnet,
@@ -127,7 +155,7 @@ fn pay(
         holds: true,
     };
     let old = club.account();
-    let describe = |it: &crate::common::trustee::Trustee| {
+    let describe = |it: &Trustee| {
         let (shown, account) = (
             it.try_run("rules show").stdout,
             it.run("rules show")["account"].take(),
@@ -154,6 +182,7 @@ fn pay(
             < 4_000_000 * u128::from(facts(club.chain).0 == "solana") + 1
     );
     net.pending();
+    check_statement(&net, &club.trustees[4], invoices);
     (
         Vec::from_iter(net.sent.into_inner().expect("a lock")),
         vec![first, describe(&club.trustees[4])],
