@@ -10,7 +10,8 @@ use quorate_bitcoin_commands::Access;
 use quorate_protocol::{NodeId, Rules};
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{
-    BallotState, InfoRequest, PeersRequest, ProposeRulesRequest, SubmitRequest, WaitFor,
+    BallotState, GetRulesResponse, InfoRequest, PeersRequest, ProposeRulesRequest, SubmitRequest,
+    WaitFor,
 };
 use serde_json::{Value, json};
 
@@ -145,9 +146,29 @@ impl ChangeArgs {
     /// Takes this trustee's next step on one account, and returns where the change stands there.
     async fn advance(&self, target: &Target, access: &Access, out: Out) -> Outcome<Value> {
         let client = Client::connect(target)?;
-        let answer = client.rules().await?;
+        let mut answer = client.rules().await?;
         client.announce(out).await?;
-        let now = current(&answer)?;
+        loop {
+            let failure = match self.step(&client, &answer, (target, access), out).await {
+                Ok(stage) => return Ok(stage),
+                Err(failure) => failure,
+            };
+            // A step takes several calls, and fails if the handover ends between two of them.
+            match client.rules().await {
+                Ok(later) if later.summary != answer.summary => answer = later,
+                _ => return Err(failure),
+            }
+        }
+    }
+
+    async fn step(
+        &self,
+        client: &Client,
+        answer: &GetRulesResponse,
+        (target, access): (&Target, &Access),
+        out: Out,
+    ) -> Outcome<Value> {
+        let now = current(answer)?;
         let terms = self.terms(&now, target)?;
         if (&terms.0, terms.1) == (&now.records(), now.threshold()) {
             out.line(format!(
@@ -156,10 +177,10 @@ impl ChangeArgs {
             ));
             return Ok(json!({ "stage": "done", "epoch": now.epoch() }));
         }
-        let mut review = match proposal(&client, &now, &terms).await? {
+        let mut review = match proposal(client, &now, &terms).await? {
             Some(review) => review,
             None => {
-                self.propose(&client, (&now, &terms), (target, access), out)
+                self.propose(client, (&now, &terms), (target, access), out)
                     .await?
             }
         };
@@ -267,8 +288,13 @@ async fn proposal(client: &Client, now: &Arc<Rules>, terms: &Terms) -> Outcome<O
             && amended(now, terms.clone(), (start, &chain.handover_assets))
                 .is_ok_and(|own| own.digest() == it.next.digest())
     };
-    let all = reviews(client).await?.1.into_iter().filter(is_wanted);
-    Ok(all.min_by_key(|it| {
+    let (epoch, all) = reviews(client).await?;
+    if epoch != now.epoch() {
+        return Err(
+            Failure::failed(format!("epoch {epoch} has just begun")).hint("repeat the command")
+        );
+    }
+    Ok(all.into_iter().filter(is_wanted).min_by_key(|it| {
         (
             !it.is_decided(),
             Reverse(it.proposal.voters.len()),
