@@ -268,6 +268,7 @@ browser: build-tested ## Test the web pages and the HTTP API in Chromium, and sa
 	@tools/setup browser
 	node tools/browser/run.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 	node tools/browser/requests.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
+	node tools/browser/people.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 	node tools/browser/proxy.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 
 .PHONY: deploy-test

@@ -1,7 +1,7 @@
 ------------------------------ MODULE Requests ------------------------------
 (* The entries for requests, their release and their tries. The code is in   *)
 (* state/requests.rs and state/tries.rs. The log has no clock here, so a     *)
-(* request can expire at any moment.                                         *)
+(* request can expire at any moment. That covers its cancellation too.       *)
 EXTENDS Log
 
 Request(tx, value, expiry) == [tx |-> tx, value |-> value, expiry |-> expiry]

@@ -3,70 +3,39 @@
 //     node tools/browser/proxy.mjs QUORATE TOOLS_DIR PICTURES_DIR
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
-import { join, resolve } from "node:path";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
-import { setTimeout } from "node:timers/promises";
 
 import { Home, chromium } from "./kit.mjs";
+import { follow } from "./navigation.mjs";
+import { behindNginx } from "./nginx.mjs";
 
 const TOKEN = "0123456789abcdef".repeat(3);
-const MANUAL = readFileSync(new URL("../../docs/proxy.md", import.meta.url), "utf8");
-
-/** The text that the manual writes into a file. */
-function written(file) {
-  const [, text] = MANUAL.match(new RegExp(`^\\$ cat > ${file} <<.*\\n([^]*?)^> END`, "m"));
-  return text.replaceAll(/^> /gm, "");
-}
-
-async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  await once(server.close(), "close");
-  return port;
-}
 
 test("behind nginx, under a prefix", { timeout: 300_000 }, (t) => usePages(t, true));
 test("the same with nginx's own Host header", { timeout: 300_000 }, (t) => usePages(t, false));
 
 async function usePages(t, passesHost) {
   const [home, browser, troubles] = [new Home(), await chromium(), []];
-  const put = (name, text) => writeFileSync(join(home.dir, name), text, { mode: 0o600 });
-  let nginx;
-  t.after(async () => {
-    await browser.close();
-    if (nginx?.kill()) await once(nginx, "exit");
-    await home.end();
-  });
+  t.after(() => browser.close().then(() => home.end()));
   await home.start("dev --base-port 0 --nodes 1 --threshold 1");
-  const request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -keyout gateway.key -out gateway.crt";
-  execFileSync("openssl", request.split(" "), { cwd: home.dir, stdio: "ignore" });
-  put("token", TOKEN);
-  put("gateway.toml", `listen_addr = "127.0.0.1:0"\ncert_path = "gateway.crt"\nkey_path = "gateway.key"
-    [callers.alice]\ntoken_path = "token"\ncontext = "node1"\noperator = true`);
-  const gateway = new URL((await home.start("gateway --config gateway.toml")).url);
-  const port = await freePort();
-  const ports = { 8001: port, 8443: gateway.port };
-  const conf = written("quorate.conf").replaceAll(/8001|8443/g, (it) => ports[it]);
-  put("quorate.conf", passesHost ? conf : conf.replace(/.*header Host.*/, ""));
-  execFileSync("sh", ["-c", `cat > nginx.conf <<END\n${written("nginx.conf")}END`], { cwd: home.dir });
-  const env = { PATH: `${resolve(process.argv[3], "bin")}:${process.env.PATH}` };
-  nginx = spawn("nginx", ["-p", home.dir, "-c", "nginx.conf", "-e", "stderr"], { env, stdio: "inherit" });
-
-  const site = `https://localhost:${port}/quorate/`;
+  writeFileSync(join(home.dir, "token"), TOKEN, { mode: 0o600 });
+  const callers = '[callers.alice]\ntoken_path = "token"\ncontext = "node1"\noperator = true';
+  const site = await behindNginx(t, home, callers, (conf) => (passesHost ? conf : conf.replace(/.*header Host.*/, "")));
   const page = await browser.newPage({ ignoreHTTPSErrors: true });
   page.setDefaultTimeout(60_000);
-  while (!(await page.request.get(site).catch(() => false))) await setTimeout(50, null, { signal: t.signal });
   page.on("request", (it) => it.url().startsWith(site) || troubles.push(it.url()));
   page.on("response", (it) => it.status() === 404 && troubles.push(it.url()));
   await page.goto(`${site}some/deep/path`);
+  await page.goto(`${site}history?text=a%26b`);
+  await page.getByLabel("Token").fill("wrong");
+  await page.getByRole("button", { name: "Sign in" }).click();
+  await page.getByText("does not know the token").waitFor();
   await page.getByLabel("Token").fill(TOKEN);
   await page.getByRole("button", { name: "Sign in" }).click();
-  await page.getByRole("link", { name: "Vote", exact: true }).click();
+  await page.waitForURL(`${site}history?text=a%26b`);
+  await follow(page, "Vote");
   await page.getByLabel("Transaction").fill("..");
   await page.getByLabel("Value").fill("42");
   await page.getByRole("button", { name: "Review" }).click();
@@ -85,8 +54,13 @@ async function usePages(t, passesHost) {
     assert.equal(first.event.txId, "..", way);
   }
   for (const name of ["Trustees", "Health", "Ballots"]) {
-    await page.getByRole("link", { name, exact: true }).click();
+    await follow(page, name);
     await page.locator("nav [aria-current]", { hasText: name }).waitFor();
   }
+  const [{ name, value }] = await page.context().cookies();
+  assert.notEqual(value, TOKEN);
+  await page.getByRole("button", { name: "Sign out" }).click();
+  await page.getByLabel("Token").waitFor();
+  assert.equal((await page.request.get(`${site}v1/rules`, { headers: { cookie: `${name}=${value}` } })).status(), 401);
   assert.deepEqual(troubles, []);
 }

@@ -8,6 +8,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 
 import { Home, chromium, inspect } from "./kit.mjs";
+import { follow as followLink } from "./navigation.mjs";
 
 const MARKUP = `<img src=x onerror=alert(1)>"'&amp;`;
 const ACME = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
@@ -35,7 +36,7 @@ async function open(t, flags, javaScriptEnabled) {
     return answer.json();
   };
   const sees = (where, hasText) => page.locator(where, { hasText }).first().waitFor();
-  const follow = (name) => page.getByRole("link", { name, exact: true }).first().click();
+  const follow = (name) => followLink(page, name);
   const press = (name) => page.getByRole("button", { name }).click();
   const upload = async (text, button) => {
     await follow("New request");
@@ -114,8 +115,8 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await press("Approve 2 requests");
     await sees("h1", "Approved 2 requests");
     await follow("History");
-    await sees("tr", /inv-18.*CONFIRMED/);
-    await sees("tr", /inv-19.*CONFIRMED/);
+    await sees("tr", /inv-18.*Paid/);
+    await sees("tr", /inv-19.*Paid/);
   });
 
   await t.test("several requests are declined with a reason", async () => {
@@ -183,6 +184,12 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await follow("Balances");
     await sees("tr", /USDC50000/);
     await inspect(page, "balances");
+    await follow("Statement");
+    await inspect(page, "statement-form");
+    const today = new Date().toISOString().slice(0, 10);
+    await page.goto(`${dev.ui.url}/statement?from=2026-01-01&to=${today}`);
+    await sees("main", /300\.25.*inv-18/s);
+    await inspect(page, "statement");
   });
 
   await t.test("a batch is reviewed call by call, and a mistake in a call is named", async () => {
@@ -245,6 +252,7 @@ rule = [
     await sees(".ruling", "unusual payees");
     await inspect(page, "review-held");
     await press("Approve 1 request");
+    await sees(".standing", "you approved");
     await inspect(page, "held");
     await follow("Policy");
     appendFileSync(file, "colour = 1\n");

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 
 import { Home, chromium, inspect, require } from "./kit.mjs";
+import { follow as followLink } from "./navigation.mjs";
 
 const MARKUP = `<img src=x onerror=alert(1)>"'&amp;`;
 const PAYEE = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
@@ -26,7 +27,7 @@ async function open(t, flags) {
   page.on("request", (request) => request.url().startsWith("http://127.0.0.1:") || troubles.push(request.url()));
   await page.goto(dev.ui.link);
   const sees = (where, hasText) => page.locator(where, { hasText }).first().waitFor();
-  const follow = (name) => page.getByRole("link", { name }).first().click();
+  const follow = (name) => followLink(page, name, false);
   const press = (name) => page.getByRole("button", { name }).click();
   return { home, dev, page, troubles, sees, follow, press };
 }
@@ -200,7 +201,7 @@ test("on the ledger", OPTIONS, async (t) => {
     await page.goto(ui.url);
     await inspect(page, "sign-in");
     await page.getByLabel("Token").fill(ui.token);
-    await press("Sign in");
+    await page.keyboard.press("Enter");
     await follow("Ballots");
     await sees("tbody", "CONFIRMED");
     await follow("Trustees");

@@ -325,6 +325,21 @@ pub struct VoteRequest {
     pub requested_ms: u64,
 }
 
+/// A row of `passkey_approvals`: an assertion with which a person has approved requests.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PasskeyApproval {
+    /// The trustee.
+    pub node_id: NodeId,
+    /// The person's name.
+    pub person: String,
+    /// The assertion with its challenge.
+    pub assertion: quorate_protocol::wire::PasskeyAssertion,
+    /// The passkey's public key in DER.
+    pub public_key: Vec<u8>,
+    /// The node's time, in milliseconds since the Unix epoch.
+    pub approved_ms: u64,
+}
+
 /// A row of `policy_results`: what a trustee's policy said about a value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PolicyResult {

@@ -14,8 +14,8 @@ use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
-    AccusationRow, BanRow, DecisionRow, Filter, PolicyResult, ReputationRow, SubmissionCounts,
-    SubmissionRow, SubmissionState, ViolationRow, VoteRequest, VoteRow,
+    AccusationRow, BanRow, DecisionRow, Filter, PasskeyApproval, PolicyResult, ReputationRow,
+    SubmissionCounts, SubmissionRow, SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 
@@ -140,6 +140,12 @@ pub trait AuditStore: Send + Sync + 'static {
     /// # Errors
     /// The same as for [`Self::record_transactions`].
     async fn record_vote_requests(&self, rows: &[VoteRequest]) -> Result<(), AuditError>;
+
+    /// Records the assertions with which people have approved. A repeated one keeps its first time.
+    ///
+    /// # Errors
+    /// The same as for [`Self::record_transactions`].
+    async fn record_passkey_approvals(&self, rows: &[PasskeyApproval]) -> Result<(), AuditError>;
 
     /// Records the results of a trustee's policy. A repeated result keeps its first time.
     ///

@@ -38,3 +38,17 @@ CREATE TABLE IF NOT EXISTS policy_results (
     ruled_ms BIGINT NOT NULL,
     PRIMARY KEY (tx_id, row_key)
 );
+
+-- The passkey assertions with which a trustee's people have approved requests. `challenge` names the
+-- requests, and `client_data` contains its SHA-256.
+CREATE TABLE IF NOT EXISTS passkey_approvals (
+    node_id TEXT NOT NULL,
+    person TEXT NOT NULL,
+    challenge TEXT NOT NULL,
+    client_data BYTEA NOT NULL,
+    authenticator_data BYTEA NOT NULL,
+    signature BYTEA NOT NULL,
+    public_key BYTEA NOT NULL,
+    approved_ms BIGINT NOT NULL,
+    PRIMARY KEY (node_id, signature)
+);

@@ -10,7 +10,7 @@ const GROUPS: [(&str, &str); 8] = [
     ),
     (
         "Commands for people who request and approve payments",
-        "request inbox approve decline withdraw status export addresses ui pause resume",
+        "request inbox approve decline withdraw cancel status export addresses ui pause resume",
     ),
     (
         "Commands for programs that vote, and their developers",
@@ -26,7 +26,7 @@ const GROUPS: [(&str, &str); 8] = [
     ),
     (
         "Commands for operators who run a node",
-        "run gateway info peers monitor log-level send drain backup gc",
+        "run gateway people info peers monitor log-level send drain backup gc",
     ),
     (
         "Commands for operators in an incident",

@@ -454,6 +454,10 @@ fn with_requests(home: &Home, seen: &mut Seen, payee: &str) {
     seen.run(home, "decline", &["bill"]);
     seen.run(home, "status", &["bill"]);
     seen.run(home, "withdraw", &["bill"]);
+    home.vote(&[
+        "request", "typo", "--pay", payee, "--amount", "5 ETH", "--yes",
+    ]);
+    seen.run(home, "cancel", &["typo"]);
     let file = format!("id,payee,amount,asset\nbill,{payee},0.5,ETH\nother,{payee},1,ETH\n");
     std::fs::write(home.path().join("bills.csv"), file).expect("a file");
     seen.ends(home, "approve", &["--file", "bills.csv", "--yes"], 1);
@@ -479,6 +483,12 @@ fn with_solana(seen: &mut Seen) {
 fn with_rules_and_pages(seen: &mut Seen) {
     let home = &Home::new();
     let _dev = Dev::start(home, &["--nodes", "2", "--threshold", "1"]);
+    let invited = seen.run(home, "people invite", &["ann", "--url", crate::people::URL]);
+    let code = crate::people::register(home, &invited);
+    seen.run(home, "people activate", &["ann", "--code", &code]);
+    seen.run(home, "people list", &[]);
+    seen.run(home, "people sign-out", &["ann"]);
+    seen.run(home, "people remove", &["ann"]);
     seen.run(home, "rules propose", &["--threshold", "2"]);
     seen.run(home, "rules diff", &[]);
     seen.run(home, "rules vote", &["--wait", "confirmed"]);

@@ -29,6 +29,7 @@ mod multisig;
 mod operator;
 mod output;
 mod pbft;
+mod people;
 mod playground;
 mod policy;
 mod policy_changes;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use http::uri::PathAndQuery;
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
+use quorate_grpc::v1::people_service_client::PeopleServiceClient;
 use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
 use quorate_grpc::v1::request_service_client::RequestServiceClient;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
@@ -31,6 +32,7 @@ pub struct Client {
     channel: Channel,
     timeout: Duration,
     cluster: Option<AsciiMetadataValue>,
+    session: Option<AsciiMetadataValue>,
 }
 
 /// An open stream of events.
@@ -55,6 +57,7 @@ impl Client {
             channel,
             timeout,
             cluster: None,
+            session: None,
         }
     }
 
@@ -63,6 +66,20 @@ impl Client {
     pub fn expecting(mut self, cluster_id: Option<ClusterId>) -> Self {
         self.cluster = cluster_id.and_then(|it| it.to_string().parse().ok());
         self
+    }
+
+    /// The same client, acting as the person of a session from [`Self::sign_in`].
+    #[must_use]
+    pub fn in_session(&self, session: &str) -> Self {
+        // A text that no header can hold must not leave the client with its certificate's role.
+        let mut session = session
+            .parse()
+            .unwrap_or(AsciiMetadataValue::from_static("invalid"));
+        session.set_sensitive(true);
+        Self {
+            session: Some(session),
+            ..self.clone()
+        }
     }
 
     /// The same client with another limit for each call.
@@ -136,10 +153,13 @@ impl Client {
 
     fn named<Q>(&self, message: Q) -> Request<Q> {
         let mut request = Request::new(message);
-        if let Some(id) = &self.cluster {
-            request
-                .metadata_mut()
-                .insert(quorate_grpc::CLUSTER_HEADER, id.clone());
+        for (key, value) in [
+            (quorate_grpc::CLUSTER_HEADER, &self.cluster),
+            (quorate_grpc::SESSION_HEADER, &self.session),
+        ] {
+            if let Some(value) = value {
+                request.metadata_mut().insert(key, value.clone());
+            }
         }
         request
     }
@@ -194,6 +214,8 @@ methods! {
     answer_requests: AnswerRequestsRequest -> AnswerRequestsResponse;
     /// Approves the requests that this trustee has not declined.
     approve_unless_declined: ApproveUnlessDeclinedRequest -> ApproveUnlessDeclinedResponse;
+    /// Ends requests that the caller has made.
+    cancel_requests: CancelRequestsRequest -> CancelRequestsResponse;
     /// One page of the inbox, the open requests or the history.
     list_payments: ListPaymentsRequest -> ListPaymentsResponse;
     /// The requests and the ballots of a transaction id.
@@ -212,6 +234,34 @@ methods! {
     pause: PauseRequest -> PauseResponse;
     /// Ends a pause.
     resume: ResumeRequest -> ResumeResponse;
+}
+
+methods! {
+    PeopleServiceClient:
+    /// Returns a link with which a person registers a passkey.
+    invite_person: InvitePersonRequest -> InvitePersonResponse;
+    /// Lets a person use their passkey.
+    activate_person: ActivatePersonRequest -> ActivatePersonResponse;
+    /// Removes a person with their sessions and approvals.
+    remove_person: RemovePersonRequest -> RemovePersonResponse;
+    /// Ends a person's sessions.
+    end_sessions: EndSessionsRequest -> EndSessionsResponse;
+    /// The trustee's people.
+    list_people: ListPeopleRequest -> ListPeopleResponse;
+    /// Says whom an invitation is for.
+    get_invitation: GetInvitationRequest -> GetInvitationResponse;
+    /// Stores a person's public key.
+    register_passkey: RegisterPasskeyRequest -> RegisterPasskeyResponse;
+    /// Returns what a passkey must sign.
+    create_challenge: CreateChallengeRequest -> CreateChallengeResponse;
+    /// Starts a session.
+    sign_in: SignInRequest -> SignInResponse;
+    /// Ends this client's session.
+    sign_out: SignOutRequest -> SignOutResponse;
+    /// The name and the role of this client.
+    get_caller: GetCallerRequest -> GetCallerResponse;
+    /// Approves the requests in an assertion's challenge.
+    approve_with_passkey: ApproveWithPasskeyRequest -> ApproveWithPasskeyResponse;
 }
 
 methods! {

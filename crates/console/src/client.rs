@@ -246,6 +246,16 @@ methods! {
     pause: PauseRequest -> PauseResponse;
     /// Ends a pause.
     resume: ResumeRequest -> ResumeResponse;
+    /// Returns a link with which a person registers a passkey.
+    invite_person: InvitePersonRequest -> InvitePersonResponse;
+    /// Lets a person use their passkey.
+    activate_person: ActivatePersonRequest -> ActivatePersonResponse;
+    /// Removes a person with their sessions and approvals.
+    remove_person: RemovePersonRequest -> RemovePersonResponse;
+    /// Ends a person's sessions.
+    end_sessions: EndSessionsRequest -> EndSessionsResponse;
+    /// The trustee's people.
+    list_people: ListPeopleRequest -> ListPeopleResponse;
 }
 
 /// Adds advice to the failure of a node that lacks a service.

@@ -75,6 +75,7 @@ impl Ui {
             new_token().map_err(Failure::failed)?,
         );
         let mut access = Access::default();
+        access.allow_people(node.clone());
         access.allow_token(&token, node).map_err(Failure::failed)?;
         access.allow_link(&link, &token);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))

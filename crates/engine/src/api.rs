@@ -19,7 +19,7 @@ pub use clients::{Answer, Handed, Reject, Submit, Wait};
 pub use journal::{Approval, Durable, JournalEntry, Record};
 pub use operator::{MAX_MESSAGE, OperatorAct};
 pub(crate) use policy::{Approver, Consent};
-pub use policy::{Caller, Consents, Funding, Mandate, PolicyRecords, Ruled, Trust};
+pub use policy::{Caller, Consents, Funding, Mandate, PolicyRecords, Ruled, Staff, Trust};
 pub use quorate_protocol::settlement::Delivery;
 pub use stores::{ChainAnswer, ChainAsk, LookHint, Sighting, Written};
 
@@ -76,6 +76,8 @@ pub enum Event {
     Mandate(Mandate),
     /// The CAs of the trustee's clients, or their revocation lists, have been read again.
     Trust(Trust),
+    /// The numbers of the active passkeys of the trustee's people have changed.
+    Passkeys(std::collections::BTreeSet<u64>),
     /// The result of [`crate::Claims::allot`], by the id of each try.
     Funding(BTreeMap<TxId, Funding>),
     /// A stream to a peer was opened. Mutual TLS has authenticated the peer's node id.

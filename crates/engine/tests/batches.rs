@@ -187,6 +187,7 @@ fn every_hold_of_a_batch_must_be_met() {
             approvers: [name.to_owned()].into(),
             needed: 1,
             delay_ms: 0,
+            needs_passkeys: false,
         })
     };
     let rules = vec![

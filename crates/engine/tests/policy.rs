@@ -173,6 +173,7 @@ fn a_held_request_needs_two_other_named_people_and_then_its_delay() {
         approvers,
         needed: 2,
         delay_ms: MINUTE,
+        needs_passkeys: false,
     })));
     say(&mut world, (0, "ann"), Request, 7).unwrap();
     for client in ["ann", "ben", "ben", "stranger", "cleo"] {
@@ -203,6 +204,7 @@ fn a_decline_stays_until_enough_people_that_count_have_approved() {
         approvers,
         needed: 2,
         delay_ms: 0,
+        needs_passkeys: false,
     }));
     let mut world = three(&held);
     say(&mut world, (0, "ann"), Request, 7).unwrap();
@@ -472,6 +474,7 @@ fn only_a_person_approves_a_replacement() {
         approvers: ["callback:erp".to_owned()].into(),
         needed: 1,
         delay_ms: 0,
+        needs_passkeys: false,
     };
     for verdict in [Verdict::Approve, Verdict::Allow, Verdict::Hold(hold)] {
         let mut policy = only(verdict);

@@ -1,12 +1,13 @@
-//! Authenticates callers by a token in the `Authorization` header or in a cookie, or by a TLS
-//! client certificate. Each caller stands for one TLS certificate that the node knows.
+//! Authenticates callers by a token in the `Authorization` header, by a session in a cookie, or by
+//! a TLS client certificate. Each caller stands for a TLS certificate or a person that the node knows.
 
 use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
-use axum::Form;
-use axum::extract::{Query, Request, State};
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Redirect, Response};
@@ -14,10 +15,14 @@ use blake3::{Hash, hash};
 use quorate_protocol::ids::check_cluster_name;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use serde::Deserialize;
 
 use crate::error::Problem;
 use crate::node::Caller;
+use crate::sessions::{OF_PERSON, Sessions};
+
+/// The message for a request that has no credentials. A person who has yet to sign in is not shown it.
+pub(crate) const ANONYMOUS: &str =
+    "the request has no token or TLS certificate that this gateway knows";
 
 /// The minimum length of a token. It is long because nothing limits how often one can guess.
 pub const LEAST_TOKEN_LEN: usize = 32;
@@ -43,6 +48,8 @@ pub struct Access {
     certificates: HashMap<Hash, Arc<Caller>>,
     /// The token of a link that was not used yet, and the one that it is exchanged for.
     link: Mutex<Option<(Hash, String)>>,
+    /// The caller whose TLS certificate carries the calls of people with passkeys.
+    pub(crate) people: Option<Arc<Caller>>,
 }
 
 impl Access {
@@ -77,11 +84,26 @@ impl Access {
         *self.link() = Some((hash(link.as_bytes()), token.to_owned()));
     }
 
+    /// Lets the trustee's people sign in with passkeys. A reader's certificate is enough for `node`.
+    pub fn allow_people(&mut self, node: Arc<Caller>) {
+        self.people = Some(node);
+    }
+
+    /// Uses a link up, and returns its caller.
+    pub(crate) fn by_link(&self, link: &str) -> Option<&Arc<Caller>> {
+        let (_, token) = self.link().take_if(|it| it.0 == hash(link.as_bytes()))?;
+        self.by_token(&token)
+    }
+
+    pub(crate) fn has_tokens(&self) -> bool {
+        !self.tokens.is_empty()
+    }
+
     fn link(&self) -> MutexGuard<'_, Option<(Hash, String)>> {
         self.link.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn by_token(&self, token: &str) -> Option<&Arc<Caller>> {
+    pub(crate) fn by_token(&self, token: &str) -> Option<&Arc<Caller>> {
         self.tokens.get(&hash(token.as_bytes()))
     }
 }
@@ -95,7 +117,7 @@ fn only_once(before: Option<Arc<Caller>>) -> Result<(), String> {
     })
 }
 
-fn unknown(message: &str) -> Problem {
+pub(crate) fn unknown(message: &str) -> Problem {
     Problem::new(StatusCode::UNAUTHORIZED, "UNAUTHENTICATED", message)
 }
 
@@ -105,7 +127,7 @@ fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
 
 /// Refuses requests that a page of another site has made, because a browser attaches cookies and
 /// certificates to those too.
-fn check_origin(site: &Site, headers: &HeaderMap) -> Result<(), Problem> {
+pub(crate) fn check_origin(site: &Site, headers: &HeaderMap) -> Result<(), Problem> {
     // Only the browser can set this header, and it holds even if a proxy has changed `Host`.
     if headers
         .get("sec-fetch-site")
@@ -131,8 +153,12 @@ fn check_origin(site: &Site, headers: &HeaderMap) -> Result<(), Problem> {
     }
 }
 
-fn caller(site: &Site, request: &Request) -> Result<Arc<Caller>, Problem> {
-    let (access, headers) = (&site.access, request.headers());
+/// Marks a request whose caller has signed in, and so can sign out.
+#[derive(Clone)]
+pub(crate) struct HasSession;
+
+pub(crate) async fn caller(site: &Site, request: &mut Parts) -> Result<Arc<Caller>, Problem> {
+    let (access, headers) = (&site.access, &request.headers);
     // A proxy may use this header for a login of its own, so an unknown value does not hide
     // a valid cookie.
     let bearer = text(headers, header::AUTHORIZATION)
@@ -142,23 +168,31 @@ fn caller(site: &Site, request: &Request) -> Result<Arc<Caller>, Problem> {
         return Ok(node.clone());
     }
     check_origin(site, headers)?;
-    // Other applications on the same host set cookies too, and theirs need not be ASCII.
-    let cookies = headers.get_all(header::COOKIE).iter();
-    let cookies = cookies.flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
-    let cookies = cookies.filter_map(|cookie| str::from_utf8(cookie).ok());
-    let mut own = cookies.filter_map(|it| it.trim().strip_prefix(&site.cookie)?.strip_prefix('='));
-    let shown = || {
-        access
-            .certificates
-            .get(&request.extensions().get::<Shown>()?.0?)
-    };
-    let node = match (own.find_map(|token| access.by_token(token)), bearer) {
-        (None, Some(_)) => return Err(unknown("this gateway does not know the token")),
-        (node, _) => node.or_else(shown),
-    };
-    node.cloned().ok_or_else(|| {
-        unknown("the request has no token or TLS certificate that this gateway knows")
-    })
+    let mut problem = unknown(ANONYMOUS);
+    for cookie in site.sessions.cookies(headers) {
+        let found = match cookie.strip_prefix(OF_PERSON).zip(access.people.as_ref()) {
+            Some((session, people)) => people.in_session(session).await,
+            // A program may send its token as the cookie.
+            None => (site.sessions.find(cookie, SystemTime::now()))
+                .or_else(|| access.by_token(cookie).cloned())
+                .ok_or_else(|| unknown("the session has ended: sign in again")),
+        };
+        match found {
+            Ok(caller) => {
+                request.extensions.insert(HasSession);
+                return Ok(caller);
+            }
+            Err(why) => problem = why,
+        }
+    }
+    if bearer.is_some() && problem.status == StatusCode::UNAUTHORIZED {
+        return Err(unknown("this gateway does not know the token"));
+    }
+    let shown = request
+        .extensions
+        .get::<Shown>()
+        .and_then(|it| access.certificates.get(&it.0?));
+    shown.cloned().ok_or(problem)
 }
 
 /// The account that a request's path has named, and that whole path.
@@ -193,10 +227,12 @@ pub(crate) async fn find_account(mut request: Request, next: Next) -> Response {
 /// Gives a request its caller and the node of its account, or refuses it.
 pub(crate) async fn admit(
     State(site): State<Arc<Site>>,
-    mut request: Request,
+    request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    let caller = caller(&site, &request)?;
+    let (mut parts, body) = request.into_parts();
+    let caller = caller(&site, &mut parts).await?;
+    let mut request = Request::from_parts(parts, body);
     let named = request.extensions().get::<Named>();
     let node = caller
         .nodes
@@ -221,56 +257,12 @@ pub(crate) async fn admit(
     Ok(response)
 }
 
-#[derive(Deserialize)]
-pub(crate) struct Entry {
-    token: String,
-}
-
-fn signed_in(site: &Site, token: &str) -> Response {
-    let secure = if site.is_tls { "; Secure" } else { "" };
-    // Without `Path`, the cookie covers the directory of `/enter`, with any prefix of a proxy.
-    let cookie = format!("{}={token}; HttpOnly; SameSite=Lax{secure}", site.cookie);
-    ([(header::SET_COOKIE, cookie)], Redirect::to("./")).into_response()
-}
-
-pub(crate) async fn enter_by_link(
-    State(site): State<Arc<Site>>,
-    Query(entry): Query<Entry>,
-    request: Request,
-) -> Result<Response, Problem> {
-    let link = site
-        .access
-        .link()
-        .take_if(|(link, _)| *link == hash(entry.token.as_bytes()));
-    match link {
-        Some((_, token)) => Ok(signed_in(&site, &token)),
-        None if caller(&site, &request).is_ok() => Ok(Redirect::to("./").into_response()),
-        None => Err(unknown(
-            "this link has been used already, or it is from an earlier start. If you did not use it, stop the command that printed it",
-        )),
-    }
-}
-
-pub(crate) async fn enter_by_token(
-    State(site): State<Arc<Site>>,
-    headers: HeaderMap,
-    Form(entry): Form<Entry>,
-) -> Result<Response, Problem> {
-    check_origin(&site, &headers)?;
-    let token = entry.token.trim();
-    site.access
-        .by_token(token)
-        .ok_or_else(|| unknown("this gateway does not know the token"))?;
-    Ok(signed_in(&site, token))
-}
-
 /// What all requests share.
 pub(crate) struct Site {
     pub(crate) access: Access,
     pub(crate) is_tls: bool,
     pub(crate) jaeger_url: Option<String>,
-    /// The cookie's name. It contains the port, because browsers keep cookies per host only.
-    pub(crate) cookie: String,
+    pub(crate) sessions: Sessions,
 }
 
 impl Site {

@@ -27,7 +27,7 @@ use crate::error::Problem;
 use crate::node::Node;
 
 /// HTTP method, path, and the node's method.
-pub(crate) const ROUTES: [(&str, &str, &str); 23] = [
+pub(crate) const ROUTES: [(&str, &str, &str); 24] = [
     ("get", "/v1/ballots", "VoteService/List"),
     ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
     ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
@@ -63,6 +63,11 @@ pub(crate) const ROUTES: [(&str, &str, &str); 23] = [
         "post",
         "/v1/requests/approvals",
         "RequestService/ApproveUnlessDeclined",
+    ),
+    (
+        "post",
+        "/v1/requests/cancellations",
+        "RequestService/CancelRequests",
     ),
     ("get", "/v1/payments", "RequestService/ListPayments"),
     ("get", "/v1/payments/{tx_id}", "RequestService/GetPayment"),

@@ -45,6 +45,12 @@ impl Problem {
             ("SECOND_CHOICE", _) => {
                 "a vote cannot be changed. If the ballot fails or is aborted, its `advice` says how to repeat the payment"
             }
+            ("BAD_INVITATION" | "BAD_PASSKEY", _) => {
+                "if you have registered a passkey, sign in with it. Otherwise ask your operator for a new invitation"
+            }
+            ("STALE_CHALLENGE" | "PASSKEY_REQUIRED", _) => {
+                "open the request again to see whether your approval counts, and approve it if it does not"
+            }
             ("BANNED", _) => "the operators of t trustees can lift the ban",
             ("NOT_A_MEMBER", _) => "/v1/rules says who the trustees are",
             ("NODE_UNREACHABLE", _) => {
@@ -110,6 +116,7 @@ impl From<Status> for Problem {
         };
         let code = match status.code() {
             Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
+            Code::Unauthenticated if info.reason == "SESSION_ENDED" => StatusCode::UNAUTHORIZED,
             Code::Unauthenticated | Code::PermissionDenied => StatusCode::FORBIDDEN,
             Code::NotFound => StatusCode::NOT_FOUND,
             Code::AlreadyExists | Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,

@@ -1,8 +1,8 @@
 //! The HTTP gateway serves a node's API as JSON, and serves pages for people.
 //!
 //! The gateway calls the node as any other client does, with a TLS certificate that stands for
-//! the caller, so the node enforces roles and limits. [`Gateway`] accepts connections, [`Access`]
-//! says who may call, and a [`Caller`] has the nodes that it calls. The module `api` serves `/v1`, and
+//! the caller, or with a person's session, so the node enforces roles and limits.
+//! [`Gateway`] accepts connections, [`Access`] says who may call, and a [`Caller`] has the nodes that it calls. The module `api` serves `/v1`, and
 //! `pages` serves everything else.
 
 mod access;
@@ -11,6 +11,7 @@ mod error;
 mod node;
 mod pages;
 mod server;
+mod sessions;
 
 pub use access::{Access, LEAST_TOKEN_LEN, new_token};
 pub use node::{Caller, DEADLINE};

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use prost::Message;
 use quorate_client::{Client, Error};
+use quorate_protocol::wire::GetCallerResponse;
 use quorate_review::Session;
 use tokio::sync::{OnceCell, Semaphore};
 
@@ -50,10 +51,20 @@ impl Caller {
     /// `name` is for the log output. `is_operator` only says what pages offer, because the node
     /// decides by the clients' certificate.
     pub fn new(name: String, accounts: Vec<(String, Client)>, is_operator: bool) -> Arc<Self> {
+        Self::with(name, &accounts, is_operator, None)
+    }
+
+    fn with(
+        name: String,
+        accounts: &[(String, Client)],
+        is_operator: bool,
+        person: Option<&GetCallerResponse>,
+    ) -> Arc<Self> {
         let node = |(account, client): &(String, Client)| {
             Arc::new(Node {
                 account: account.clone(),
                 is_operator,
+                person: person.cloned(),
                 client: client.clone(),
                 others: accounts
                     .iter()
@@ -70,6 +81,42 @@ impl Caller {
         })
     }
 
+    /// The caller that acts as the person of a session, through this caller's TLS certificate.
+    pub(crate) async fn in_session(&self, session: &str) -> Result<Arc<Self>, Problem> {
+        let ask = |client: &Client| {
+            let client = client.in_session(session);
+            async move { client.get_caller(Default::default()).await }
+        };
+        let person = self.ask_any(ask).await?;
+        let accounts = Vec::from_iter(
+            self.nodes
+                .iter()
+                .map(|it| (it.account.clone(), it.client.in_session(session))),
+        );
+        Ok(Self::with(
+            person.name.clone(),
+            &accounts,
+            false,
+            Some(&person),
+        ))
+    }
+
+    /// Asks the first node that answers. The nodes of all accounts know the same people.
+    pub(crate) async fn ask_any<A, F: Future<Output = Result<A, Error>>>(
+        &self,
+        ask: impl Fn(&Client) -> F,
+    ) -> Result<A, Problem> {
+        let mut last = Problem::internal("the caller has no account");
+        for node in &self.nodes {
+            let call = Box::pin(ask(&node.client));
+            match within(PATIENCE, async { Ok(call.await?) }).await {
+                Err(problem) if problem.status.is_server_error() => last = problem,
+                answer => return answer,
+            }
+        }
+        Err(last)
+    }
+
     /// The names of the accounts, if there are several.
     pub(crate) fn accounts(&self) -> Vec<String> {
         let several = self.nodes.iter().filter(|_| self.nodes.len() > 1);
@@ -81,6 +128,8 @@ impl Caller {
 pub(crate) struct Node {
     pub(crate) account: String,
     pub(crate) is_operator: bool,
+    /// The person who has signed in with a passkey, if the client has a session.
+    pub(crate) person: Option<GetCallerResponse>,
     pub(crate) client: Client,
     others: Vec<(String, Client)>,
     pub(crate) streams: Arc<Semaphore>,

@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
-use axum::extract::{DefaultBodyLimit, Request};
+use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::get;
 use axum::{Extension, Router};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -30,6 +29,7 @@ use tower::Layer as _;
 use self::stall::Impatient;
 use crate::access::{self, Access, Named, Shown, Site};
 use crate::error::Problem;
+use crate::sessions::Sessions;
 use crate::{api, pages};
 
 /// The most connections at once; more wait.
@@ -46,11 +46,13 @@ const MAX_BODY_LEN: usize = 64 * 1024;
 
 /// The paths that take long lists or a spreadsheet. Their bodies are read only after the caller
 /// is authenticated, so that strangers cannot fill the gateway's memory.
-const BULK_PATHS: [&str; 8] = [
+const BULK_PATHS: [&str; 10] = [
     "/v1/requests",
     "/v1/requests/review",
     "/v1/requests/answers",
     "/v1/requests/approvals",
+    "/v1/requests/cancellations",
+    "/challenge",
     "/review",
     "/confirm",
     "/upload",
@@ -129,9 +131,9 @@ impl Gateway {
             access: self.access,
             is_tls: self.tls.is_some(),
             jaeger_url: self.jaeger_url,
-            cookie: format!(
-                "quorate-{}",
-                listener.local_addr().map_or(0, |addr| addr.port())
+            sessions: Sessions::new(
+                listener.local_addr().map_or(0, |addr| addr.port()),
+                self.tls.is_some(),
             ),
         });
         let router = api::routes()
@@ -147,11 +149,8 @@ impl Gateway {
             .layer(from_fn(bulk))
             .layer(from_fn_with_state(site.clone(), access::admit))
             .merge(pages::assets())
-            .route(
-                "/enter",
-                get(access::enter_by_link).post(access::enter_by_token),
-            )
-            .layer(from_fn(frame))
+            .merge(pages::sign_in::routes())
+            .layer(from_fn_with_state(site.clone(), frame))
             .with_state(site);
         let router = Router::new()
             .fallback_service(router)
@@ -236,15 +235,12 @@ async fn bulk(request: Request, next: Next) -> Response {
 }
 
 /// Reads a request whole, and gives every error one shape: JSON under `/v1`, else a page.
-async fn frame(request: Request, next: Next) -> Response {
+async fn frame(State(site): State<Arc<Site>>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let is_api = path.starts_with("/v1/");
     let is_safe = request.method().is_safe();
-    let whole_path = request
-        .extensions()
-        .get::<Named>()
-        .map_or(&*path, |it| it.uri.path())
-        .to_owned();
+    let named = request.extensions().get::<Named>();
+    let whole_uri = named.map_or(request.uri(), |it| &it.uri).clone();
     let mut response = match BULK_PATHS.contains(&path.as_str()) {
         true => next.run(request).await,
         false => whole(request, next, MAX_BODY_LEN, SLOWEST).await,
@@ -266,7 +262,7 @@ async fn frame(request: Request, next: Next) -> Response {
         .into_response();
     }
     if !is_api && let Some(problem) = response.extensions().get::<Problem>() {
-        response = pages::problem(problem, is_safe, &whole_path);
+        response = pages::problem(&site, problem, is_safe, &whole_uri);
     }
     for (name, value) in HEADERS {
         response

@@ -15,3 +15,6 @@ pub const BARE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "
 
 /// The metadata key under which a call names the cluster that it expects, in hexadecimal.
 pub const CLUSTER_HEADER: &str = "quorate-cluster-id";
+
+/// The metadata key under which a call names the session of the person for whom it is made.
+pub const SESSION_HEADER: &str = "quorate-session";

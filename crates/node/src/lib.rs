@@ -15,6 +15,7 @@
 pub mod config;
 pub mod offline;
 pub mod peers;
+mod people;
 pub mod policy;
 pub mod record;
 pub mod run;
@@ -33,5 +34,6 @@ pub use shared::book::payees_in;
 pub use shared::faults::{Fate, Faults, Freezer, OnEffect};
 pub use shared::keys::Keys;
 pub use shared::network::{Hurt, Network};
+pub use shared::pages::PagesUrl;
 pub use watch::health::{Cause, HealthLimits, Readiness};
 pub use watch::metrics::Counts;

@@ -112,7 +112,7 @@ async fn bad_requests_are_typed_errors_and_change_nothing() {
             refused(result, Code::InvalidArgument, "MALFORMED_REQUEST");
         }
         // Calls with up to 1,000 items may have 2 MiB.
-        let kib = if method.contains("RequestService") {
+        let kib = if method.contains("RequestService") || method.contains("PeopleService") {
             2_100
         } else {
             300

@@ -25,6 +25,7 @@ mod notify;
 mod operator;
 mod payments;
 mod pbft;
+mod people;
 mod policy;
 mod postgres;
 mod reconcile;

@@ -10,6 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_crypto::{file, pem};
 use quorate_engine::PROTOCOL_VERSION;
+use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
 use quorate_grpc::v1::request_service_client::RequestServiceClient;
 use quorate_node::{NodeHandle, Parts, Readiness};
 use quorate_protocol::wire::{self, RequestAct};
@@ -78,6 +79,7 @@ impl Receiver {
             ("notify.secret_path".into(), path("secret")),
             ("notify.ca_path".into(), path("ca.crt")),
             ("notify.format".into(), format.into()),
+            ("node.pages_url".into(), "https://Pay.example.org/q".into()),
         ];
         let node = cluster.start_with(0, change).await;
         cluster.settings.clear();
@@ -148,6 +150,19 @@ type Requests = RequestServiceClient<Channel>;
 
 pub(crate) fn requests(cluster: &Cluster, i: usize, name: &str) -> Requests {
     Requests::new(cluster.channel(i, &cluster.person(i, name)))
+}
+
+/// Issues a TLS certificate for one of the first trustee's people.
+pub(crate) fn issue(cluster: &Cluster, role: &str, name: &str) {
+    let issued = pki::issue(&Issue {
+        trustee_dir: cluster.home(0),
+        node_id: cluster.ids[0].clone(),
+        role: role.parse().unwrap(),
+        name: name.into(),
+        out_dir: cluster.home(0),
+        validity: Validity::leaf(),
+    });
+    issued.unwrap();
 }
 
 fn not_now(status: &Status) -> bool {
@@ -231,6 +246,10 @@ async fn a_webhook_hears_of_every_later_request_despite_failures_and_restarts() 
     assert_eq!(failed.events(), ["request.created first OPEN"]);
     let event = &failed.body["data"]["events"][0];
     assert_eq!(event["memo"], "March");
+    assert_eq!(
+        event["url"],
+        "https://pay.example.org/q/payment?tx_id=first"
+    );
     assert_eq!(event["digest"], hex::encode(&name.digest));
     assert!(
         event["description"].as_str().unwrap().contains("42"),
@@ -346,6 +365,11 @@ async fn slack_gets_a_summary_without_markup_and_hears_when_a_vote_is_due() {
         assert_eq!(text["type"], "plain_text");
         let memo = "\nMemo (not verified): &lt;!channel&gt; R&amp;D";
         assert!(text["text"].as_str().unwrap().ends_with(memo), "{text}");
+        let link = post.body["blocks"][2]["text"]["text"].as_str().unwrap();
+        assert!(
+            link.starts_with("<https://pay.example.org/q/payment?tx_id=inv-"),
+            "{link}"
+        );
         post.answer("200 OK").await;
     }
     assert!(told == ids.len() && messages < 10, "{told} in {messages}");
@@ -358,6 +382,54 @@ async fn slack_gets_a_summary_without_markup_and_hears_when_a_vote_is_due() {
         due.body["text"],
         "Requests in test at node1: 1 waiting for your vote"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slack_hears_of_a_decline_a_colleagues_approval_a_limit_and_a_pause() {
+    let (mut cluster, receiver) = (Cluster::new(1, 1).without_pbft(), Receiver::start().await);
+    let path = cluster.home(0).join("policy.toml");
+    let policy = "limit = [{ name = 'few', amount = 50, window = '1d' }]
+        rule = [{ name = 'two', kind = 'number', result = 'hold', approvers = ['ann', 'ben'] }]";
+    std::fs::write(&path, policy).unwrap();
+    let node = receiver
+        .node(&mut cluster, "slack", |parts| parts.policy.path = path)
+        .await;
+    takes_requests(&[&node]).await;
+    for name in ["ann", "ben"] {
+        issue(&cluster, "approver", name);
+    }
+    let hears = async |words: &str| loop {
+        let mut post = receiver.next().await;
+        post.answer("200 OK").await;
+        if post.body.to_string().contains(words) {
+            break;
+        }
+    };
+    let at = |name| requests(&cluster, 0, name);
+    let name = create(at("client"), &["first"], "").await.unwrap();
+    let decline = wire::AnswerRequestsRequest {
+        act: RequestAct::Decline.into(),
+        requests: vec![name.clone()],
+        reason: "<!here> too much".into(),
+    };
+    at("ben").answer_requests(decline).await.unwrap();
+    hears("node1 has declined: &lt;!here&gt; too much").await;
+    approve(at("ann"), &name).await.unwrap();
+    hears("Approved by ann, but").await;
+    approve(at("ben"), &name).await.unwrap();
+    let name = create(at("client"), &["second"], "").await.unwrap();
+    for person in ["ann", "ben"] {
+        approve(at(person), &name).await.unwrap();
+    }
+    hears("second is waiting for a limit").await;
+    let mut policy = PolicyServiceClient::new(cluster.channel(0, &cluster.person(0, "ann")));
+    policy
+        .pause(wire::PauseRequest {
+            reason: "A laptop is gone".into(),
+        })
+        .await
+        .unwrap();
+    hears("ann has paused node1. A laptop is gone").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -382,15 +454,7 @@ async fn readers_requesters_and_approvers_may_do_only_what_their_role_says() {
     let denied = |result| refused::<()>(result, Code::PermissionDenied, "WRONG_ROLE");
     let at = |role| requests(&cluster, 0, role);
     for role in ["reader", "requester", "approver"] {
-        let issued = pki::issue(&Issue {
-            trustee_dir: cluster.home(0),
-            node_id: cluster.ids[0].clone(),
-            role: role.parse().unwrap(),
-            name: role.into(),
-            out_dir: cluster.home(0),
-            validity: Validity::leaf(),
-        });
-        issued.unwrap();
+        issue(&cluster, role, role);
         let inbox = wire::ListPaymentsRequest {
             scope: wire::PaymentScope::Inbox.into(),
             ..Default::default()

@@ -141,6 +141,24 @@ pub enum RequestError {
          node that supports it: `quorate info` says which trustees have not"
     )]
     NoBatches,
+    /// The cluster does not use protocol 9 yet.
+    #[error(
+        "cancelling needs protocol version 9, which starts when every trustee has started a node \
+         that supports it. Until then, ask the trustees to decline the request"
+    )]
+    NoCancellations,
+    /// Another member has made the request.
+    #[error("only {0} can cancel this request, because it has made it. You can decline it")]
+    NotOwn(NodeId),
+    /// The request has been released, so nodes may have voted for it.
+    #[error(
+        "{0} has had enough approvals, so it can no longer be cancelled and may be paid: see \
+         `quorate status {0}`"
+    )]
+    Released(TxId),
+    /// This very request was cancelled.
+    #[error("this request for {0} was cancelled: request it anew")]
+    Cancelled(TxId),
     /// The claimed functions are too long, or are not plain text.
     #[error(
         "the functions of a request may have {MAX_FUNCTIONS_LEN} printable ASCII characters in \
@@ -189,7 +207,10 @@ impl RequestError {
     /// A stable, upper-case reason for machines.
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::NotUpgraded | Self::NoBatches => "UPGRADE_PENDING",
+            Self::NotUpgraded | Self::NoBatches | Self::NoCancellations => "UPGRADE_PENDING",
+            Self::NotOwn(_) => "NOT_OWN_REQUEST",
+            Self::Released(_) => "TOO_LATE",
+            Self::Cancelled(_) => "CANCELLED",
             Self::Functions => "BAD_FUNCTION",
             Self::Value(_) => "NO_PAYLOAD",
             Self::TooLarge => "CALL_TOO_LARGE",

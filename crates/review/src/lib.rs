@@ -16,7 +16,7 @@ pub use notices::{Group, Notice, groups, warnings_of};
 pub use plan::{Entry, Plan, Source};
 pub use rules::{rules_warnings, start_warning};
 pub use session::{
-    Answered, Interrupted, Pick, Session, Skipped, exact, is_open, is_paid, is_unconfirmed,
+    Answered, CHUNK, Interrupted, Pick, Session, Skipped, exact, is_open, is_paid, is_unconfirmed,
     transaction_hash,
 };
 

@@ -4,14 +4,15 @@ use quorate_client::{Client, Error};
 use quorate_invoice::warning::item_error;
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{
-    AnswerRequestsRequest, AnswerResult, ApproveUnlessDeclinedRequest, AttachedValue,
-    CreateRequestsRequest, CreateRequestsResponse, ItemError, Payment, RequestAct, RequestItem,
-    RequestName, ReviewRequest, ReviewResponse, Submission,
+    AnswerRequestsRequest, AnswerResult, ApproveUnlessDeclinedRequest, ApproveWithPasskeyRequest,
+    AttachedValue, CancelRequestsRequest, CreateChallengeRequest, CreateChallengeResponse,
+    CreateRequestsRequest, CreateRequestsResponse, ItemError, PasskeyAssertion, Payment,
+    RequestAct, RequestItem, RequestName, ReviewRequest, ReviewResponse, Submission,
 };
 use tonic::{Code, Status};
 
-/// The most items that the node takes in one call.
-const CHUNK: usize = 1_000;
+/// The most items that the node takes in one call, and so the most that one use of a passkey approves.
+pub const CHUNK: usize = 1_000;
 
 /// Whether the payment has a request that still takes answers.
 pub fn is_open(payment: &Payment) -> bool {
@@ -100,6 +101,32 @@ pub struct Answered {
     pub skipped: Vec<Skipped>,
 }
 
+impl Answered {
+    fn add(&mut self, act: RequestAct, picks: &[Pick], results: Vec<AnswerResult>) {
+        for (pick, result) in picks.iter().zip(results) {
+            let tx_id = pick.name.tx_id.clone();
+            match result.error {
+                None if !result.held.is_empty() => self.held.push((tx_id, result.held)),
+                None => self.recorded.extend(result.payment),
+                // The others were faster, and the outcome is the one that this trustee wants.
+                Some(_)
+                    if act == RequestAct::Approve
+                        && result.payment.as_ref().is_some_and(is_paid) =>
+                {
+                    self.paid += 1;
+                    self.unconfirmed +=
+                        usize::from(result.payment.as_ref().is_some_and(is_unconfirmed));
+                }
+                Some(error) => self.skipped.push(Skipped {
+                    tx_id,
+                    row: None,
+                    error,
+                }),
+            }
+        }
+    }
+}
+
 /// A call has failed. Repeating the whole list is safe.
 pub struct Interrupted {
     /// How many items were recorded before that call.
@@ -174,7 +201,7 @@ impl Session<'_> {
         Ok(all)
     }
 
-    /// Approves, declines or withdraws.
+    /// Approves, declines, withdraws or cancels.
     pub async fn answer(
         self,
         act: RequestAct,
@@ -198,28 +225,32 @@ impl Session<'_> {
                 self.send(request, is_guarded(&chunk[0])).await,
             );
             let results = results.map_err(|error| Interrupted { done, error })?;
-            for (pick, result) in chunk.iter().zip(results) {
-                let tx_id = pick.name.tx_id.clone();
-                match result.error {
-                    None if !result.held.is_empty() => all.held.push((tx_id, result.held)),
-                    None => all.recorded.extend(result.payment),
-                    // The others were faster, and the outcome is the one that this trustee wants.
-                    Some(_)
-                        if act == RequestAct::Approve
-                            && result.payment.as_ref().is_some_and(is_paid) =>
-                    {
-                        all.paid += 1;
-                        all.unconfirmed +=
-                            usize::from(result.payment.as_ref().is_some_and(is_unconfirmed));
-                    }
-                    Some(error) => all.skipped.push(Skipped {
-                        tx_id,
-                        row: None,
-                        error,
-                    }),
-                }
-            }
+            all.add(act, chunk, results);
         }
+        Ok(all)
+    }
+
+    /// Asks what a passkey must sign in order to approve these requests.
+    pub async fn challenge(self, picks: &[Pick]) -> Result<CreateChallengeResponse, Error> {
+        let overruled = picks.iter().filter(|it| it.overrules);
+        let request = CreateChallengeRequest {
+            requests: picks.iter().map(|it| it.name.clone()).collect(),
+            overruled: overruled.map(|it| it.name.tx_id.clone()).collect(),
+        };
+        self.client.create_challenge(request).await
+    }
+
+    /// Approves with a passkey's assertion over the challenge for these same requests.
+    pub async fn approve_signed(
+        self,
+        picks: &[Pick],
+        assertion: PasskeyAssertion,
+    ) -> Result<Answered, Error> {
+        let (assertion, mut all) = (Some(assertion), Answered::default());
+        let answer = self
+            .client
+            .approve_with_passkey(ApproveWithPasskeyRequest { assertion });
+        all.add(RequestAct::Approve, picks, answer.await?.results);
         Ok(all)
     }
 
@@ -228,6 +259,14 @@ impl Session<'_> {
         request: AnswerRequestsRequest,
         is_guarded: bool,
     ) -> Result<Vec<AnswerResult>, Error> {
+        if request.act() == RequestAct::Cancel {
+            let requests = request.requests;
+            return Ok(self
+                .client
+                .cancel_requests(CancelRequestsRequest { requests })
+                .await?
+                .results);
+        }
         if is_guarded {
             let requests = request.requests.clone();
             match self

@@ -3,7 +3,7 @@
 use quorate_protocol::wire::{CallReview, ListPaymentsResponse, Payment};
 
 /// The headings of the export.
-pub const EXPORT_COLUMNS: [&str; 12] = [
+pub const EXPORT_COLUMNS: [&str; 13] = [
     "id",
     "payee",
     "payee_name",
@@ -16,6 +16,7 @@ pub const EXPORT_COLUMNS: [&str; 12] = [
     "block_number",
     "block_time",
     "description",
+    "people",
 ];
 
 /// The first line of the export. It starts with a byte-order mark, without which Excel does not
@@ -73,12 +74,12 @@ pub fn export_row(payment: &Payment, account: Option<&str>) -> Vec<u8> {
 }
 
 /// The cells of one payment, in the order of [`EXPORT_COLUMNS`].
-pub fn export_cells(payment: &Payment) -> [String; 12] {
+pub fn export_cells(payment: &Payment) -> [String; 13] {
     let block_number = match payment.block_number {
         0 => String::new(),
         number => number.to_string(),
     };
-    let cells: [&str; 12] = [
+    let cells: [&str; 13] = [
         &payment.tx_id,
         &payment.payee,
         &payment.payee_name,
@@ -91,6 +92,7 @@ pub fn export_cells(payment: &Payment) -> [String; 12] {
         &block_number,
         &utc(payment.block_time_ms).unwrap_or_default(),
         &payment.description,
+        &payment.approved_by_people.join(" "),
     ];
     cells.map(str::to_owned)
 }

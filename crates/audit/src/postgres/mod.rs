@@ -24,8 +24,8 @@ use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
-    AccusationRow, BanRow, DecisionRow, Filter, PolicyResult, ReputationRow, SubmissionCounts,
-    SubmissionRow, SubmissionState, ViolationRow, VoteRequest, VoteRow,
+    AccusationRow, BanRow, DecisionRow, Filter, PasskeyApproval, PolicyResult, ReputationRow,
+    SubmissionCounts, SubmissionRow, SubmissionState, ViolationRow, VoteRequest, VoteRow,
 };
 use crate::seal::Head;
 use crate::sql::select::{self, Query, oldest_first};
@@ -143,7 +143,12 @@ impl PostgresAudit {
         link.run_within(link::LIMIT, async |client: &mut Client| {
             let all = client.transaction().await.map_err(away)?;
             let version = schema::migrate(&all).await?;
-            for table in ["chain_transactions", "vote_requests", "policy_results"] {
+            for table in [
+                "chain_transactions",
+                "vote_requests",
+                "policy_results",
+                "passkey_approvals",
+            ] {
                 schema::need_unversioned(&all, table).await?;
             }
             schema::grant_again(&all).await?;
@@ -259,6 +264,12 @@ impl AuditStore for PostgresAudit {
     async fn record_vote_requests(&self, rows: &[VoteRequest]) -> Result<(), AuditError> {
         let table = "vote_requests";
         self.run(async |client| write::record(client, table, writes::vote_requests(rows)).await)
+            .await
+    }
+
+    async fn record_passkey_approvals(&self, rows: &[PasskeyApproval]) -> Result<(), AuditError> {
+        let table = "passkey_approvals";
+        self.run(async |client| write::record(client, table, writes::passkey_approvals(rows)).await)
             .await
     }
 

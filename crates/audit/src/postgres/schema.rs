@@ -49,6 +49,7 @@ const GRANTS: &[(&str, &str)] = &[
     ("chain_transactions", "SELECT, INSERT, UPDATE"),
     ("vote_requests", "SELECT, INSERT"),
     ("policy_results", "SELECT, INSERT"),
+    ("passkey_approvals", "SELECT, INSERT"),
 ];
 
 /// Brings the tables to the newest version, all or nothing, and gives that version.

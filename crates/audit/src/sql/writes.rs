@@ -12,7 +12,7 @@ use crate::batch::Marked;
 use crate::fork::{Divergence, LostFork};
 use crate::page::Page;
 use crate::quarantine::Quarantined;
-use crate::rows::{PolicyResult, SubmissionState, VoteRequest};
+use crate::rows::{PasskeyApproval, PolicyResult, SubmissionState, VoteRequest};
 use crate::seal::Head;
 
 // The PostgreSQL type of the array that carries a column's values.
@@ -316,6 +316,24 @@ pub(crate) fn vote_requests(rows: &[VoteRequest]) -> Statement<'_> {
         .with("choice", TEXT, |it| it.choice.as_str())
         .with("requested_ms", INT, |it| it.requested_ms.cast_signed())
         .insert("vote_requests", "ON CONFLICT DO NOTHING")
+}
+
+/// Records the assertions of passkeys.
+pub(crate) fn passkey_approvals(rows: &[PasskeyApproval]) -> Statement<'_> {
+    Rows::of(rows)
+        .with("node_id", TEXT, |it| it.node_id.as_str())
+        .with("person", TEXT, |it| it.person.as_str())
+        .with("challenge", TEXT, |it| {
+            it.assertion.challenge.as_ref().map_or("", |it| &*it.text)
+        })
+        .with("client_data", BYTES, |it| &it.assertion.client_data[..])
+        .with("authenticator_data", BYTES, |it| {
+            &it.assertion.authenticator_data[..]
+        })
+        .with("signature", BYTES, |it| &it.assertion.signature[..])
+        .with("public_key", BYTES, |it| &it.public_key[..])
+        .with("approved_ms", INT, |it| it.approved_ms.cast_signed())
+        .insert("passkey_approvals", "ON CONFLICT DO NOTHING")
 }
 
 /// Records the results of a trustee's policy.

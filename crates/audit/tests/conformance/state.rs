@@ -82,6 +82,32 @@ async fn transactions_are_recorded_once(place: &dyn AuditFixture) {
                WHERE rule = 'it''s' AND client = 'ann' AND mode = 'report'";
     place.sql(sum).await.unwrap();
 
+    let approval = |approved_ms| crate::rows::PasskeyApproval {
+        node_id: requests[0].node_id.clone(),
+        person: "ann".into(),
+        assertion: quorate_protocol::wire::PasskeyAssertion {
+            challenge: Some(quorate_protocol::wire::PasskeyChallenge {
+                text: "it's".into(),
+                seal: Vec::new(),
+            }),
+            signature: (0..32_u8)
+                .flat_map(|n| *blake3::hash(&[n]).as_bytes())
+                .collect(),
+            ..Default::default()
+        },
+        public_key: vec![0; 3],
+        approved_ms,
+    };
+    for at_ms in [9, 10] {
+        store
+            .record_passkey_approvals(&[approval(at_ms)])
+            .await
+            .unwrap();
+    }
+    let sum = "INSERT INTO one SELECT sum(approved_ms) FROM passkey_approvals
+               WHERE challenge = 'it''s' AND length(signature) = 1024 AND length(public_key) = 3";
+    place.sql(sum).await.unwrap();
+
     // An older version has not made the table. Only a role that owns the others can add it.
     place.sql("DROP TABLE chain_transactions").await.unwrap();
     let store = place.open(rules).await.unwrap();

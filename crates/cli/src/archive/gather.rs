@@ -255,6 +255,8 @@ impl Search {
                 self.directory(&path, true);
             } else if ["audit.db", "claims.db"].contains(&name) {
                 self.leave_out(path, "the node rebuilds it from the replicated log");
+            } else if name == "people.db" {
+                self.leave_out(path, "an old copy would bring removed people back, so invite the people again after a restore");
             } else if extension == "db" {
                 self.leave_out(path, "it is a store, which needs a backup of its own");
             } else if !facts.is_file() || facts.len() > MOST_BYTES {

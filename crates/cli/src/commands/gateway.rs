@@ -33,6 +33,9 @@ gateway.toml looks like this. Relative paths count from its directory.
   key_path = "gateway.key"
   clients_ca_path = "staff-ca.crt"   # only for callers with certificates
 
+  [people]                           # lets people sign in with passkeys: `quorate people`
+  context = "gateway"                # a reader's certificate is enough
+
   [callers.shop]
   token_path = "shop.token"          # openssl rand -hex 24; mode 0600
   context = "node1"                  # calls with this context's client certificate
@@ -61,7 +64,14 @@ struct Config {
     cert_path: PathBuf,
     key_path: PathBuf,
     clients_ca_path: Option<PathBuf>,
-    callers: BTreeMap<String, Caller>,
+    people: Option<People>,
+    callers: Option<BTreeMap<String, Caller>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct People {
+    context: String,
 }
 
 #[derive(Deserialize)]
@@ -79,7 +89,7 @@ impl Config {
         let (contexts, mut access) = (Contexts::load(&Contexts::path()?)?, Access::default());
         // Callers share channels, because a node accepts only a few connections per certificate.
         let mut channels = BTreeMap::new();
-        for (name, caller) in &self.callers {
+        for (name, caller) in self.callers.iter().flatten() {
             let mut target = Target {
                 name: caller.context.clone(),
                 context: contexts.named(&caller.context)?.clone(),
@@ -108,6 +118,17 @@ impl Config {
                 _ => Err("give either token_path or cert_path".into()),
             };
             allowed.map_err(|why| Failure::usage(format!("callers.{name}: {why}")))?;
+        }
+        match &self.people {
+            Some(People { context }) => {
+                let nodes = accounts(contexts.named(context)?)?;
+                access.allow_people(quorate_gateway::Caller::new("people".into(), nodes, false));
+            }
+            None if self.callers.is_none() => {
+                return Err(Failure::usage("the configuration lets nobody in")
+                    .hint("add a section [people] or [callers.NAME]"));
+            }
+            None => {}
         }
         Ok(access)
     }
@@ -147,9 +168,13 @@ pub(crate) async fn run(args: GatewayArgs, out: Out) -> Outcome {
         "https://{}",
         listener.local_addr().map_err(Failure::failed)?
     );
-    let callers: Vec<_> = config.callers.into_keys().collect();
+    let callers: Vec<_> = config.callers.unwrap_or_default().into_keys().collect();
     out.json(&json!({ "url": url, "callers": callers }));
-    out.line(format!("serving {url} for {}", callers.join(", ")));
+    let people = config.people.map(|_| "people with passkeys".to_owned());
+    out.line(format!(
+        "serving {url} for {}",
+        Vec::from_iter(callers.into_iter().chain(people)).join(", ")
+    ));
     tokio::select! {
         never = gateway.serve(listener) => match never {},
         _ = told_to_stop => Ok(()),

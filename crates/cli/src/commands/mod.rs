@@ -26,6 +26,7 @@ pub(crate) mod man;
 pub(crate) mod monitor;
 pub(crate) mod pause;
 pub(crate) mod peers;
+pub(crate) mod people;
 pub(crate) mod policy;
 pub(crate) mod reconcile;
 pub(crate) mod reputation;

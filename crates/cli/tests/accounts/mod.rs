@@ -13,7 +13,7 @@ fn try_run(home: &Home, words: &str) -> Run {
 
 /// Everything that a command prints, which must end with this code.
 #[track_caller]
-fn says(home: &Home, code: i32, words: &str) -> String {
+pub(crate) fn says(home: &Home, code: i32, words: &str) -> String {
     let run = try_run(home, words).expect(code);
     run.stdout + &run.stderr
 }

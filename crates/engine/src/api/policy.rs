@@ -72,6 +72,8 @@ pub struct Caller {
     pub serial: Vec<u8>,
     /// Whether its approval must be refused if this trustee has declined the request.
     pub keeps_decline: bool,
+    /// The number of the passkey whose assertion the node has verified for this approval, or 0.
+    pub passkey: u64,
 }
 
 impl From<&str> for Caller {
@@ -106,7 +108,42 @@ pub struct Consents {
     pub(crate) each: Vec<Consent>,
 }
 
-/// The same for one request.
+impl Consents {
+    /// The digest of each request, and the names of the clients that approve it. A request is left
+    /// out if the absence of approvers says nothing, as after a pause.
+    pub fn approvers(&self) -> impl Iterator<Item = (&[u8], Vec<&str>)> {
+        let is_known =
+            |it: &&Consent| !it.approvers.is_empty() || it.vetoed || !it.revoked.is_empty();
+        let known = self.each.iter().filter(is_known);
+        known.map(|it| {
+            (
+                &*it.digest,
+                it.approvers.iter().map(|it| &*it.name).collect(),
+            )
+        })
+    }
+}
+
+/// What this trustee's own people have said about an open request, and who is still missing.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Staff {
+    /// The person who made the request through this node.
+    pub maker: Option<String>,
+    /// The clients that approve, oldest first.
+    pub approvers: Vec<String>,
+    /// The client whose decline is in force.
+    pub decliner: Option<String>,
+    /// How many more approvals the strictest hold needs.
+    pub needed: usize,
+    /// The named approvers of that hold whose approvals would count.
+    pub awaited: Vec<String>,
+    /// Whether that hold needs passkeys.
+    pub needs_passkeys: bool,
+    /// The clients whose approvals no longer count.
+    pub revoked: Vec<String>,
+}
+
+/// The part of [`Consents`] for one request.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Consent {
     #[prost(bytes = "vec", tag = "1")]
@@ -122,9 +159,13 @@ pub(crate) struct Consent {
     /// A client has declined or withdrawn, so only a person may approve again.
     #[prost(bool, tag = "5")]
     pub(crate) vetoed: bool,
-    /// The clients whose approvals were dropped, because their TLS certificates were revoked.
+    /// The clients whose approvals were dropped, because their TLS certificates were revoked or
+    /// their passkeys were removed.
     #[prost(string, repeated, tag = "6")]
     pub(crate) revoked: Vec<String>,
+    /// The client that has declined last, unless one has withdrawn since.
+    #[prost(string, optional, tag = "7")]
+    pub(crate) decliner: Option<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -139,6 +180,9 @@ pub(crate) struct Approver {
     /// [`Trust::authorities`] at the time of the approval. One of them has certified the client.
     #[prost(fixed64, repeated, tag = "4")]
     pub(crate) authorities: Vec<u64>,
+    /// See [`Caller::passkey`].
+    #[prost(fixed64, tag = "5")]
+    pub(crate) passkey: u64,
 }
 
 /// One result of the policy, for the audit record.

@@ -52,7 +52,7 @@ impl Consents {
         // The same value was requested anew, and earlier answers do not cover that.
         if std::mem::replace(&mut consent.expires_ms, expires_ms) != expires_ms {
             (consent.approvers, consent.vetoed) = (Vec::new(), false);
-            consent.revoked.clear();
+            (consent.revoked, consent.decliner) = (Vec::new(), None);
         }
         consent
     }
@@ -69,16 +69,20 @@ impl Consent {
     }
 
     /// Why a client's approval does not count towards a hold, if it does not.
-    fn excludes(&self, hold: &Hold, client: &str) -> Option<&'static str> {
-        let is_named = hold.approvers.is_empty() || hold.approvers.contains(client);
-        match self.maker.as_deref() == Some(client) {
-            true => Some("who made the request"),
-            false => (!is_named).then_some("who is not one of these approvers"),
+    pub(super) fn excludes(&self, hold: &Hold, client: &str) -> Option<&'static str> {
+        let has_passkey = |it: &Approver| it.name == client && it.passkey != 0;
+        if self.maker.as_deref() == Some(client) {
+            Some("who made the request")
+        } else if !hold.approvers.is_empty() && !hold.approvers.contains(client) {
+            Some("who is not one of these approvers")
+        } else {
+            (hold.needs_passkeys && !self.approvers.iter().any(has_passkey))
+                .then_some("who did not use a passkey")
         }
     }
 
     /// The clients that ask: those that approve, or else the one that made the request.
-    fn clients(&self) -> Vec<&str> {
+    pub(super) fn clients(&self) -> Vec<&str> {
         match self.approvers.is_empty() {
             true => self.maker.as_deref().into_iter().collect(),
             false => self.approvers.iter().map(|it| &*it.name).collect(),
@@ -179,8 +183,11 @@ impl Engine {
             return;
         };
         consents.each.retain(|it| {
+            let is_cancelled = |digest| self.state.is_cancelled(digest, it.expires_ms);
             requested.of_digest(&it.digest).is_some()
-                || it.expires_ms > self.state.time_ms() && !self.state.is_used(tx_id)
+                || it.expires_ms > self.state.time_ms()
+                    && !self.state.is_used(tx_id)
+                    && !it.digest[..].try_into().is_ok_and(is_cancelled)
         });
         let is_needed = !consents.each.is_empty() || !requested.all.is_empty();
         self.keep_consents(tx_id, is_needed.then_some(consents));
@@ -299,11 +306,7 @@ impl Engine {
     ) -> Result<(), Reject> {
         self.check_live()?;
         self.drop_revoked(&said.tx_id);
-        said.counter = if said.act == RequestAct::Request {
-            0
-        } else {
-            u64::MAX
-        };
+        said.counter = if said.is_answer() { u64::MAX } else { 0 };
         if !self.state.takes_request(&self.config.node_id, &said)? {
             return Ok(());
         }
@@ -319,6 +322,7 @@ impl Engine {
                 return Ok(());
             }
             RequestAct::Request if is_program(&client.name) => {}
+            RequestAct::Cancel => {}
             RequestAct::Request => drop(consent.maker.get_or_insert(client.name)),
             RequestAct::Approve if client.keeps_decline && self.has_declined(&said, consent) => {
                 let id = &said.tx_id;
@@ -337,7 +341,10 @@ impl Engine {
                     return Err(Reject::Held(why));
                 }
             }
-            _ => (consent.approvers, consent.vetoed) = (Vec::new(), true),
+            act => {
+                (consent.approvers, consent.vetoed) = (Vec::new(), true);
+                consent.decliner = (act == RequestAct::Decline).then_some(client.name);
+            }
         }
         self.say_request(now, said, consents)
     }
@@ -381,6 +388,7 @@ impl Engine {
         Caller {
             name: client,
             serial,
+            passkey,
             ..
         }: Caller,
     ) -> Result<Option<String>, Reject> {
@@ -389,6 +397,9 @@ impl Engine {
             .map_or(Ok(()), Err)?;
         let before = consent.clone();
         consent.revoked.retain(|it| *it != client);
+        // An approval with a passkey replaces one without, and so a delay starts only now.
+        let is_weaker = |it: &Approver| it.name == client && it.passkey == 0 && passkey != 0;
+        consent.approvers.retain(|it| !is_weaker(it));
         if !consent.approvers.iter().any(|it| it.name == client) {
             consent.approvers.reserve_exact(1);
             consent.approvers.push(Approver {
@@ -396,6 +407,7 @@ impl Engine {
                 time_ms: now.wall_ms,
                 serial,
                 authorities: self.gate.trust.authorities.clone(),
+                passkey,
             });
         }
         let asked = (&said.tx_id, &said.value);

@@ -33,6 +33,8 @@ pub(super) struct Gate {
     /// It is `None` if the trustee has only one account.
     pub(super) claimed: Option<Arc<dyn super::ClaimedIds>>,
     pub(super) trust: Trust,
+    /// The numbers of the active passkeys.
+    pub(super) passkeys: BTreeSet<u64>,
     pub(super) kept: PolicyRecords,
     /// The use of the limits. It is `None` until the payments have been counted.
     pub(super) counted: Option<Counted>,

@@ -51,6 +51,7 @@ pub mod replacements;
 mod reports;
 mod requests;
 mod revocation;
+mod staff;
 mod start;
 mod tickets;
 mod timers;
@@ -261,6 +262,7 @@ impl Engine {
             Event::Mandate(mandate) => self.set_mandate(now, mandate),
             Event::Funding(funding) => self.set_funding(now, funding),
             Event::Trust(trust) => self.set_trust(now, trust),
+            Event::Passkeys(active) => self.set_passkeys(now, active),
             Event::StreamUp {
                 stream,
                 peer,

@@ -140,7 +140,7 @@ impl Engine {
         self.check_live()?;
         let (own, tx_id) = (&self.config.node_id, said.tx_id.clone());
         let kept = self.approvals.approved.get(&tx_id).copied();
-        if said.act != RequestAct::Request {
+        if said.is_answer() {
             let counters = [
                 self.counter_in_log(&tx_id),
                 kept.map_or(0, |it| it.counter),
@@ -153,7 +153,7 @@ impl Engine {
         if !self.state.takes_request(own, &said)? {
             return Ok(());
         }
-        let requested = self.state.requested(&tx_id);
+        let requested = self.state.requested(&tx_id).filter(|_| said.is_answer());
         if let Some(request) = requested.and_then(|it| it.of_value(&said.value)) {
             let approval = Approval {
                 digest: request.digest,

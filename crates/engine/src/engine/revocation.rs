@@ -1,8 +1,10 @@
-//! Drops the approvals of clients whose TLS certificates have been revoked, with or without a
-//! policy. An expired certificate keeps its approvals, because nobody has lost control of it.
+//! Drops the approvals of clients whose TLS certificates have been revoked or whose passkeys have
+//! been removed, with or without a policy. An expired certificate keeps its approvals, because nobody
+//! has lost control of it.
+
+use std::collections::BTreeSet;
 
 use quorate_protocol::TxId;
-use quorate_protocol::request::Request;
 
 use super::Engine;
 use super::consent::is_program;
@@ -30,11 +32,16 @@ impl Trust {
 }
 
 impl Engine {
-    /// Sets the CAs and the revocations that the engine starts with.
+    /// Sets the CAs, the revocations and the active passkeys that the engine starts with.
     #[must_use]
-    pub fn trusting(mut self, trust: Trust) -> Self {
-        self.gate.trust = trust;
+    pub fn trusting(mut self, trust: Trust, passkeys: BTreeSet<u64>) -> Self {
+        (self.gate.trust, self.gate.passkeys) = (trust, passkeys);
         self
+    }
+
+    pub(super) fn set_passkeys(&mut self, now: Now, active: BTreeSet<u64>) {
+        self.gate.passkeys = active;
+        self.revisit_requests(now);
     }
 
     pub(super) fn set_trust(&mut self, now: Now, trust: Trust) {
@@ -44,15 +51,13 @@ impl Engine {
         }
     }
 
-    /// The clients whose approvals of a request no longer count.
-    pub fn revoked_approvers(&self, tx_id: &TxId, request: &Request) -> Vec<String> {
-        self.consent(tx_id, request).revoked
-    }
-
     /// Drops the revoked approvals for an id, unless its payment is decided. Returns whether there
     /// were any. The policy then judges the approvals that remain.
     pub(super) fn drop_revoked(&mut self, tx_id: &TxId) -> bool {
-        let is_revoked = |it: &Approver| self.gate.trust.rejects(it);
+        let is_revoked = |it: &Approver| {
+            self.gate.trust.rejects(it)
+                || it.passkey != 0 && !self.gate.passkeys.contains(&it.passkey)
+        };
         let kept = self.gate.kept.consents.get(tx_id);
         let kept = kept.filter(|it| it.each.iter().flat_map(|it| &it.approvers).any(is_revoked));
         let Some(mut consents) = kept.filter(|_| !self.state.is_used(tx_id)).cloned() else {

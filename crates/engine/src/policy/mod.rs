@@ -128,6 +128,8 @@ pub struct Hold {
     pub needed: usize,
     /// How long the node waits after the last needed approval.
     pub delay_ms: u64,
+    /// Whether an approval counts only if the node has verified a passkey's assertion for it.
+    pub needs_passkeys: bool,
 }
 
 /// The most that the cluster may pay in any window of time.
@@ -422,10 +424,13 @@ impl<'a> Ruling<'a> {
 impl Hold {
     fn words(&self) -> String {
         let names: Vec<_> = self.approvers.iter().map(String::as_str).collect();
-        let who = match names.is_empty() {
+        let mut who = match names.is_empty() {
             true => "an approval".to_owned(),
             false => format!("approval by {} of {}", self.needed, names.join(", ")),
         };
+        if self.needs_passkeys {
+            who += " with a passkey";
+        }
         match self.delay_ms {
             0 => who,
             ms => format!("{who}, and then for {}", duration(ms)),

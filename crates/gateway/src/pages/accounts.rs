@@ -9,8 +9,8 @@ use axum::response::{IntoResponse as _, Response};
 use futures_util::future::join_all;
 use maud::{Markup, html};
 
-use super::{View, document, payments, policy};
-use crate::access::Named;
+use super::{View, document, navigation, payments, policy};
+use crate::access::{HasSession, Named};
 use crate::node::{Caller, Node};
 
 /// The links to each account's pages.
@@ -56,6 +56,7 @@ async fn page(caller: &Caller, parts: &Parts, is_inbox: bool) -> Response {
             a href="./" aria-current=[is_inbox.then_some("page")] { "Inbox" }
             a href="./balances" aria-current=[(!is_inbox).then_some("page")] { "Balances" }
         }
+        (navigation::caller(&caller.name, parts.extensions.get::<HasSession>().is_some(), "./"))
     };
     let title = if is_inbox {
         "Needs your approval"

@@ -1,18 +1,58 @@
 //! Carries out what the review page has shown.
 
-use axum::Form;
+use std::sync::Arc;
+
 use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::{Extension, Form, Json};
 use maud::html;
-use quorate_protocol::wire::RequestAct;
+use quorate_protocol::wire::{GetPaymentRequest, RequestAct};
 use quorate_review::{Answered, Interrupted, Pick};
 
 use super::review::{Intent, picked};
 use super::words::{count, payment_url, table};
-use super::{View, field};
+use super::{View, answers, field, passkeys};
 use crate::api::Pairs;
 use crate::error::Problem;
+use crate::node::Node;
 
 const DAY_MS: u64 = 86_400_000;
+
+fn picks(form: &Pairs) -> Result<Vec<Pick>, Problem> {
+    let mut picks = Vec::new();
+    for (field, overrules) in [("pick", false), ("overrule", true)] {
+        picks.extend(
+            picked(form, field)?
+                .into_iter()
+                .map(|name| Pick { name, overrules }),
+        );
+    }
+    Ok(picks)
+}
+
+/// What a passkey must sign before the same form is submitted.
+pub(super) async fn challenge(
+    Extension(node): Extension<Arc<Node>>,
+    Form(form): Form<Pairs>,
+) -> Result<Json<serde_json::Value>, Problem> {
+    Ok(passkeys::offer(
+        node.session().challenge(&picks(&form)?).await?,
+    ))
+}
+
+/// Whether the policy has counted this person's approval of a request that it still holds.
+async fn is_counted(view: &View, tx_id: &str) -> bool {
+    let tx_id = tx_id.to_owned();
+    let found = view
+        .node
+        .client
+        .get_payment(GetPaymentRequest { tx_id })
+        .await;
+    found.is_ok_and(|it| {
+        it.payments
+            .iter()
+            .any(|it| answers::own(view, it) == RequestAct::Approve)
+    })
+}
 
 pub(super) async fn submit(view: View, Form(form): Form<Pairs>) -> Result<Response, Problem> {
     let intent = Intent::read(field(&form, "act"), field(&form, "days"))?;
@@ -44,17 +84,13 @@ pub(super) async fn submit(view: View, Form(form): Form<Pairs>) -> Result<Respon
             recorded: created.map_err(partly)?.payments,
             ..Answered::default()
         }
-    } else {
-        let mut picks = Vec::new();
-        for (field, overrules) in [("pick", false), ("overrule", true)] {
-            picks.extend(
-                picked(&form, field)?
-                    .into_iter()
-                    .map(|name| Pick { name, overrules }),
-            );
-        }
+    } else if intent.act == RequestAct::Approve && view.node.person.is_some() {
         session
-            .answer(intent.act, field(&form, "reason").trim(), &picks)
+            .approve_signed(&picks(&form)?, passkeys::assertion(&form)?)
+            .await?
+    } else {
+        session
+            .answer(intent.act, field(&form, "reason").trim(), &picks(&form)?)
             .await
             .map_err(partly)?
     };
@@ -64,6 +100,11 @@ pub(super) async fn submit(view: View, Form(form): Form<Pairs>) -> Result<Respon
         .map(|it| (it.tx_id, it.error.message))
         .collect();
     if let ([tx_id], [], [], 0) = (&*done, &*held, &*refused, paid) {
+        return Ok(Redirect::to(&payment_url(tx_id)).into_response());
+    }
+    if let ([], [(tx_id, _)], [], 0) = (&*done, &*held, &*refused, paid)
+        && is_counted(&view, tx_id).await
+    {
         return Ok(Redirect::to(&payment_url(tx_id)).into_response());
     }
     let reasons = |all: &[(String, String)]| {

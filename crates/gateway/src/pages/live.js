@@ -32,6 +32,8 @@ async function refresh() {
   const options = { headers: { "x-refresh": "1" }, signal: AbortSignal.timeout(15000) };
   const answer = await fetch(location.href, options);
   const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+  // The session has ended, so the page becomes the form for signing in.
+  if (answer.status === 401) return location.reload();
   if (document.getElementById("problem")) return answer.ok && location.reload();
   if (!answer.ok) throw new Error(page.getElementById("problem")?.textContent ?? answer.statusText);
   for (const part of document.querySelectorAll("[data-live]")) {

@@ -1,24 +1,29 @@
 //! The HTML pages, rendered on the server.
 //!
 //! `maud` escapes everything that goes into a page, and nothing is ever marked as raw HTML. The
-//! pages work without JavaScript. With it, each element that has `data-live` refreshes itself.
+//! pages work without JavaScript, except for passkeys. With it, each element that has `data-live`
+//! refreshes itself.
 //! All pages are in one directory and all links are relative, so that a reverse proxy can serve
 //! them under any path prefix.
 
 mod accounts;
 mod act;
+mod answers;
 mod balances;
 mod ballot;
 mod calls;
 mod confirm;
 mod health;
 mod list;
+mod navigation;
+mod passkeys;
 mod payment;
 mod payments;
 mod policy;
 mod request;
 mod review;
 mod rules;
+pub(crate) mod sign_in;
 mod statement;
 mod trustees;
 mod upload;
@@ -30,7 +35,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse as _, Response};
 use axum::routing::{get, post};
 use maud::{DOCTYPE, Markup, html};
@@ -40,29 +45,15 @@ use quorate_protocol::Settlement;
 use quorate_protocol::payment::PaymentFormat;
 use quorate_protocol::rules::chain_of;
 use quorate_protocol::wire::{
-    Ballot, GetPolicyRequest, GetPolicyResponse, GetRulesRequest, GetRulesResponse, InfoRequest,
-    InfoResponse, PayloadEncoding, Payment, RulesDocument, RulesSummary, StatusRequest,
-    StatusResponse,
+    Ballot, GetCallerRequest, GetCallerResponse, GetPolicyRequest, GetPolicyResponse,
+    GetRulesRequest, GetRulesResponse, InfoRequest, InfoResponse, PayloadEncoding, Payment,
+    RulesDocument, RulesSummary, StatusRequest, StatusResponse,
 };
 
-use crate::access::{Named, Site};
+use crate::access::{HasSession, Named, Site};
 use crate::api::Pairs;
 use crate::error::Problem;
 use crate::node::{Caller, Node};
-
-/// The link and the name of each entry in the navigation.
-const SECTIONS: [(&str, &str); 10] = [
-    ("./", "Inbox"),
-    ("./requests", "Requests"),
-    ("./history", "History"),
-    ("./new", "New request"),
-    ("./balances", "Balances"),
-    ("./policy", "Policy"),
-    ("./ballots", "Ballots"),
-    ("./trustees", "Trustees"),
-    ("./health", "Health"),
-    ("./vote", "Vote"),
-];
 
 /// A page whose data is at least this old says so.
 const OLD: Duration = Duration::from_secs(3);
@@ -79,6 +70,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route("/upload", post(upload::submit))
         .route("/calls", get(calls::form).post(calls::submit))
         .route("/review", post(review::ticked))
+        .route("/challenge", post(confirm::challenge))
         .route("/confirm", post(confirm::submit))
         .route("/balances", get(accounts::balances))
         .route("/statement", get(statement::page))
@@ -104,6 +96,10 @@ pub(crate) fn assets() -> Router<Arc<Site>> {
             "/controls.js",
             file("text/javascript", include_str!("controls.js")),
         )
+        .route(
+            "/passkeys.js",
+            file("text/javascript", include_str!("passkeys.js")),
+        )
         .route("/icon.svg", file("image/svg+xml", include_str!("icon.svg")))
 }
 
@@ -128,6 +124,9 @@ fn settlement_of(rules: &GetRulesResponse) -> Option<Arc<dyn Settlement>> {
 /// The data that every page needs, gathered while one page is rendered.
 struct View {
     node: Arc<Node>,
+    /// The caller's name and role. They are empty if the node is too old to say them.
+    me: GetCallerResponse,
+    has_session: bool,
     /// The names of the caller's accounts, if it has several.
     accounts: Vec<String>,
     /// The way from this page to the pages of all accounts, and to those of its own account.
@@ -171,6 +170,8 @@ impl View {
             .look("VoteService/GetRules", GetRulesRequest {}, fresh)
             .await?;
         let mut view = Self {
+            me: node.person.clone().unwrap_or_default(),
+            has_session: parts.extensions.get::<HasSession>().is_some(),
             node,
             accounts: parts
                 .extensions
@@ -197,7 +198,32 @@ impl View {
             Err(problem) if problem.status == StatusCode::NOT_IMPLEMENTED => {}
             policy => view.policy = policy?,
         }
+        if view.node.person.is_none() {
+            match view
+                .look("PeopleService/GetCaller", GetCallerRequest {})
+                .await
+            {
+                Err(problem) if problem.status == StatusCode::NOT_IMPLEMENTED => {}
+                me => view.me = me?,
+            }
+        }
         Ok(view)
+    }
+
+    /// Whether the caller's role lets it answer requests.
+    fn approves(&self) -> bool {
+        !matches!(&*self.me.role, "reader" | "requester")
+    }
+
+    /// Whether the caller can use a page.
+    fn is_offered(&self, path: &str) -> bool {
+        match path {
+            "./balances" | "./statement" => self.pays(),
+            "./new" => self.me.role != "reader",
+            "./vote" => self.approves() && self.me.role != "approver",
+            "./trustees" | "./health" => self.node.person.is_none(),
+            _ => true,
+        }
     }
 
     /// Turns a link between the pages of one account into a link from this page.
@@ -261,13 +287,7 @@ impl View {
         let rules = self.summary();
         let bar = html! {
             (accounts::switch(&self.accounts, self.root, Some(&self.node.account)))
-            nav aria-label="Sections" {
-                @for (path, name) in SECTIONS {
-                    @if path != "./balances" || self.pays() {
-                        a href=(path) aria-current=[(self.path == path).then_some("page")] { (name) }
-                    }
-                }
-            }
+            (navigation::links(&self.path, |it| self.is_offered(it)))
             p #standing data-live {
                 (self.rules.node_id) " · " (rules.threshold) " of " (rules.total_nodes) " decide"
                 @if let Some(info) = &self.info {
@@ -277,6 +297,7 @@ impl View {
                     " · as of " (self.age.as_secs()) " s ago"
                 }
             }
+            (navigation::caller(&self.me.name, self.has_session, self.root))
         };
         let main = &html! {
             @if !self.accounts.is_empty() { p #account { "Account " strong { (self.node.account) } ", " (self.network()) } }
@@ -298,6 +319,7 @@ fn document(title: &str, bar: &Markup, main: &Markup, is_live: bool, root: &str)
                 link rel="icon" href={ (root) "icon.svg" };
                 link rel="stylesheet" href={ (root) "style.css" };
                 script type="module" src={ (root) "controls.js" } {}
+                script type="module" src={ (root) "passkeys.js" } {}
                 @if is_live { script type="module" src={ (root) "live.js" } {} }
             }
             body {
@@ -320,30 +342,20 @@ fn document(title: &str, bar: &Markup, main: &Markup, is_live: bool, root: &str)
 }
 
 /// Renders an error as a page. After a GET, the page retries by itself while the node is down.
-pub(crate) fn problem(problem: &Problem, only_looked: bool, path: &str) -> Response {
+pub(crate) fn problem(site: &Site, problem: &Problem, only_looked: bool, uri: &Uri) -> Response {
     // An error can be the answer to a path at any depth.
-    let root = format!(
-        "./{}",
-        "../".repeat(path.matches('/').count().saturating_sub(1))
-    );
-    let signs_in = problem.status == StatusCode::UNAUTHORIZED;
-    let main = html! {
-        p #problem .notice.bad { (problem.message) " (" (problem.reason) ")" }
-        @if signs_in {
-            form method="post" action={ (root) "enter" } {
-                label { "Token" input type="password" name="token" required autofocus; }
-                button { "Sign in" }
-            }
-            p { code { "quorate ui" } " prints a token. For a gateway, ask the person who runs it." }
-        } @else {
+    let depth = uri.path().matches('/').count().saturating_sub(1);
+    let root = format!("./{}", "../".repeat(depth));
+    let (title, main) = if problem.status == StatusCode::UNAUTHORIZED {
+        let opened = Some(uri).filter(|it| only_looked || it.path() == "/enter");
+        ("Sign in", sign_in::form(site, problem, &root, opened))
+    } else {
+        let main = html! {
+            p #problem .notice.bad { (problem.message) " (" (problem.reason) ")" }
             p { "What to do: " (problem.advice()) "." }
             p { a href=(root) { "Back to the inbox" } }
-        }
-    };
-    let title = if signs_in {
-        "Sign in"
-    } else {
-        "That did not work"
+        };
+        ("That did not work", main)
     };
     let is_live = only_looked && problem.status.is_server_error();
     (

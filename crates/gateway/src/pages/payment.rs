@@ -2,18 +2,16 @@
 
 use axum::extract::Query;
 use maud::{Markup, html};
-use quorate_protocol::wire::{
-    Ballot, GetPaymentRequest, GetPaymentResponse, Payment, RequestAct, ReviewResponse,
-};
-use quorate_review::{exact, is_open, warnings_of};
+use quorate_protocol::wire::{Ballot, GetPaymentRequest, GetPaymentResponse, Payment, RequestAct};
+use quorate_review::{Plan, Source, exact, is_open};
 
 use super::ballot::Which;
-use super::review::pick;
+use super::review::{self, pick};
 use super::words::{
-    advice, amount, badge, ballot_url, copyable, count, memo, moment, outcome, payee, state,
-    status, table, warnings,
+    advice, amount, badge, ballot_url, copyable, count, memo, moment, outcome, payee, state, table,
+    warnings,
 };
-use super::{Page, View, calls, policy, rules};
+use super::{Page, View, answers, calls, policy, rules};
 use crate::error::Problem;
 
 pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -> Page {
@@ -26,23 +24,34 @@ pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -
     // A review asks the chain, so an automatic refresh does not repeat it.
     let mut reviews = Vec::new();
     for payment in open.iter().filter(|_| view.fresh) {
-        let reviewed = view
-            .node
-            .session()
-            .review(&[exact(payment, "")])
-            .await
-            .map_err(Problem::from);
-        reviews.push((payment, reviewed));
+        let items = [exact(payment, "")];
+        let plan = Plan::new(
+            view.node.session(),
+            RequestAct::Approve,
+            Source::Named(&items),
+        );
+        reviews.push((payment, plan.await.map_err(Problem::from)));
     }
+    // A passkey's own prompt is the confirmation, so its holder approves on this page.
+    let is_direct = view.node.person.is_some() && open.len() == 1;
     let is_paid = |it: &Payment| it.status == "CONFIRMED" && !it.transaction_hash.is_empty();
-    let first = payments.first().map_or("unknown", |it| &it.status);
+    let first = payments
+        .first()
+        .map_or("unknown", |it| answers::plain(&view, it));
     let main = html! {
-        div #payment data-live data-final[payments.iter().any(is_paid)] data-spoken={ (tx_id) " is " (first) } {
+        div #payment data-live data-final[payments.iter().any(is_paid)] data-spoken={ (tx_id) ": " (first) } {
             @if open.len() > 1 {
                 p .notice.bad { (open.len()) " different requests have this id, and at most one of them is paid. Compare each with your own records." }
             }
-            @for payment in &payments { section { (facts(&view, payment, &ballots)) } }
-            @if !ballots.is_empty() {
+            @for payment in &payments {
+                // A correction takes the place of what was cancelled.
+                @if payment.status == "CANCELLED" && !std::ptr::eq(payment, &payments[0]) {
+                    section { p .faint { "An earlier request with this id was cancelled: " (view.describe(payment)) } }
+                } @else {
+                    section { (facts(&view, payment, &ballots, is_direct)) }
+                }
+            }
+            @if !ballots.is_empty() && (view.node.person.is_none() || ballots.len() > 1) {
                 h2 { "Tries" }
                 (table(["Ballot", "State", "Reason", "Opened"], ballots.iter().map(|it| ("", [
                     html! { a href=(ballot_url(&it.tx_id)) { (it.tx_id) } },
@@ -58,7 +67,10 @@ pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -
                 p .faint { "Your node made these checks at " (moment(view.rules.server_time_ms)) "." }
                 @for (payment, reviewed) in &reviews {
                     @if reviews.len() > 1 { p .value { (view.describe(payment)) } }
-                    (findings(reviewed))
+                    @match reviewed {
+                        Ok(plan) => (review::findings(&view, plan, is_direct && answers::may_approve(&view, payment))),
+                        Err(problem) => p .notice.warn { "The request could not be reviewed: " (problem.message) },
+                    }
                 }
             }
         }
@@ -66,24 +78,8 @@ pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -
     view.show(&tx_id, &main)
 }
 
-fn findings(reviewed: &Result<ReviewResponse, Problem>) -> Markup {
-    let reviewed = match reviewed {
-        Ok(reviewed) => reviewed,
-        Err(problem) => {
-            return html! { p .notice.warn { "The request could not be reviewed: " (problem.message) } };
-        }
-    };
-    let payments = reviewed.reviews.iter().flat_map(|it| &it.payment);
-    let own = payments.clone().flat_map(warnings_of);
-    let all: Vec<_> = own.chain(&reviewed.warnings).cloned().collect();
-    html! {
-        @if all.is_empty() { p { "There are no warnings." } } @else { (warnings(&all)) }
-        @for payment in payments { (calls::effects(payment)) }
-    }
-}
-
-fn facts(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
-    let (request, own) = (payment.request.as_ref(), payment.own_answer());
+fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) -> Markup {
+    let request = payment.request.as_ref();
     let ballot = ballots.iter().find(|it| it.tx_id == payment.ballot_id);
     let explorer = ballot.and_then(|it| it.submission.as_ref());
     let explorer = explorer
@@ -91,9 +87,9 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
         .filter(|url| url.starts_with("http"));
     html! {
         p .standing {
-            (status(&payment.status)) (outcome(payment.failure(), payment.undone_ms)) " " (payment.waits_for)
-            @if own == RequestAct::Approve { " " (badge("good", "you approved")) }
-            @if own == RequestAct::Decline { " " (badge("warn", "you declined")) }
+            (answers::status(view, payment))
+            @if let Some(own) = answers::own_badge(view, payment) { " " (own) }
+            " " (payment.waits_for)
         }
         (advice(&payment.advice))
         @if let Some(due) = &payment.due_vote {
@@ -112,14 +108,19 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
             }
             @if let Some(request) = request {
                 @if !request.memo.is_empty() { dt { "Memo" } dd { (memo(&request.memo)) " " (badge("", "unverified")) } }
-                dt { "Requested" } dd { "by " (request.requested_by) " at " (moment(request.opened_ms)) }
+                dt { "Requested" } dd { "by " (answers::trustee(view, &request.requested_by, std::slice::from_ref(&payment.requested_by_person))) " at " (moment(request.opened_ms)) }
                 @if !request.closed { dt { "Expires" } dd { (moment(request.expires_ms)) } }
                 dt { "Approved by" }
                 dd {
-                    @if payment.approved_by.is_empty() { "nobody" } @else { (payment.approved_by.join(", ")) }
-                    span .faint { " (it needs " (count(request.threshold as usize, "approval")) ")" }
+                    @let approvers = answers::approvers(view, payment);
+                    @if approvers.is_empty() { "nobody" } @else { (approvers) }
+                    span .faint { " (it needs " (count(request.threshold as usize, "trustee")) ")" }
                 }
-                @for decline in &request.declines { dt { "Declined by" } dd { (decline.node_id) " " (memo(&decline.reason)) } }
+                @if let Some(missing) = answers::missing(view, payment) { dt { "Still missing" } dd #missing { (missing) } }
+                @for decline in &request.declines {
+                    dt { "Declined by" }
+                    dd { (answers::trustee(view, &decline.node_id, std::slice::from_ref(&payment.declined_by_person))) " " (memo(&decline.reason)) }
+                }
                 @if request.retry_ms > view.rules.server_time_ms { dt { "Next try" } dd { (moment(request.retry_ms)) } }
             } @else {
                 dt { "Voted for by" } dd { (payment.approved_by.join(", ")) span .faint { " (direct votes, without a request)" } }
@@ -144,13 +145,48 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
                 button .quiet name="replace" value=(payment.tx_id) { "Replace…" }
             }
         }
+        (actions(view, payment, is_direct))
+    }
+}
+
+/// What the person can do with a request. With `is_direct`, the review has the button that approves.
+fn actions(view: &View, payment: &Payment, is_direct: bool) -> Markup {
+    let Some(request) = &payment.request else {
+        return html! {};
+    };
+    let (own, trustee) = (answers::own(view, payment), payment.own_answer());
+    let is_maker = match &*view.me.role {
+        "operator" => request.requested_by == view.rules.node_id,
+        role => !role.is_empty() && role != "reader" && payment.requested_by_person == view.me.name,
+    };
+    let typed = [
+        ("tx_id", &payment.tx_id),
+        (
+            "payee",
+            if payment.payee_name.is_empty() {
+                &payment.payee
+            } else {
+                &payment.payee_name
+            },
+        ),
+        ("amount", &payment.amount),
+        ("asset", &payment.asset),
+        ("chain_memo", &payment.chain_memo),
+        ("memo", &request.memo),
+    ];
+    html! {
         @if is_open(payment) {
             form method="post" action="./review" {
                 input type="hidden" name="pick" value=(pick(payment, ""));
-                @if own != RequestAct::Approve { button name="act" value="approve" { "Approve…" } }
-                @if own != RequestAct::Decline { button .quiet name="act" value="decline" { "Decline…" } }
-                @if own != RequestAct::Unspecified { button .quiet name="act" value="withdraw" { "Withdraw…" } }
+                @if answers::may_approve(view, payment) && !is_direct { button name="act" value="approve" { "Approve…" } }
+                @if view.approves() {
+                    @if trustee != RequestAct::Decline { button .quiet name="act" value="decline" { "Decline…" } }
+                    @if [own, trustee] != [RequestAct::Unspecified; 2] { button .quiet name="act" value="withdraw" { "Withdraw…" } }
+                }
+                @if is_maker && request.tries.is_empty() { button .quiet name="act" value="cancel" { "Cancel the request…" } }
             }
+        } @else if payment.status == "CANCELLED" && view.is_offered("./new") {
+            p { a .button href={ "./new?" (serde_urlencoded::to_string(typed).unwrap_or_default()) } { "Request a correction" } }
         }
     }
 }

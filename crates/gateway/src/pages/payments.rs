@@ -4,16 +4,14 @@ use axum::extract::Query;
 use axum::http::Uri;
 use maud::{Markup, html};
 use quorate_protocol::wire::{
-    ListPaymentsRequest, ListPaymentsResponse, Payment, PaymentScope, PaymentSort, RequestAct,
+    ListPaymentsRequest, ListPaymentsResponse, Payment, PaymentScope, PaymentSort,
 };
 use quorate_review::is_open;
 use serde::{Deserialize, Serialize};
 
 use super::review::pick;
-use super::words::{
-    amount, badge, ballot_url, copy, memo, moment, outcome, payment_url, short, status,
-};
-use super::{Page, View, field, list, rules};
+use super::words::{amount, badge, ballot_url, copy, memo, moment, payment_url, short};
+use super::{Page, View, answers, field, list, rules};
 use crate::api::Pairs;
 use crate::error::Problem;
 
@@ -154,7 +152,7 @@ pub(super) async fn oldest(view: &mut View) -> Result<Markup, Problem> {
                     span .faint { (list.payments.len()) " of " (list.total) " shown. Memos are unverified." }
                     @if !list.next_page_token.is_empty() { a href=(view.base) { "Show all of " (view.node.account) } }
                 }
-                @if list.payments.iter().any(is_open) {
+                @if view.approves() && list.payments.iter().any(is_open) {
                     div .actions.bar {
                         button name="act" value="approve" { "Approve on " (view.node.account) "…" }
                         button .quiet name="act" value="decline" { "Decline…" }
@@ -189,6 +187,10 @@ async fn page(mut view: View, filter: Filter, scope: PaymentScope) -> Page {
     let export = export_url(&request);
     let list = list(&mut view, request).await?;
     let (title, nothing) = match scope {
+        PaymentScope::Inbox if !view.approves() => (
+            "Needs approval",
+            "No request waits for your trustee's approval.",
+        ),
         PaymentScope::Inbox => ("Needs your approval", "No request waits for your approval."),
         PaymentScope::Open => ("Open requests", "No request is open."),
         _ => ("History", "No ballot has been opened yet."),
@@ -206,7 +208,7 @@ async fn page(mut view: View, filter: Filter, scope: PaymentScope) -> Page {
                     p .notice {
                         @if has_more { "Nothing matches in the entries that were searched so far. Older entries may match." }
                         @else if filter.is_narrowed() { "Nothing matches these filters." }
-                        @else { (nothing) " You can " a href="./new" { "request a payment" } "." }
+                        @else { (nothing) @if view.is_offered("./new") { " You can " a href="./new" { "request a payment" } "." } }
                     }
                 } @else {
                     (table(&view, &filter, &list.payments, scope))
@@ -222,7 +224,7 @@ async fn page(mut view: View, filter: Filter, scope: PaymentScope) -> Page {
                     @if has_more { a #older href=(filter.with(&filter.sort, &list.next_page_token).url(&view)) { "Next page" } }
 
                 }
-                @if !is_history && list.payments.iter().any(is_open) {
+                @if !is_history && view.approves() && list.payments.iter().any(is_open) {
                     div .actions.bar {
                         label .scripted { input #all type="checkbox"; " All" }
                         button #approve name="act" value="approve" { "Approve…" }
@@ -265,7 +267,7 @@ fn filters(view: &View, filter: &Filter, is_history: bool) -> Markup {
                         "Status"
                         select name="confirmed" {
                             option value="" { "any" }
-                            option value="yes" selected[!filter.confirmed.is_empty()] { "CONFIRMED" }
+                            option value="yes" selected[!filter.confirmed.is_empty()] { @if view.pays() { "paid" } @else { "confirmed" } }
                         }
                     }
                 }
@@ -323,12 +325,12 @@ fn row(view: &View, payment: &Payment, scope: PaymentScope) -> Markup {
         true => ballot_url(tx_id),
         false => payment_url(tx_id),
     };
-    let names = payment.approved_by.join(", ");
+    let names = answers::approvers(view, payment);
     html! {
         tr {
             @if scope != PaymentScope::History {
                 td .pick {
-                    @if is_open(payment) {
+                    @if is_open(payment) && view.approves() {
                         input type="checkbox" name="pick" value=(pick(payment, "")) aria-label={ "Select " (tx_id) };
                     }
                 }
@@ -352,9 +354,8 @@ fn row(view: &View, payment: &Payment, scope: PaymentScope) -> Markup {
             td .flags {
                 @if payment.due_vote.is_some() { (badge("warn", "vote due")) }
                 @else if is_direct { (badge("open", "direct vote")) }
-                @else if payment.status == "OPEN" && payment.own_answer() == RequestAct::Approve { (badge("good", "you approved")) }
-                @else if payment.status == "OPEN" && payment.own_answer() == RequestAct::Decline { (badge("warn", "you declined")) }
-                @else if scope != PaymentScope::Inbox { (status(&payment.status)) (outcome(payment.failure(), payment.undone_ms)) }
+                @else if let Some(own) = answers::own_badge(view, payment).filter(|_| payment.status == "OPEN") { (own) }
+                @else if scope != PaymentScope::Inbox { (answers::status(view, payment)) }
                 @if let Some(ruling) = payment.policy.as_ref().filter(|it| it.enforced && it.result == "hold" && scope == PaymentScope::Inbox) {
                     span .badge title=(ruling.message) { "held" }
                 }

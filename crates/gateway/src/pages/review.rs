@@ -12,15 +12,15 @@ use maud::{Markup, html};
 use prost::Message as _;
 use quorate_invoice::warning::{Rank, rank};
 use quorate_protocol::wire::{Payment, RequestAct, RequestItem};
-use quorate_review::{Entry, Group, Pick, Plan, Source, exact, groups, warnings_of};
+use quorate_review::{CHUNK, Entry, Group, Pick, Plan, Source, exact, groups, warnings_of};
 
 use super::words::{amount, count, memo, payee, table, warnings};
-use super::{Page, View, field};
+use super::{Page, View, answers, field, passkeys};
 use crate::api::Pairs;
 use crate::error::Problem;
 
 /// The name of each act in forms, and its verb in the imperative and in the past.
-const ACTS: [(RequestAct, &str, &str, &str); 4] = [
+const ACTS: [(RequestAct, &str, &str, &str); 5] = [
     (RequestAct::Request, "request", "Request", "Requested"),
     (RequestAct::Approve, "approve", "Approve", "Approved"),
     (RequestAct::Decline, "decline", "Decline", "Declined"),
@@ -30,6 +30,7 @@ const ACTS: [(RequestAct, &str, &str, &str); 4] = [
         "Withdraw your answer to",
         "Withdrew your answer to",
     ),
+    (RequestAct::Cancel, "cancel", "Cancel", "Cancelled"),
 ];
 
 /// What a form asks for.
@@ -48,7 +49,7 @@ impl Intent {
         let found = ACTS.into_iter().find(|it| it.1 == name);
         let (act, name, verb, past) = found.ok_or_else(|| {
             Problem::invalid(format!(
-                "{name:?} is not a valid act. Use request, approve, decline or withdraw"
+                "{name:?} is not a valid act. Use request, approve, decline, withdraw or cancel"
             ))
         })?;
         let days = match days.trim().parse() {
@@ -171,29 +172,67 @@ pub(super) fn page(view: &View, intent: Intent, plan: &Plan, back: &str) -> Page
         } @else {
             h2 { @if is_new { "Payments" } @else { "Requests" } }
             ul #reviewed { @for row in &rows { (entry(view, row, is_new, rows.len() > 1)) } }
-            form .bar method="post" action="./confirm" {
-                input type="hidden" name="act" value=(intent.name);
-                input type="hidden" name="days" value=(intent.days);
-                @for entry in &plan.entries {
-                    @let pick = Pick::from(&entry.payment);
-                    @let bytes = if is_new { entry.item().encode_to_vec() } else { pick.name.encode_to_vec() };
-                    input type="hidden" name=(if pick.overrules { "overrule" } else { "pick" }) value=(hex::encode(bytes));
-                }
-                @if !plan.doubts.is_empty() {
-                    input type="hidden" name="doubts" value="on";
-                    label .accept { input type="checkbox" name="accepted" required; "I have read the warnings at the top, and these are the payments that I mean." }
-                }
-                @if intent.act == RequestAct::Decline {
-                    label { "Reason, shown to the other trustees" input name="reason" maxlength="256" autocomplete="off"; }
-                }
-                button { (title) }
-                a .button href=(back) { "Cancel" }
-            }
+            (confirmation(view, intent, plan, &title, Some(back)))
         }
     };
     match rows.is_empty() {
         true => view.show(&format!("There is nothing to {}", intent.name), &main),
         false => view.show(&format!("{title}?"), &main),
+    }
+}
+
+/// The form that carries a plan out.
+fn confirmation(
+    view: &View,
+    intent: Intent,
+    plan: &Plan,
+    button: &str,
+    back: Option<&str>,
+) -> Markup {
+    let signs = intent.act == RequestAct::Approve && view.node.person.is_some();
+    if signs && plan.entries.len() > CHUNK {
+        return html! { p .notice.bad { "A passkey approves at most " (CHUNK) " requests at once. Select fewer, or divide the file." } };
+    }
+    html! {
+        form .bar method="post" action="./confirm" data-passkey=[signs.then_some("./challenge")] {
+            input type="hidden" name="act" value=(intent.name);
+            input type="hidden" name="days" value=(intent.days);
+            @for entry in &plan.entries {
+                @let pick = Pick::from(&entry.payment);
+                @let bytes = if intent.act == RequestAct::Request { entry.item().encode_to_vec() } else { pick.name.encode_to_vec() };
+                input type="hidden" name=(if pick.overrules { "overrule" } else { "pick" }) value=(hex::encode(bytes));
+            }
+            @if !plan.doubts.is_empty() {
+                input type="hidden" name="doubts" value="on";
+                label .accept { input type="checkbox" name="accepted" required; "I have read the warnings at the top, and these are the payments that I mean." }
+            }
+            @if intent.act == RequestAct::Decline {
+                label { "Reason, shown to the other trustees" input name="reason" maxlength="256" autocomplete="off"; }
+            }
+            button { (button) }
+            @if let Some(back) = back { a .button href=(back) { "Back" } }
+            @if signs { (passkeys::trouble()) }
+        }
+    }
+}
+
+/// The review of one request on its own page, which has shown the payment itself.
+pub(super) fn findings(view: &View, plan: &Plan, approves: bool) -> Markup {
+    let intent = Intent::read("approve", "")
+        .ok()
+        .filter(|_| approves && !plan.entries.is_empty());
+    html! {
+        @if plan.notices.is_empty() && plan.skipped.is_empty() { p { "There are no warnings." } }
+        (notices(plan))
+        @for it in &plan.skipped { p .notice.bad { "This request cannot be approved: " (it.error.message) } }
+        @for Entry { payment, .. } in &plan.entries {
+            (warnings(warnings_of(payment).into_iter().filter(|it| rank(&it.reason) >= Rank::Ordinary)))
+            (super::calls::effects(payment))
+        }
+        @if let Some(intent) = intent {
+            p { (consequence(view, intent)) }
+            (confirmation(view, intent, plan, "Approve with your passkey", None))
+        }
     }
 }
 
@@ -231,8 +270,9 @@ fn consequence(view: &View, intent: Intent) -> String {
             count(t as usize, "approval")
         ),
         RequestAct::Withdraw => format!(
-            "You take back the answer of the trustee {own}. This cannot stop a payment that your node has already voted for."
+            "You take back the answer of the trustee {own}, together with the approvals of your colleagues. This cannot stop a payment that your node has already voted for."
         ),
+        RequestAct::Cancel => "The request ends for all trustees, and loses its approvals. You can then request the right payment under the same id.".to_owned(),
         _ => format!(
             "The trustee {own} makes the request. A request is not an approval, so nothing is paid before it has {}.",
             count(t as usize, "approval")
@@ -264,7 +304,8 @@ fn entry(view: &View, item: &Entry, is_new: bool, is_in_list: bool) -> Markup {
                 @let text = request.map_or(&item.memo, |it| &it.memo);
                 @if !text.is_empty() { span { "Memo (unverified): " (memo(text)) } }
                 @if let Some(request) = request { span { "Requested by " (request.requested_by) } }
-                @if !payment.approved_by.is_empty() { span { "Approved by " (payment.approved_by.join(", ")) } }
+                @let approvers = answers::approvers(view, payment);
+                @if !approvers.is_empty() { span { "Approved by " (approvers) } }
                 @for decline in request.iter().flat_map(|it| &it.declines) {
                     span { "Declined by " (decline.node_id) " " (memo(&decline.reason)) }
                 }

@@ -26,7 +26,7 @@ pub(super) fn badge(tone: &str, word: &str) -> Markup {
 }
 
 pub(super) fn state(state: BallotState) -> Markup {
-    status(state_name(state))
+    badge(tone(state_name(state)), state_name(state))
 }
 
 /// A choice, whole: whoever votes for it must see all of it.
@@ -88,15 +88,25 @@ pub(super) fn payment_url(tx_id: &str) -> String {
     format!("./payment?tx_id={tx_id}")
 }
 
-/// A payment's status, which is the name of a ballot's state or of a request's state.
-pub(super) fn status(word: &str) -> Markup {
-    let tone = match word {
+/// The node's message as a sentence of its own.
+pub(super) fn sentence(text: &str) -> String {
+    let mut rest = text.trim_end_matches('.').chars();
+    format!(
+        "{}{}.",
+        rest.next().unwrap_or_default().to_uppercase(),
+        rest.as_str()
+    )
+}
+
+/// The class for the name of a ballot's state or of a request's state.
+pub(super) fn tone(word: &str) -> &'static str {
+    match word {
         "CONFIRMED" => "good",
         "FAILED" | "ABORTED_BYZANTINE" => "bad",
-        "ABORTED_SPLIT" | "ABORTED_TIMEOUT" | "DECLINED" | "EXPIRED" | "SUPERSEDED" => "warn",
+        "ABORTED_SPLIT" | "ABORTED_TIMEOUT" | "DECLINED" | "EXPIRED" | "SUPERSEDED"
+        | "CANCELLED" => "warn",
         _ => "open",
-    };
-    badge(tone, word)
+    }
 }
 
 /// The badges that follow the state of a failed or undone payment.

@@ -19,6 +19,7 @@ pub(super) const KEYS: &[Key] = &[
     Key::text("node.data_dir"),
     Key::text("node.address_book"),
     Key::text("node.policy"),
+    Key::text("node.pages_url"),
     Key::text("keys.vote_key_path"),
     Key::text("keys.vote_key_uri"),
     Key::text("keys.node_key_path"),

@@ -68,6 +68,9 @@ pub struct NodeSection {
     pub address_book: PathBuf,
     /// The file with this trustee's policy.
     pub policy: PolicyFile,
+    /// The address at which people open the pages, for invitations and notifications.
+    #[serde(default, deserialize_with = "de::optional")]
+    pub pages_url: Option<crate::shared::pages::PagesUrl>,
 }
 
 /// Where a trustee's policy is.

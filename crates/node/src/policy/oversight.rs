@@ -10,7 +10,7 @@ use quorate_engine::signals::{PAYMENT_SIGNALS, Patterns};
 use quorate_engine::{Engine, Ruled};
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{
-    BallotState, BoardEntry, GetPolicyResponse, PolicyRuling, ProgramState, RequestChange,
+    BallotState, BoardEntry, GetPolicyResponse, PolicyRuling, ProgramState, Request, RequestChange,
 };
 use quorate_protocol::{NodeId, TxId, Value};
 
@@ -21,6 +21,7 @@ use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::Mailbox;
 use crate::watch::alerts::{Alerts, Found, Lasting, Name};
 use crate::watch::metrics::Meter;
+use crate::watch::notify::{Kind, Notice, Notices};
 
 const EVERY: Duration = Duration::from_secs(1);
 
@@ -44,6 +45,7 @@ pub(crate) struct Oversight {
     pub(crate) meter: Arc<Meter>,
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) record: Arc<VoteRequests>,
+    pub(crate) notices: Notices,
     pub(crate) state: Mutex<State>,
 }
 
@@ -213,6 +215,20 @@ impl Oversight {
             .policy_results
             .of([(*occasion).to_owned(), result.clone()])
             .inc();
+        if *enforced && result == "wait" {
+            let request = Request {
+                tx_id: tx_id.to_string(),
+                value: Some((&ruled.value).into()),
+                ..Request::default()
+            };
+            self.notices.add(|| {
+                Notice::new(
+                    Kind::Limited,
+                    request,
+                    format!("It waits, because {message}."),
+                )
+            });
+        }
         if *enforced && result == "refuse" {
             let client = if client.is_empty() {
                 "another trustee"

@@ -24,8 +24,9 @@ use crate::record::replica::Replica;
 use crate::shared::book::AddressBook;
 use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::{Mailbox, Pulse};
+use crate::shared::pages::PagesUrl;
 use crate::shared::rules::InForce;
-use crate::watch::notify::{Batch, Format, Message, Webhook};
+use crate::watch::notify::{Batch, Format, Message, Notices, Webhook};
 
 /// The name of the file in the data directory.
 const CURSOR: &str = "notify.cursor";
@@ -72,6 +73,9 @@ struct Aside {
 /// The task that sends notifications.
 pub(crate) struct Notifier {
     pub(crate) webhook: Webhook,
+    /// The pages of this node's account, to which messages link.
+    pub(crate) pages: Option<PagesUrl>,
+    pub(crate) notices: Notices,
     pub(crate) own: NodeId,
     /// Whether the node holds the vote key. If it does not, the trustee is told when to vote.
     pub(crate) signs_votes: bool,
@@ -89,6 +93,7 @@ pub(crate) struct Notifier {
 impl Notifier {
     /// Sends notifications for as long as the node runs.
     pub(crate) async fn run(mut self) {
+        let mut notices = self.notices.listen();
         let in_service = self.pulse.wait_for(|pulse| pulse.in_service).await;
         let Ok(present) = in_service.map(|pulse| pulse.revision) else {
             return;
@@ -105,6 +110,7 @@ impl Notifier {
             let is_retry = tokio::select! {
                 () = tokio::time::sleep_until(retry_at), if before > 0 => true,
                 _ = heads.wait_for(|head| *head > cursor), if before < MOST_ASIDE => false,
+                _ = notices.wait_for(|all| !all.is_empty()), if before < MOST_ASIDE => false,
             };
             let has_changed = if is_retry {
                 self.retry(&mut aside, true).await;
@@ -137,8 +143,11 @@ impl Notifier {
         // Without pauses between tries, a receiver is unlikely to recover just after the retry below.
         let (mut parts, mut tries) = (vec![batch], if aside.is_empty() { TRIES } else { 1 });
         while let Some(mut part) = parts.pop() {
-            let Some(message) = part.message(self.rules.get().cluster_name(), self.own.as_str())
-            else {
+            let Some(message) = part.message(
+                self.rules.get().cluster_name(),
+                self.own.as_str(),
+                self.pages.as_ref(),
+            ) else {
                 continue;
             };
             if message.body.len() > MOST_BYTES
@@ -204,6 +213,7 @@ impl Notifier {
                     return Some(batch);
                 }
             }
+            self.add_notices(&mut batch);
             let now = Instant::now();
             if batch.count() > before {
                 quiet_at = now + QUIET;

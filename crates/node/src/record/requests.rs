@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_audit::rows::{PolicyResult, VoteRequest};
+use quorate_audit::rows::{PasskeyApproval, PolicyResult, VoteRequest};
 use quorate_audit::{AuditError, AuditStore};
 use quorate_engine::{Handed, Ruled};
 use quorate_protocol::statement::{VoteBody, parse};
@@ -28,6 +28,7 @@ const KEPT: usize = 40_000;
 pub(crate) struct VoteRequests {
     requests: Queue<VoteRequest>,
     results: Queue<PolicyResult>,
+    assertions: Queue<PasskeyApproval>,
 }
 
 /// The waiting rows of one table, and why the last write failed.
@@ -82,13 +83,13 @@ impl VoteRequests {
                 .map_or_else(|_| String::new(), |(_, vote)| words(&vote.choice)),
         };
         tracing::info!(%tx_id, client = client.identity.to_string(), serial = client.serial.to_string(), "vote.requested");
-        self.queue(client, tx_id, choice, now_ms);
+        self.queue((client, false), tx_id, choice, now_ms);
     }
 
     /// The same for a client that makes a request, or that approves, declines or withdraws.
     pub(crate) fn note_act(
         &self,
-        client: &PeerInfo,
+        (client, is_session): (&PeerInfo, bool),
         tx_id: TxId,
         act: RequestAct,
         value: &Choice,
@@ -99,19 +100,45 @@ impl VoteRequests {
             .trim_start_matches("REQUEST_ACT_")
             .to_lowercase();
         tracing::info!(%tx_id, act, client = client.identity.to_string(), serial = client.serial.to_string(), "request.asked");
-        self.queue(client, tx_id, format!("{act} {}", words(value)), now_ms);
+        self.queue(
+            (client, is_session),
+            tx_id,
+            format!("{act} {}", words(value)),
+            now_ms,
+        );
     }
 
-    fn queue(&self, client: &PeerInfo, tx_id: TxId, choice: String, now_ms: u64) {
+    fn queue(
+        &self,
+        (client, is_session): (&PeerInfo, bool),
+        tx_id: TxId,
+        choice: String,
+        now_ms: u64,
+    ) {
+        // The serial number is part of the table's key, and all people of a gateway share it.
+        let serial = match client.identity.name.as_ref().filter(|_| is_session) {
+            Some(person) => format!("{}/{person}", client.serial),
+            None => client.serial.to_string(),
+        };
         let row = VoteRequest {
             tx_id,
             node_id: client.identity.node_id.clone(),
             client: client.identity.to_string(),
-            serial: client.serial.to_string(),
+            serial,
             choice,
             requested_ms: now_ms,
         };
         self.requests.push(row);
+    }
+
+    /// Writes an assertion before its approval counts, because the log output does not have it. If
+    /// the audit store fails, the assertion is queued, so that the store cannot stop approvals.
+    pub(crate) async fn note_assertion(&self, audit: &dyn AuditStore, row: PasskeyApproval) {
+        let rows = [row];
+        let written = tokio::time::timeout(2 * EVERY, audit.record_passkey_approvals(&rows)).await;
+        if let (Err(_) | Ok(Err(_)), [row]) = (written, rows) {
+            self.assertions.push(row);
+        }
     }
 
     /// Queues a result of the policy for the audit store.
@@ -145,6 +172,7 @@ impl VoteRequests {
     /// The warning for `/ready` while rows cannot be written.
     pub(crate) fn warning(&self) -> Option<(&'static str, String)> {
         let failure = self.requests.lock().1.clone();
+        let failure = failure.or_else(|| self.assertions.lock().1.clone());
         Some((
             "vote_requests_unrecorded",
             failure.or_else(|| self.results.lock().1.clone())?,
@@ -153,13 +181,18 @@ impl VoteRequests {
 
     /// Writes the waiting rows once a second, for as long as the node runs.
     pub(crate) async fn record(&self, audit: &dyn AuditStore) {
-        let (mut requests, mut results) = (Vec::new(), Vec::new());
+        let (mut requests, mut results, mut assertions) = (Vec::new(), Vec::new(), Vec::new());
         loop {
             tokio::time::sleep(EVERY).await;
             if self.requests.fill(&mut requests) {
                 let result = audit.record_vote_requests(&requests).await;
                 self.requests
                     .written("the clients that ask for votes", result, &mut requests);
+            }
+            if self.assertions.fill(&mut assertions) {
+                let result = audit.record_passkey_approvals(&assertions).await;
+                self.assertions
+                    .written("the assertions of passkeys", result, &mut assertions);
             }
             if self.results.fill(&mut results) {
                 let result = audit.record_policy_results(&results).await;

@@ -145,6 +145,8 @@ pub struct Parts {
     pub address_book: PathBuf,
     /// The file with the trustee's policy.
     pub policy: crate::config::PolicyFile,
+    /// The address at which people open the pages.
+    pub pages_url: Option<crate::shared::pages::PagesUrl>,
     /// The trustee's accounts, if it runs several.
     pub accounts: Option<crate::config::AccountsSection>,
     /// Rules that name its keys; the log may bring later ones.
@@ -245,6 +247,7 @@ impl Parts {
             data_dir: config.node.data_dir.clone(),
             address_book: config.node.address_book.clone(),
             policy: config.node.policy.clone(),
+            pages_url: config.node.pages_url.clone(),
             accounts: config.accounts.clone(),
             audits_first: config.chain.audits_first(&rules),
             submits: config.chain.submits(&rules),

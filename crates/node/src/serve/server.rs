@@ -1,11 +1,12 @@
-//! Runs the gRPC server. It offers the vote, request, policy, operator and PBFT services, health
-//! checks and reflection. Every call passes the gate first, which checks role and rate.
+//! Runs the gRPC server. It offers the vote, request, policy, people, operator and PBFT services,
+//! health checks and reflection. Every call passes the gate, which checks role and rate.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_grpc::FILE_DESCRIPTOR_SET;
 use quorate_grpc::v1::operator_service_server::OperatorServiceServer;
+use quorate_grpc::v1::people_service_server::PeopleServiceServer;
 use quorate_grpc::v1::policy_service_server::PolicyServiceServer;
 use quorate_grpc::v1::request_service_server::RequestServiceServer;
 use quorate_grpc::v1::vote_service_server::SERVICE_NAME;
@@ -69,6 +70,9 @@ pub(crate) async fn serve(
         .layer(GateLayer(gate))
         .add_service(
             PolicyServiceServer::from_arc(api.clone()).max_decoding_message_size(MAX_REQUEST),
+        )
+        .add_service(
+            PeopleServiceServer::from_arc(api.clone()).max_decoding_message_size(MAX_ITEMS_LEN),
         )
         .add_service(Routes::new(sessions, api))
         .add_service(requests)

@@ -79,6 +79,8 @@ pub enum ApiError {
     },
     /// No identity came with the connection.
     NoIdentity,
+    /// The session that the call names has ended, or has never existed.
+    NoSession,
     /// Too many calls.
     RateLimited {
         /// When there is room again.
@@ -213,6 +215,8 @@ impl From<ApiError> for Status {
             }
             E::NoIdentity => Row::new(Code::Unauthenticated, "NO_IDENTITY")
                 .status("the connection has no identity: connect with a TLS client certificate"),
+            E::NoSession => Row::new(Code::Unauthenticated, "SESSION_ENDED")
+                .status("the session has ended: sign in again"),
             E::RateLimited { retry } => Row::new(Code::ResourceExhausted, "RATE_LIMITED")
                 .retry(retry)
                 .status(format!(

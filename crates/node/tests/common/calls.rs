@@ -48,7 +48,8 @@ impl Callers {
 
     /// That of somebody who may call this method.
     pub fn who_may(&self, method: &str) -> &Channel {
-        match method.starts_with("/quorate.v1.OperatorService/") || method.ends_with("/Resume") {
+        let operates = ["OperatorService/", "PeopleService/", "/Resume"];
+        match operates.iter().any(|it| method.contains(it)) {
             true => &self.operator,
             false if method.ends_with("/ReadLog") || method.ends_with("/RelayUnban") => &self.node,
             false => &self.client,

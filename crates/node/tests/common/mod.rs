@@ -7,6 +7,7 @@
 )]
 
 pub mod calls;
+pub mod passkey;
 pub mod paying;
 pub mod scrape;
 

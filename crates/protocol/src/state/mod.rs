@@ -17,6 +17,7 @@
 //! - `attempts`: the transactions of chains whose signatures cover the fee.
 //! - `reports`: observations that are signed together.
 //! - `requests` and `tries`: approvals, the release of a request, and row 19.
+//! - `cancellations`: the requests that their own members have ended.
 //! - `attachments`: the calls of batches, which travel beside their requests.
 //! - `overdue`: which of the ballots whose time is up a batch processes.
 //! - `upgrade`: the protocol version in force.
@@ -31,6 +32,7 @@
 mod attachments;
 mod attempts;
 mod ballots;
+mod cancellations;
 mod clocks;
 mod collected;
 mod custody;
@@ -87,8 +89,8 @@ pub use segment::Applied;
 pub use snapshot::Snapshot;
 use step::{Effect, OpContext};
 pub use upgrade::{
-    WITH_ATTACHMENTS, WITH_CURRENT_OBSERVERS, WITH_HELD_CHANGES, WITH_REPORTS, WITH_REQUESTS,
-    WITH_SETTINGS, WITH_SHOWN_IDS, WITH_STEPS, WITH_TRUE_RESULTS,
+    WITH_ATTACHMENTS, WITH_CANCELLATIONS, WITH_CURRENT_OBSERVERS, WITH_HELD_CHANGES, WITH_REPORTS,
+    WITH_REQUESTS, WITH_SETTINGS, WITH_SHOWN_IDS, WITH_STEPS, WITH_TRUE_RESULTS,
 };
 
 /// The most unstarted ballots that a trustee may have open.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::attachments::attached_len;
 use super::ballots::Alarms;
+use super::cancellations::Cancelled;
 use super::step::{Effect, OpContext, malformed};
 use super::upgrade::{WITH_ATTACHMENTS, WITH_REQUESTS};
 use super::{LogState, Refusal};
@@ -31,6 +32,8 @@ pub(super) struct Requests {
     pub(super) counts: BTreeMap<NodeId, usize>,
     /// How many bytes are attached to those of each member.
     pub(super) attached: BTreeMap<NodeId, usize>,
+    /// Those that each member has cancelled.
+    pub(super) cancelled: BTreeMap<NodeId, Cancelled>,
 }
 
 impl Requests {
@@ -56,9 +59,9 @@ impl LogState {
         self.requests.by_id.iter()
     }
 
-    /// How many open requests a member has made.
+    /// How many of a member's requests are open, or are cancelled and have not expired.
     pub fn requests_of(&self, node_id: &NodeId) -> usize {
-        self.requests.counts.get(node_id).copied().unwrap_or(0)
+        self.requests.counts.get(node_id).copied().unwrap_or(0) + self.cancelled_by(node_id)
     }
 
     /// The members whose approvals of a request count, in ascending order.
@@ -90,6 +93,9 @@ impl LogState {
         match (said.act, requested.zip(known)) {
             (RequestAct::Request, Some(_)) => Ok(false),
             (RequestAct::Request, None) => self.may_request(by, said).map(|()| true),
+            (RequestAct::Cancel, Some((_, known))) if known.expires_ms == said.expires_ms => {
+                self.may_cancel(by, said, known).map(|()| true)
+            }
             (_, Some((requested, known))) if known.expires_ms == said.expires_ms => {
                 Ok(said.counter > requested.counter_of(by))
             }
@@ -109,6 +115,10 @@ impl LogState {
         }
         if self.is_used(tx_id) {
             return Err(RequestError::IdUsed(tx_id.clone()));
+        }
+        let digest = request_digest(self.rules.cluster_id(), tx_id, &said.value);
+        if self.is_cancelled(digest, said.expires_ms) {
+            return Err(RequestError::Cancelled(tx_id.clone()));
         }
         let others = self.requested(tx_id).into_iter().flat_map(|it| &it.all);
         let competing = others.filter(|request| request.by == *by).count();
@@ -162,6 +172,10 @@ impl LogState {
                 self.answer(&by, digest, said);
                 RequestChange::Withdrawn
             }
+            RequestAct::Cancel => {
+                self.cancel(by, digest, &said, step);
+                return Ok(Effect::Changed);
+            }
         };
         self.tell(&tx_id, digest, change, Some(&by), step);
         Ok(Effect::Changed)
@@ -177,6 +191,7 @@ impl LogState {
         if said.expires_ms > now_ms.saturating_add(MAX_LIFETIME_MS + LAG_MS) {
             return Err(RequestError::Expiry);
         }
+        self.forget_expired_cancellations();
         *self.requests.counts.entry(by.clone()).or_default() += 1;
         let request = Request {
             digest,

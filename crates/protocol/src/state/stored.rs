@@ -31,7 +31,7 @@ use crate::wire;
 
 /// Change this tag whenever a list of fields below changes. No migration is needed, because a node
 /// that cannot read its snapshot replays its segments.
-const FORMAT: &[u8] = b"quorate.snapshot.v9\0";
+const FORMAT: &[u8] = b"quorate.snapshot.v10\0";
 
 fn digest(bytes: &[u8]) -> [u8; 32] {
     blake3::Hasher::new()
@@ -342,7 +342,7 @@ structures! {
     Attempt: draft, built, by, rules, cancelled, is_handover, segment, time_ms, signatures;
     Draft: nonces, parameters;
     Built: id, parent, fee, transaction;
-    Requests: by_id, alarms, counts, attached;
+    Requests: by_id, alarms, counts, attached, cancelled;
     Requested: all, counters, release;
     Request: digest, value, memo, by, opened_ms, expires_ms, answers, needs_fresh_id, tries, lapses,
         retry_ms, attachment;

@@ -303,7 +303,7 @@ impl LogState {
         self.tell(tx_id, digest, RequestChange::Lapsed, None, step);
     }
 
-    fn close_request(
+    pub(super) fn close_request(
         &mut self,
         tx_id: &TxId,
         digest: [u8; 32],

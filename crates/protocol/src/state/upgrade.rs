@@ -33,6 +33,9 @@ pub const WITH_SHOWN_IDS: u32 = 9;
 /// The version from which a request can have an attachment, such as the calls of a batch.
 pub const WITH_ATTACHMENTS: u32 = 9;
 
+/// The version from which a member can cancel its own request.
+pub const WITH_CANCELLATIONS: u32 = 9;
+
 /// The version from which t members sign every failure, and a result of any age can be undone.
 pub const WITH_TRUE_RESULTS: u32 = 9;
 

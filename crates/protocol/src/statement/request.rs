@@ -39,6 +39,11 @@ pub struct RequestBody {
 }
 
 impl RequestBody {
+    /// Whether it approves, declines or withdraws. Only such a statement has a counter.
+    pub fn is_answer(&self) -> bool {
+        !matches!(self.act, RequestAct::Request | RequestAct::Cancel)
+    }
+
     /// A statement without a counter and without a memo.
     pub fn new(act: RequestAct, tx_id: TxId, value: Value, expires_ms: u64) -> Self {
         Self {

@@ -160,6 +160,10 @@ fn request_statement(
     signed: &SignedStatement,
 ) -> Fallible<(&'static str, String)> {
     let (header, said) = parsed::<RequestBody>(Some(signed))?;
+    if said.act == wire::RequestAct::Cancel {
+        let request = terms.request(&said.tx_id, &said.value, said.expires_ms)?;
+        return Ok(("close", format!("request |-> {request}")));
+    }
     let (op, term) = match terms.answer(&said)? {
         Some(answer) => ("answer", answer),
         None => (

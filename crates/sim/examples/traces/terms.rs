@@ -149,12 +149,12 @@ impl Terms {
         ))
     }
 
-    /// Returns `None` if the statement makes a request instead of answering one.
+    /// Returns `None` if the statement makes or cancels a request instead of answering one.
     pub(crate) fn answer(&mut self, said: &RequestBody) -> Fallible<Option<String>> {
         let request = self.request(&said.tx_id, &said.value, said.expires_ms)?;
         let approves = boolean(said.act == RequestAct::Approve);
         let answer = format!("Answer({request}, {approves}, {})", time(said.counter));
-        Ok((said.act != RequestAct::Request).then_some(answer))
+        Ok(said.is_answer().then_some(answer))
     }
 
     fn observation(&self, seen: &ObservationBody) -> String {

@@ -2,7 +2,8 @@
 //! moment at which the node accepts it. If the node then loses that part of its disk, only the
 //! replicated log remembers the withdrawal, so it counts only if it has reached an honest store.
 //!
-//! The log, too, counts an approval only if it is the member's latest signed answer.
+//! The log, too, counts an approval only if it is the member's latest signed answer, and it never
+//! opens a cancelled request again.
 //!
 //! The limits on withdrawals and on replayed answers are the assumptions `store` and `clocks`.
 
@@ -35,6 +36,8 @@ pub(super) struct Approved {
     signed: BTreeSet<(usize, TxId)>,
     /// The highest counter in the log, by view, member and request.
     counters: BTreeMap<(usize, NodeId, TxId, u64), u64>,
+    /// The cancelled requests, by view, transaction, value and expiry.
+    cancelled: BTreeSet<(usize, TxId, Value, u64)>,
     /// The time of the last entry.
     time_ms: u64,
 }
@@ -66,7 +69,7 @@ impl Invariant for Approved {
             } => {
                 let approval = (*place, said.tx_id.clone(), said.value.clone());
                 match said.act {
-                    RequestAct::Request => {}
+                    RequestAct::Request | RequestAct::Cancel => {}
                     RequestAct::Approve => drop(self.in_force.insert(approval)),
                     _ => drop(self.asked.insert(request.0, approval)),
                 }
@@ -105,6 +108,7 @@ impl Invariant for Approved {
                 if entry.time_ms < before_ms {
                     self.counters
                         .retain(|(.., expires_ms), _| *expires_ms > before_ms);
+                    self.cancelled.retain(|it| it.3 > before_ms);
                 }
                 if let Some(Op::Request(signed)) = entry.op.as_ref().and_then(|it| it.op.as_ref()) {
                     return self.recorded(*view, &signed.statement);
@@ -157,8 +161,16 @@ impl Approved {
 
     fn recorded(&mut self, view: usize, statement: &[u8]) -> Result<(), String> {
         let (header, said) = parse::<RequestBody>(statement).map_err(|error| error.to_string())?;
-        let (by, tx_id) = (header.node_id, said.tx_id);
-        if said.act == RequestAct::Request {
+        let (by, tx_id) = (header.node_id, said.tx_id.clone());
+        let request = (view, tx_id.clone(), said.value.clone(), said.expires_ms);
+        if self.cancelled.contains(&request) {
+            return Err(format!(
+                "the log records a statement about {tx_id}, whose request is cancelled"
+            ));
+        }
+        if !said.is_answer() {
+            self.cancelled
+                .extend((said.act == RequestAct::Cancel).then_some(request));
             return Ok(());
         }
         let key = (view, by.clone(), tx_id.clone(), said.expires_ms);

@@ -31,7 +31,7 @@
 //! at 1200 vote node2 tx-3 0x00ff signed +150
 //! at 1300 vote node4 tx-3 abstain
 //! at 1400 request node1 tx-4 42 for 60000    # it expires after that time
-//! at 1500 approve node2 tx-4 42              # or decline, or withdraw
+//! at 1500 approve node2 tx-4 42              # or decline, withdraw or cancel
 //! at 0 limit node1 15000000 for 4000         # a rolling limit on amounts from 7 to 8 million
 //! at 9200 vote node1 tx-9 42/tx-3    # with a Safe: repeat the payment of tx-3
 //! at 1400 crash node3 after 12 unsynced down 500   # or kept, lost, restored
@@ -491,5 +491,6 @@ pub(crate) fn request_verb(act: RequestAct) -> &'static str {
         RequestAct::Approve => "approve",
         RequestAct::Decline => "decline",
         RequestAct::Withdraw => "withdraw",
+        RequestAct::Cancel => "cancel",
     }
 }

@@ -1,6 +1,7 @@
 //! Simulates the people who make requests and answer them. An honest trustee acts through its own
 //! node, and repeats an act until that node's copy of the log shows it. A liar writes its statements
-//! straight to the log, never votes for what it has approved, and replays old approvals of others.
+//! straight to the log, never votes for what it has approved, and replays old approvals and
+//! cancelled requests of others.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +42,9 @@ pub(super) struct People {
     looking: bool,
     /// The latest approval of each member for each transaction.
     approvals: BTreeMap<(NodeId, TxId), SignedStatement>,
-    /// Approvals that were taken back, and that a liar has yet to replay.
+    /// The statement of each request, by its transaction and its expiry.
+    requests: BTreeMap<(TxId, u64), SignedStatement>,
+    /// Approvals and requests that were taken back, and that a liar has yet to replay.
     stale: Vec<SignedStatement>,
 }
 
@@ -58,15 +61,15 @@ impl World {
         let Some((value, attachment)) = calls::requested(self.rules(), &tx_id, of) else {
             return;
         };
-        // A person who changes their mind stops repeating the earlier answer.
-        self.people.intentions.retain(|it| {
-            let are_answers = ![act, it.said.act].contains(&RequestAct::Request);
-            !(are_answers && it.member == member && it.said.tx_id == tx_id)
-        });
         let said = RequestBody {
             attachment: attachment.filter(|_| act == RequestAct::Request),
             ..RequestBody::new(act, tx_id, value, self.true_wall() + lasts_ms)
         };
+        // A person who changes their mind stops repeating the earlier answer.
+        self.people.intentions.retain(|it| {
+            let are_answers = said.is_answer() && it.said.is_answer();
+            !(are_answers && it.member == member && it.said.tx_id == said.tx_id)
+        });
         let intention = Intention {
             member,
             since_ms: self.now,
@@ -156,6 +159,11 @@ impl World {
             (None, RequestAct::Request) if said.expires_ms > self.true_wall() => {}
             (None, RequestAct::Request) => return true,
             (None, _) => return false,
+            (Some(request), RequestAct::Cancel)
+                if request.by != place.node_id || !request.tries.is_empty() =>
+            {
+                return true;
+            }
             (Some(request), act) => {
                 let is_answering = place
                     .engine()
@@ -170,7 +178,7 @@ impl World {
             }
         }
         if is_liar {
-            if said.act != RequestAct::Request {
+            if said.is_answer() {
                 said.counter = self.true_wall();
             }
             let signed = self.cluster.say(*member, &said);
@@ -206,7 +214,7 @@ impl World {
         self.log_say(writer, &op, self.true_wall(), 1);
     }
 
-    /// Remembers the approvals in the log, so that a liar can replay those that are taken back.
+    /// Remembers the requests and approvals in the log, so that a liar can replay those that are taken back.
     pub(super) fn follow_requests(&mut self, entry: &BoardEntry) {
         let Some(Op::Request(signed)) = entry.op.as_ref().and_then(|it| it.op.as_ref()) else {
             return;
@@ -217,7 +225,14 @@ impl World {
         let (people, key) = (&mut self.people, (header.node_id, said.tx_id));
         match said.act {
             RequestAct::Approve => drop(people.approvals.insert(key, signed.clone())),
-            RequestAct::Request => {}
+            RequestAct::Request => drop(
+                people
+                    .requests
+                    .insert((key.1, said.expires_ms), signed.clone()),
+            ),
+            RequestAct::Cancel => people
+                .stale
+                .extend(people.requests.remove(&(key.1, said.expires_ms))),
             _ => people.stale.extend(people.approvals.remove(&key)),
         }
         self.look_again();

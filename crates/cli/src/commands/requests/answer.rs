@@ -1,4 +1,5 @@
-//! `quorate approve`, `quorate decline` and `quorate withdraw` answer requests for one trustee.
+//! `quorate approve`, `quorate decline` and `quorate withdraw` answer requests for one trustee, and
+//! `quorate cancel` ends a request.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -15,8 +16,9 @@ use super::{count, payments_json, progress, review, show};
 use crate::args::parse_tx_id;
 use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::operator::as_operator;
 use crate::output::{Out, Tone};
-use crate::remote::RemoteArgs;
+use crate::remote::{RemoteArgs, Target};
 
 const APPROVE: &str = "\
 Examples:
@@ -47,6 +49,14 @@ Examples:
 
 Once enough trustees have approved a request, their nodes vote, and a vote cannot be taken back.
 Run `quorate status ID` afterwards to see whether the request was paid.";
+
+const CANCEL: &str = "\
+Examples:
+  quorate cancel inv-17
+  quorate request inv-17 --pay acme --amount \"1205.50 USDC\"      the correction has the same id
+
+You can cancel a request that you have made, until it has had enough approvals. An operator can
+cancel any request of its trustee. The approvals do not carry over to the correction.";
 
 /// Review requests and approve them for this trustee
 #[derive(Debug, Args)]
@@ -88,6 +98,18 @@ pub(crate) struct DeclineArgs {
 #[derive(Debug, Args)]
 #[command(after_help = WITHDRAW)]
 pub(crate) struct WithdrawArgs {
+    #[command(flatten)]
+    which: Which,
+}
+
+/// End your own mistaken requests, so that their ids can be used again
+#[derive(Debug, Args)]
+#[command(after_help = CANCEL)]
+pub(crate) struct CancelArgs {
+    /// Call with the context's operator certificate, to cancel what a colleague has requested
+    #[arg(long)]
+    operator: bool,
+
     #[command(flatten)]
     which: Which,
 }
@@ -140,7 +162,9 @@ impl Which {
 
     fn choose(&self, id: &TxId, mut all: Vec<Payment>, act: RequestAct) -> Outcome<Payment> {
         all.retain(|it| it.request.is_some() && self.digest.is_none_or(|d| it.digest == d));
-        let is_answered = |it: &Payment| it.own_answer() != RequestAct::Unspecified;
+        let is_answered = |it: &Payment| {
+            it.own_answer() != RequestAct::Unspecified || !it.approved_by_people.is_empty()
+        };
         if all.iter().any(is_open) {
             all.retain(is_open);
             if act == RequestAct::Withdraw && all.iter().any(is_answered) {
@@ -313,8 +337,35 @@ pub(crate) async fn withdraw(args: WithdrawArgs, out: Out) -> Outcome {
     answer(&args.which, (RequestAct::Withdraw, ""), "withdrawn", out).await
 }
 
+pub(crate) async fn cancel(args: CancelArgs, out: Out) -> Outcome {
+    let target = args.which.remote.target()?;
+    let target = if args.operator {
+        as_operator(target)?
+    } else {
+        target
+    };
+    answer_at(
+        &target,
+        &args.which,
+        (RequestAct::Cancel, ""),
+        "cancelled",
+        out,
+    )
+    .await
+}
+
 async fn answer(which: &Which, act: (RequestAct, &str), done: &str, out: Out) -> Outcome {
-    let client = Client::connect(&which.remote.target()?)?;
+    answer_at(&which.remote.target()?, which, act, done, out).await
+}
+
+async fn answer_at(
+    target: &Target,
+    which: &Which,
+    act: (RequestAct, &str),
+    done: &str,
+    out: Out,
+) -> Outcome {
+    let client = Client::connect(target)?;
     let payments = which.find(&client, act.0).await?;
     client.announce(out).await?;
     let report = send(&client, act, payments.iter(), out).await?;

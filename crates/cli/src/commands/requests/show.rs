@@ -93,6 +93,21 @@ fn approvals(payment: &Payment) -> String {
     }
 }
 
+/// Which of this trustee's own people have approved, and whom its policy still needs.
+fn people(payment: &Payment) -> String {
+    let (approved, awaited) = (
+        payment.approved_by_people.join(", "),
+        payment.awaited_people.join(", "),
+    );
+    let of = if awaited.is_empty() { "" } else { " of " };
+    match (approved.is_empty(), payment.needed_people) {
+        (true, 0) => String::new(),
+        (false, 0) => format!("{approved} approved"),
+        (true, needed) => format!("{needed}{of}{awaited} must approve"),
+        (false, needed) => format!("{approved} approved, and {needed} more{of}{awaited} must"),
+    }
+}
+
 /// Prints a request with its answers and its tries. `ballots` are the ballots of its id.
 pub(crate) fn print_request(out: Out, payment: &Payment, ballots: &[Ballot]) {
     let Some(request) = &payment.request else {
@@ -117,6 +132,7 @@ pub(crate) fn print_request(out: Out, payment: &Payment, ballots: &[Ballot]) {
         fact("expires", &moment(request.expires_ms));
     }
     fact("approved by", &approvals(payment));
+    fact("our people", &people(payment));
     for decline in &request.declines {
         let text = match decline.reason.as_str() {
             "" => decline.node_id.clone(),

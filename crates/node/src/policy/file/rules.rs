@@ -53,6 +53,8 @@ pub(super) struct RuleTable {
     approvers: Option<List>,
     needed: Option<Spanned<usize>>,
     delay: Option<Text>,
+    #[serde(default)]
+    passkey: bool,
 }
 
 /// Whether a TLS certificate can have this name.
@@ -243,13 +245,18 @@ impl Reader<'_> {
     }
 
     fn verdict(&self, table: &RuleTable) -> Read<Verdict> {
-        let holds = table.approvers.is_some() || table.delay.is_some();
+        let holds = table.approvers.is_some() || table.delay.is_some() || table.passkey;
         let verdict = match &**table.result.as_ref() {
             "approve" => Verdict::Approve,
             "allow" => Verdict::Allow,
             "refuse" => Verdict::Refuse,
             "hold" if holds => return self.hold(table).map(Verdict::Hold),
-            "hold" => return wrong(&table.result, "hold needs approvers, a delay, or both"),
+            "hold" => {
+                return wrong(
+                    &table.result,
+                    "hold needs approvers, a delay or passkey = true",
+                );
+            }
             other => {
                 return wrong(
                     &table.result,
@@ -260,7 +267,7 @@ impl Reader<'_> {
         match holds || table.needed.is_some() || table.signals.is_some() {
             true => wrong(
                 &table.result,
-                "approvers, needed, delay and signals apply only to the result hold",
+                "approvers, needed, delay, passkey and signals apply only to the result hold",
             ),
             false => Ok(verdict),
         }
@@ -269,6 +276,14 @@ impl Reader<'_> {
     fn hold(&self, table: &RuleTable) -> Read<Hold> {
         let approvers = table.approvers.as_ref().map(|it| self.clients(it));
         let approvers = approvers.transpose()?.unwrap_or_default();
+        if let Some(program) = approvers
+            .iter()
+            .find(|it| table.passkey && it.contains(':'))
+        {
+            let cause =
+                format!("{program} has no passkey, so it cannot be an approver of this rule");
+            return wrong(&table.result, cause);
+        }
         let needed = match &table.needed {
             None => approvers.len().max(1),
             Some(needed) if (1..=approvers.len()).contains(needed.as_ref()) => *needed.as_ref(),
@@ -288,6 +303,7 @@ impl Reader<'_> {
             approvers,
             needed,
             delay_ms,
+            needs_passkeys: table.passkey,
         })
     }
 

@@ -253,6 +253,7 @@ fn a_mistake_is_named_with_its_line() {
         ("above = '5 ETH'\nup_to = '9 USDC'", 5, "the same asset"),
         ("above = '5 ETH'\nup_to = '5 ETH'", 5, "larger than above"),
         ("delay = '1h'", 3, "only to the result hold"),
+        ("passkey = true", 3, "only to the result hold"),
         ("kind = 'allowance'", 2, "needs up_to"),
         ("until = '31.12.2027'", 4, "give a date"),
         ("clients = ['watcher:none']", 4, "of this file"),

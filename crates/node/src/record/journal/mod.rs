@@ -26,7 +26,7 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Transaction, param
 pub(crate) use segments::{Retention, SegmentReader};
 
 /// The version of the tables.
-const SCHEMA: i64 = 10;
+const SCHEMA: i64 = 11;
 
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -191,6 +191,7 @@ impl Journal {
             (8, policy::V8),
             (9, policy::V9),
             (10, schema::V10),
+            (11, policy::V11),
         ] {
             if version < since {
                 transaction.execute_batch(tables)?;
@@ -501,12 +502,9 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
                 ],
             ),
         },
-        Record::Consents { tx_id, consents } => policy::set(
-            transaction,
-            "consent",
-            tx_id.as_str(),
-            consents.as_ref().map(|it| it.encode_to_vec()),
-        ),
+        Record::Consents { tx_id, consents } => {
+            policy::set_consents(transaction, tx_id, consents.as_ref())
+        }
         Record::Pause(paused) => policy::set(
             transaction,
             "pause",

@@ -2,11 +2,11 @@
 //! payments were learned of, the addresses that payees have had, and that the node has had a policy.
 
 use prost::Message;
-use quorate_engine::PolicyRecords;
+use quorate_engine::{Consents, PolicyRecords};
 use quorate_protocol::TxId;
 use quorate_protocol::payment::Address;
 use rusqlite::types::FromSqlError;
-use rusqlite::{Row, ToSql, Transaction, params};
+use rusqlite::{OptionalExtension as _, Row, ToSql, Transaction, params};
 
 use super::{Journal, JournalError};
 use crate::shared::book::Seen;
@@ -23,6 +23,33 @@ CREATE TABLE had_policy (key INTEGER PRIMARY KEY CHECK (key = 1));
 pub(super) const V9: &str = "
 CREATE TABLE payee (name TEXT, address TEXT, PRIMARY KEY (name, address)) WITHOUT ROWID;
 ";
+
+/// What version 11 adds: the names of the clients that approved, by the digest of the request. Unlike
+/// `consent`, it outlasts the request, so that exports can name them.
+pub(super) const V11: &str = "
+CREATE TABLE approvers (key BLOB PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
+";
+
+pub(super) fn set_consents(
+    transaction: &Transaction<'_>,
+    tx_id: &TxId,
+    consents: Option<&Consents>,
+) -> Result<(), JournalError> {
+    for (digest, names) in consents.into_iter().flat_map(Consents::approvers) {
+        set(
+            transaction,
+            "approvers",
+            digest,
+            (!names.is_empty()).then(|| names.join("\n")),
+        )?;
+    }
+    set(
+        transaction,
+        "consent",
+        tx_id.as_str(),
+        consents.map(Message::encode_to_vec),
+    )
+}
 
 /// Fills or empties one slot of such a table.
 pub(super) fn set(
@@ -69,6 +96,18 @@ impl Journal {
                 ))
             })?,
         })
+    }
+
+    pub(crate) fn approvers(&self, digest: &[u8]) -> Result<Vec<String>, JournalError> {
+        let mut select = self
+            .connection
+            .prepare_cached("SELECT value FROM approvers WHERE key = ?1")?;
+        let names: Option<String> = select.query_row([digest], |row| row.get(0)).optional()?;
+        Ok(names
+            .unwrap_or_default()
+            .lines()
+            .map(str::to_owned)
+            .collect())
     }
 
     pub(crate) fn payees(&self) -> Result<Seen, JournalError> {

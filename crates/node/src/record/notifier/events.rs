@@ -13,9 +13,10 @@ use quorate_protocol::{TxId, Value};
 
 use super::Notifier;
 use crate::record::replica::history::{closed_by, stands_for};
+use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::Gone;
 use crate::shared::outcome::{Tries, advice};
-use crate::watch::notify::{Batch, Kind};
+use crate::watch::notify::{Batch, Kind, Notice};
 
 /// The ballots that have failed or were reopened, by id. Their `failure` covers all tries.
 type Troubled = BTreeMap<String, Ballot>;
@@ -79,6 +80,27 @@ impl Notifier {
         }
     }
 
+    pub(super) fn add_notices(&self, batch: &mut Batch) {
+        for Notice {
+            kind,
+            request,
+            text,
+        } in self.notices.take()
+        {
+            let describe = || Payment {
+                advice: text,
+                ..self.describe(&request).unwrap_or_default()
+            };
+            let now_ms = wall_ms();
+            batch.add(
+                (format!("local-{now_ms}"), now_ms),
+                kind,
+                &request,
+                describe,
+            );
+        }
+    }
+
     fn news(&self, event: &BoardEvent, ballot: Option<&Ballot>) -> Option<(Kind, Request)> {
         match event.event.as_ref()? {
             Event::RequestChanged(changed) => {
@@ -87,9 +109,15 @@ impl Notifier {
                     RequestChange::Requested => Kind::Created,
                     RequestChange::Closed => Kind::Closed(request.state()),
                     RequestChange::Released if self.must_vote(request) => Kind::VoteDue,
+                    RequestChange::Declined => Kind::Declined,
                     _ => return None,
                 };
-                Some((kind, request.clone()))
+                let mut request = request.clone();
+                // The decline that is news comes first.
+                request
+                    .declines
+                    .sort_by_key(|it| it.node_id != changed.node_id);
+                Some((kind, request))
             }
             Event::StateChanged(changed) => {
                 let kind = match changed.from() {

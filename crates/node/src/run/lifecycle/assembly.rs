@@ -1,5 +1,7 @@
 //! Creates the components of a running node in order, connects them and spawns their tasks.
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -18,6 +20,9 @@ use super::storage::Storage;
 use super::threads::Life;
 use crate::config::AccountsSection;
 use crate::peers::certificates::trust;
+use crate::people::People;
+use crate::people::challenges::Challenges;
+use crate::people::store::{PEOPLE_FILE, Store};
 use crate::policy::keeper::Keeper;
 use crate::policy::oversight::Oversight;
 use crate::record::claims::{Claims, Sources};
@@ -110,6 +115,7 @@ pub(super) async fn assemble(
         meter: meter.clone(),
         alerts: alerts.clone(),
         record: Arc::default(),
+        notices: Default::default(),
         state: Default::default(),
     });
     let feed = Arc::new(Feed::new(rules.cluster_id(), kept.clone()));
@@ -118,9 +124,25 @@ pub(super) async fn assemble(
         .accounts
         .as_ref()
         .is_some_and(AccountsSection::is_added);
-    let claims = open_claims(parts.accounts, &in_force, &journal).await?;
+    let claims = open_claims(parts.accounts.clone(), &in_force, &journal).await?;
+    let accounts = parts.accounts.as_ref();
+    let (store, passkeys) = open_people(
+        accounts.map_or(&parts.data_dir, |it| &it.claims_dir),
+        &parts.data_dir,
+    )?;
+    let people = Arc::new(People {
+        store,
+        challenges: Challenges::new(rules.cluster_id().to_string(), parts.node_id.to_string()),
+        url: parts.pages_url.clone(),
+        engine: (mailbox.clone(), passkeys.clone()).into(),
+    });
+    if accounts.is_some() {
+        tokio::spawn(people.clone().follow());
+    }
     let common = Common {
         claims,
+        people,
+        journal: journal.clone(),
         is_added,
         node_id: parts.node_id,
         keys: parts.keys,
@@ -156,6 +178,10 @@ pub(super) async fn assemble(
     if let Some(webhook) = parts.webhook {
         let notifier = Notifier {
             webhook,
+            pages: parts
+                .pages_url
+                .map(|it| it.of_account(accounts.map(|it| &*it.name))),
+            notices: common.oversight.notices.clone(),
             own: common.node_id.clone(),
             signs_votes: common.keys.vote.is_some(),
             data_dir: common.data_dir.clone(),
@@ -183,7 +209,7 @@ pub(super) async fn assemble(
         .governed(mandate, records)
         .checking_funds()
         .claiming(common.claims.clone().map(|it| it as _))
-        .trusting(trust(&parts.tls));
+        .trusting(trust(&parts.tls), passkeys);
     let driver = common.driver(
         engine,
         journal.clone(),
@@ -231,6 +257,21 @@ pub(super) async fn assemble(
         draining: tokio::sync::Mutex::new(false),
         drained,
         served,
+    })
+}
+
+/// Opens the trustee's people, and returns the numbers of their active passkeys.
+fn open_people(dir: &Path, data_dir: &Path) -> Result<(Store, BTreeSet<u64>), StartError> {
+    let open = || {
+        let store = Store::open(dir, data_dir)?;
+        let active = store
+            .active()
+            .map_err(|it| tonic::Status::from(it).message().to_owned())?;
+        Ok((store, active))
+    };
+    open().map_err(|reason: String| StartError::ReadOnly {
+        path: dir.join(PEOPLE_FILE),
+        reason,
     })
 }
 

@@ -61,6 +61,8 @@ pub(super) struct Common {
     pub(super) shutdown: Shutdown,
     pub(super) data_dir: PathBuf,
     pub(super) claims: Option<Arc<Claims>>,
+    pub(super) people: Arc<crate::people::People>,
+    pub(super) journal: SharedJournal,
     /// Whether this node shares the TLS certificates of its trustee's first account.
     pub(super) is_added: bool,
     pub(super) notify_trouble: watch::Sender<Option<String>>,
@@ -300,6 +302,8 @@ impl Common {
             statements: tokio::sync::Semaphore::new(crate::serve::service::MOST_STATEMENTS).into(),
             certificates,
             claims: self.claims.clone(),
+            people: self.people.clone(),
+            journal: self.journal.clone(),
             history: History::new(SegmentReader::in_dir(&self.data_dir), self.rules.clone()).into(),
             streams: Arc::default(),
             kept: self.storage.replica(),
@@ -322,7 +326,7 @@ impl Common {
             payments: self.payments.clone(),
             requests: self.requests.clone(),
         });
-        let gate = Arc::new(GateRules::new(
+        let mut gate = GateRules::new(
             self.node_id.clone(),
             Cluster {
                 name: self.rules.get().cluster_name().to_owned(),
@@ -333,13 +337,14 @@ impl Common {
             limits,
             self.meter.clone(),
             self.clock,
-        ));
+        );
+        gate.people = Some(self.people.clone());
         let server = server::serve(
             listener,
             api,
             operators,
             sessions,
-            gate,
+            Arc::new(gate),
             readiness.clone(),
             self.shutdown.stopping(),
         );

@@ -18,9 +18,10 @@ use tonic::body::Body;
 use tower::{Layer, Service};
 use tracing::Instrument as _;
 
-use super::patience;
+use super::{patience, sessions};
 use crate::peers::clocks;
 use crate::peers::exchange::Admission;
+use crate::people::People;
 use crate::serve::limits::Limits;
 use crate::shared::clock::Clock;
 use crate::shared::status::{ApiError, refine, unavailable};
@@ -91,13 +92,19 @@ fn allowed(path: &str) -> Allowed {
         Some(("RequestService", method)) => match method {
             "Review" | "ListPayments" | "GetPayment" | "GetAddressBook" => Rights::Read,
             "GetAccountStatement" => Rights::Read,
-            "CreateRequests" => Rights::Request,
+            "CreateRequests" | "CancelRequests" => Rights::Request,
             "AnswerRequests" | "ApproveUnlessDeclined" => Rights::Approve,
             _ => Rights::Vote,
         },
         Some(("PolicyService", method)) => match method {
             "GetPolicy" | "ExplainPolicy" => Rights::Read,
             "Pause" => Rights::Approve,
+            _ => Rights::Operate,
+        },
+        Some(("PeopleService", method)) => match method {
+            "GetInvitation" | "RegisterPasskey" | "CreateChallenge" | "SignIn" | "SignOut"
+            | "GetCaller" => Rights::Read,
+            "ApproveWithPasskey" => Rights::Approve,
             _ => Rights::Operate,
         },
         _ => return Allowed::Anybody,
@@ -148,6 +155,8 @@ pub(crate) struct Rules {
     meter: Arc<Meter>,
     clock: Clock,
     patience: Duration,
+    /// Without them, no session is valid.
+    pub(crate) people: Option<Arc<People>>,
 }
 
 impl Rules {
@@ -169,6 +178,7 @@ impl Rules {
             meter,
             clock,
             patience: limits.request_time,
+            people: None,
         }
     }
 
@@ -178,6 +188,40 @@ impl Rules {
         answer.headers_mut().insert(clocks::HEADER, now);
         let version = http::HeaderValue::from_static(env!("CARGO_PKG_VERSION"));
         answer.headers_mut().insert(clocks::VERSION_HEADER, version);
+    }
+
+    /// Puts the person of a call's session in the place of its TLS certificate's holder.
+    fn resume_session(&self, request: &mut http::Request<Body>) -> Result<(), ApiError> {
+        let Some(session) = request.headers().get(quorate_grpc::SESSION_HEADER) else {
+            return Ok(());
+        };
+        let peer = request
+            .extensions()
+            .get::<PeerInfo>()
+            .ok_or(ApiError::NoIdentity)?;
+        let resume = || {
+            self.judge(Allowed::Own(Rights::Read), &peer.identity)?;
+            // A stream of events would outlast the session.
+            if request.uri().path().ends_with("/Watch") {
+                let (caller, needed) = (
+                    "a person's session".to_owned(),
+                    "holders of TLS certificates",
+                );
+                return Err(ApiError::WrongRole { caller, needed });
+            }
+            let people = self.people.as_ref().ok_or(ApiError::NoSession)?;
+            sessions::resume(
+                people,
+                peer,
+                session.to_str().unwrap_or_default(),
+                self.clock.wall_ms(),
+            )
+        };
+        let (person, signed_in) =
+            resume().or_else(|error| self.limit(&peer.identity).and(Err(error)))?;
+        request.extensions_mut().insert(person);
+        request.extensions_mut().insert(signed_in);
+        Ok(())
     }
 
     /// Whether this caller may make this call now.
@@ -300,14 +344,16 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        let resumed = self.rules.resume_session(&mut request);
         let peer = request.extensions().get::<PeerInfo>();
         let span = span(&request, peer);
         let method = method(request.uri().path());
-        if let Err(error) = self
-            .rules
-            .admit(request.uri().path(), request.headers(), peer)
-        {
+        let admit = |()| {
+            self.rules
+                .admit(request.uri().path(), request.headers(), peer)
+        };
+        if let Err(error) = resumed.and_then(admit) {
             let too_many = matches!(error, ApiError::RateLimited { .. });
             let status = Status::from(error);
             self.rules.meter.called(method, status.code());
@@ -355,7 +401,7 @@ where
 }
 
 /// The methods that have their own metric label. All other paths share the label `other`.
-const METHODS: [&str; 37] = [
+const METHODS: &[&str] = &[
     "Replicate",
     "MoveLog",
     "Exchange",
@@ -393,6 +439,19 @@ const METHODS: [&str; 37] = [
     "Send",
     "SetLogLevel",
     "Drain",
+    "InvitePerson",
+    "ActivatePerson",
+    "RemovePerson",
+    "EndSessions",
+    "ListPeople",
+    "GetInvitation",
+    "RegisterPasskey",
+    "CreateChallenge",
+    "SignIn",
+    "SignOut",
+    "GetCaller",
+    "ApproveWithPasskey",
+    "CancelRequests",
 ];
 
 /// A method's name as a label: callers may ask for any path.
@@ -424,172 +483,4 @@ fn span(request: &http::Request<Body>, peer: Option<&PeerInfo>) -> tracing::Span
 }
 
 #[cfg(test)]
-mod tests {
-    use quorate_tls::Registry;
-    use quorate_tls::identity::PersonRole;
-
-    use super::*;
-
-    fn rules(per_second: u32) -> Rules {
-        let limit = std::num::NonZeroU32::new(per_second).unwrap();
-        let limits = Limits {
-            calls_per_sec: limit,
-            burst: limit,
-            ..Limits::default()
-        };
-        Rules::new(
-            id("node1"),
-            Cluster {
-                name: "c".into(),
-                id: String::new(),
-                must_be_named: false,
-            },
-            Arc::new(Admission::new(Registry::new())),
-            &limits,
-            Arc::default(),
-            Clock::start(0),
-        )
-    }
-
-    fn id(name: &str) -> NodeId {
-        NodeId::new(name).unwrap()
-    }
-
-    fn person(role: PersonRole, node: &str) -> Identity {
-        Identity::person("c", role, id(node), "alice").unwrap()
-    }
-
-    fn code(result: Result<(), ApiError>) -> tonic::Code {
-        result.map_or_else(|e| Status::from(e).code(), |()| tonic::Code::Ok)
-    }
-
-    #[tokio::test]
-    async fn each_method_has_its_role() {
-        use tonic::Code::{Ok, PermissionDenied};
-        let rules = rules(1000);
-        let node = Identity::node("c", id("node2"));
-        let client = person(PersonRole::Client, "node1");
-        let operator = person(PersonRole::Operator, "node1");
-        let other = person(PersonRole::Client, "node2");
-        let foreign = Identity::node("d", id("node2"));
-        for (method, caller, expected) in [
-            ("Exchange", &node, Ok),
-            ("Exchange", &client, PermissionDenied),
-            ("Exchange", &operator, PermissionDenied),
-            ("Exchange", &foreign, PermissionDenied),
-            ("RelayUnban", &node, Ok),
-            ("RelayUnban", &client, PermissionDenied),
-            ("ReadLog", &node, Ok),
-            ("ReadLog", &client, PermissionDenied),
-            ("Submit", &node, PermissionDenied),
-            ("Submit", &client, Ok),
-            ("Submit", &operator, Ok),
-            ("Submit", &other, PermissionDenied),
-            ("Status", &other, PermissionDenied),
-            ("GetRules", &node, PermissionDenied),
-            ("FromALaterVersion", &node, PermissionDenied),
-        ] {
-            let path = format!("/quorate.v1.VoteService/{method}");
-            let judged = rules.judge(allowed(&path), caller);
-            assert_eq!(code(judged), expected, "{method} by {caller}");
-        }
-        let other_operator = person(PersonRole::Operator, "node2");
-        for (caller, expected) in [
-            (&operator, Ok),
-            (&client, PermissionDenied),
-            (&node, PermissionDenied),
-            (&other_operator, PermissionDenied),
-        ] {
-            for method in ["Info", "Ban", "Drain", "FromALaterVersion"] {
-                let path = format!("/quorate.v1.OperatorService/{method}");
-                let judged = rules.judge(allowed(&path), caller);
-                assert_eq!(code(judged), expected, "{method} by {caller}");
-            }
-        }
-        for caller in [&node, &client, &other] {
-            let path = "/grpc.health.v1.Health/Check";
-            assert_eq!(code(rules.judge(allowed(path), caller)), Ok);
-        }
-        rules.admission.set(&id("node2"), false);
-        assert_eq!(code(rules.judge(Allowed::Nodes, &node)), PermissionDenied);
-        rules.admission.set(&id("node2"), true);
-        assert_eq!(code(rules.judge(Allowed::Nodes, &node)), Ok);
-    }
-
-    #[tokio::test]
-    async fn each_role_may_call_what_the_role_before_it_may_and_no_other_nodes_people_may() {
-        use PersonRole::{Approver, Client, Operator, Reader, Requester};
-        let rules = rules(1000);
-        let roles = [Reader, Requester, Approver, Client, Operator];
-        for (service, methods, least) in [
-            (
-                "Vote",
-                "Status Watch List GetCertificate GetRules Simulate",
-                Reader,
-            ),
-            (
-                "Request",
-                "Review ListPayments GetPayment GetAddressBook GetAccountStatement",
-                Reader,
-            ),
-            ("Request", "CreateRequests", Requester),
-            ("Request", "AnswerRequests ApproveUnlessDeclined", Approver),
-            ("Request", "Status FromALaterVersion", Client),
-            (
-                "Vote",
-                "Submit SubmitStream Review FromALaterVersion",
-                Client,
-            ),
-            ("Operator", "Info Ban Status FromALaterVersion", Operator),
-        ] {
-            for name in methods.split(' ') {
-                let path = format!("/quorate.v1.{service}Service/{name}");
-                let may = |caller| rules.judge(allowed(&path), &caller).is_ok();
-                let found = roles.into_iter().filter(|role| may(person(*role, "node1")));
-                let expected = roles.into_iter().skip_while(|role| *role != least);
-                assert!(found.eq(expected), "{path}");
-                assert!(
-                    !roles.iter().any(|role| may(person(*role, "node2"))),
-                    "{path}"
-                );
-                assert!(!may(Identity::node("c", id("node1"))), "{path}");
-                assert_eq!(method(&path) == name, name != "FromALaterVersion");
-            }
-        }
-    }
-
-    #[tokio::test]
-    async fn one_identity_cannot_use_up_anothers_limit() {
-        let rules = rules(2);
-        let (alice, operator) = (
-            person(PersonRole::Client, "node1"),
-            person(PersonRole::Operator, "node1"),
-        );
-        assert_eq!(code(rules.limit(&alice)), tonic::Code::Ok);
-        assert_eq!(code(rules.limit(&alice)), tonic::Code::Ok);
-        assert_eq!(code(rules.limit(&alice)), tonic::Code::ResourceExhausted);
-        assert_eq!(code(rules.limit(&operator)), tonic::Code::Ok);
-        assert_eq!(rules.meter.counts().calls_limited, 1);
-    }
-
-    #[tokio::test]
-    async fn nobody_may_call_without_limit_and_be_it_in_vain() {
-        use tonic::Code::{Ok, PermissionDenied, ResourceExhausted};
-        let rules = rules(1);
-        let (node, client) = (
-            Identity::node("c", id("node2")),
-            person(PersonRole::Client, "node1"),
-        );
-        for (caller, method, first) in [
-            (node, "grpc.health.v1.Health/Check", Ok),
-            (client, "quorate.v1.VoteService/Exchange", PermissionDenied),
-        ] {
-            let path = format!("/{method}");
-            assert_eq!(code(rules.admit_identity(&path, &caller)), first);
-            assert_eq!(
-                code(rules.admit_identity(&path, &caller)),
-                ResourceExhausted
-            );
-        }
-    }
-}
+mod tests;

@@ -5,9 +5,11 @@ mod archived;
 mod gate;
 mod list;
 mod patience;
+mod people;
 mod quota;
 mod requests;
 mod route;
+mod sessions;
 mod simulate;
 mod stream;
 mod unban;
@@ -70,6 +72,8 @@ pub(crate) const MAX_RESPONSE: usize = 3 * 1024 * 1024;
 #[derive(Clone)]
 pub(crate) struct Api {
     pub(crate) claims: Option<Arc<crate::record::claims::Claims>>,
+    pub(crate) people: Arc<crate::people::People>,
+    pub(crate) journal: crate::record::journal::SharedJournal,
     pub(crate) rules: InForce,
     pub(crate) own: quorate_protocol::NodeId,
     pub(crate) mailbox: Mailbox,

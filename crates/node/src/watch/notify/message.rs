@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use quorate_invoice::outcome::evidence_word;
+use quorate_protocol::TxId;
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::{BallotState, Payment, Request, RequestState};
 use quorate_protocol::words::request_word;
 use serde_json::{Value, json};
 
 use super::Format;
+use crate::shared::pages::PagesUrl;
 
 /// A JSON message is sent as soon as it has this many events.
 const JSON_EVENTS: usize = 200;
@@ -23,6 +25,8 @@ const SLACK_TEXT: usize = 256;
 /// What a trustee is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
+    /// The trustee has been paused.
+    Paused,
     /// The chain has undone a confirmed payment.
     Undone,
     /// The chain has undone a failure, so the payment can be made after all.
@@ -32,12 +36,30 @@ pub(crate) enum Kind {
     /// The request is released, and the trustee's client must sign the vote.
     VoteDue,
     Created,
+    /// One of the trustee's people has approved, and its policy still holds the request.
+    Held,
+    /// A trustee has declined.
+    Declined,
+    /// This node's vote waits for a rolling limit.
+    Limited,
     Closed(RequestState),
 }
 
 impl Kind {
+    /// Whether only Slack gets it. A program that reads the JSON does not expect these types.
+    fn is_for_people(self) -> bool {
+        matches!(
+            self,
+            Self::Paused | Self::Held | Self::Declined | Self::Limited
+        )
+    }
+
     fn name(self) -> &'static str {
         match self {
+            Self::Paused => "trustee.paused",
+            Self::Held => "request.held",
+            Self::Declined => "request.declined",
+            Self::Limited => "request.limited",
             Self::Undone => "payment.undone",
             Self::Reopened => "payment.reopened",
             Self::Ended(_) => "payment.ended",
@@ -57,6 +79,10 @@ impl Kind {
             ),
             Self::VoteDue => "waiting for your vote".into(),
             Self::Created => "new".into(),
+            Self::Paused => "pause".into(),
+            Self::Held => "approved by a colleague".into(),
+            Self::Declined => "declined by a trustee".into(),
+            Self::Limited => "waiting for a limit".into(),
             Self::Closed(state) => request_word(state).to_lowercase(),
         }
     }
@@ -110,8 +136,13 @@ impl Batch {
         request: &Request,
         describe: impl FnOnce() -> Payment,
     ) {
+        if self.format == Format::Json && kind.is_for_people() {
+            return;
+        }
         *self.counts.entry(kind).or_default() += 1;
-        if self.format == Format::Json || self.shown.len() < SLACK_EVENTS {
+        // A pause is shown however many events come before it.
+        let is_first_pause = kind == Kind::Paused && self.counts.get(&kind) == Some(&1);
+        if self.format == Format::Json || self.shown.len() < SLACK_EVENTS || is_first_pause {
             self.shown.push(Event {
                 id,
                 time_ms,
@@ -143,17 +174,22 @@ impl Batch {
     }
 
     /// Writes the message, or returns `None` if there are no events.
-    pub(crate) fn message(&self, cluster: &str, node_id: &str) -> Option<Message> {
+    pub(crate) fn message(
+        &self,
+        cluster: &str,
+        node_id: &str,
+        pages: Option<&PagesUrl>,
+    ) -> Option<Message> {
         let (first, last) = (self.shown.first()?, self.shown.last()?);
         let body = match self.format {
-            Format::Slack => self.slack(&format!("Requests in {cluster} at {node_id}")),
+            Format::Slack => self.slack(&format!("Requests in {cluster} at {node_id}"), pages),
             Format::Json => json!({
                 "type": "requests.changed",
                 "timestamp": rfc3339(last.time_ms),
                 "data": {
                     "cluster": cluster,
                     "node_id": node_id,
-                    "events": self.shown.iter().map(Event::json).collect::<Value>(),
+                    "events": self.shown.iter().map(|it| it.json(pages)).collect::<Value>(),
                 },
             }),
         };
@@ -163,31 +199,41 @@ impl Batch {
         Some(Message { id, body })
     }
 
-    /// Uses only plain text, so that a memo cannot format the message or mention anybody.
-    fn slack(&self, title: &str) -> Value {
+    /// Uses plain text for all but the links, so that a memo cannot format the message or mention anybody.
+    fn slack(&self, title: &str, pages: Option<&PagesUrl>) -> Value {
         let counts = self.counts.iter();
         let counts: Vec<_> = counts
             .map(|(kind, n)| format!("{n} {}", kind.words()))
             .collect();
         let summary = format!("{title}: {}", counts.join(", "));
-        let mut texts = vec![summary.clone()];
-        for event in &self.shown {
-            texts.push(event.slack());
-            texts.extend(Some(event.payment.advice.clone()).filter(|it| !it.is_empty()));
-        }
-        match self.count() - self.shown.len() {
-            0 => {}
-            more => texts.push(format!(
-                "This message leaves out {more} more. `quorate inbox` lists what waits for you."
-            )),
-        }
-        let section = |text| {
+        let section = |text: String| {
             let text = json!({"type": "plain_text", "text": text, "emoji": false});
             json!({"type": "section", "text": text})
         };
+        let link = |url: String, label: &str| {
+            let text =
+                json!({"type": "mrkdwn", "text": format!("<{url}|{label}>"), "verbatim": true});
+            json!({"type": "section", "text": text})
+        };
+        let mut blocks = vec![section(summary.clone())];
+        for event in &self.shown {
+            blocks.extend(event.slack().map(section));
+            let advice = Some(&event.payment.advice).filter(|it| !it.is_empty());
+            blocks.extend(advice.map(|it| match event.kind.is_for_people() {
+                true => section(escaped(it)),
+                false => section(it.clone()),
+            }));
+            blocks.extend(event.url(pages).map(|url| link(url, "Open this request")));
+        }
+        if let more @ 1.. = self.count() - self.shown.len() {
+            blocks.push(section(format!(
+                "This message leaves out {more} more. `quorate inbox` lists what waits for you."
+            )));
+            blocks.extend(pages.map(|it| link(it.to_string(), "Open the inbox")));
+        }
         json!({
             "text": summary,
-            "blocks": texts.into_iter().map(section).collect::<Value>(),
+            "blocks": blocks,
             "unfurl_links": false,
             "unfurl_media": false,
         })
@@ -195,7 +241,11 @@ impl Batch {
 }
 
 impl Event {
-    fn json(&self) -> Value {
+    fn url(&self, pages: Option<&PagesUrl>) -> Option<String> {
+        Some(pages?.payment(&TxId::new(&self.request.tx_id).ok()?))
+    }
+
+    fn json(&self, pages: Option<&PagesUrl>) -> Value {
         let (request, payment) = (&self.request, &self.payment);
         let state = match self.kind {
             Kind::Undone | Kind::Reopened => state_name(BallotState::Submitted),
@@ -209,6 +259,7 @@ impl Event {
             "timestamp": rfc3339(self.time_ms),
             "tx_id": request.tx_id,
             "digest": hex::encode(&request.digest),
+            "url": self.url(pages).unwrap_or_default(),
             "state": state,
             "failure": evidence_word(payment.failure()),
             "advice": payment.advice,
@@ -229,8 +280,8 @@ impl Event {
         })
     }
 
-    fn slack(&self) -> String {
-        let request = &self.request;
+    fn slack(&self) -> Option<String> {
+        let request = Some(&self.request).filter(|it| !it.tx_id.is_empty())?;
         let mut text = format!("{} is {}", request.tx_id, self.kind.words());
         if !request.requested_by.is_empty() {
             text += &format!(" (requested by {})", request.requested_by);
@@ -239,7 +290,19 @@ impl Event {
         if !request.memo.is_empty() {
             text += &format!("\nMemo (not verified): {}", escaped(&request.memo));
         }
-        text
+        for it in request
+            .declines
+            .iter()
+            .filter(|_| self.kind == Kind::Declined)
+            .take(1)
+        {
+            text += &format!(
+                "\n{} has declined: {:.200}",
+                it.node_id,
+                escaped(&it.reason)
+            );
+        }
+        Some(text)
     }
 }
 
@@ -283,7 +346,8 @@ mod tests {
             batch.add((n.to_string(), 0), kind, &request, describe);
         }
         assert!(!batch.is_full());
-        let body: Value = serde_json::from_str(&batch.message("c", "n").unwrap().body).unwrap();
+        let body: Value =
+            serde_json::from_str(&batch.message("c", "n", None).unwrap().body).unwrap();
         let summary = "Requests in c at n: 9000 waiting for your vote, 1000 expired";
         assert_eq!(body["text"], summary);
         let blocks = body["blocks"].as_array().unwrap().iter();

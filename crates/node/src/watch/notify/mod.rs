@@ -2,6 +2,7 @@
 //! Webhooks specification describes. `record::notifier` decides what is sent and when.
 
 mod message;
+mod notices;
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -15,6 +16,7 @@ use quorate_crypto::file;
 use quorate_http::{Answer as HttpAnswer, Endpoint, Http};
 
 pub(crate) use message::{Batch, Kind, Message};
+pub(crate) use notices::{Notice, Notices};
 
 /// How long the receiver may take to answer.
 const ANSWER: Duration = Duration::from_secs(15);

@@ -16,6 +16,7 @@ use quorate_testkit::data;
 use super::*;
 
 mod batches;
+mod cancellations;
 
 const TIMEOUT_MS: u64 = 300_000;
 const SETTLE_MS: u64 = 1_000;

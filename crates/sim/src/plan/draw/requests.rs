@@ -71,7 +71,28 @@ pub(super) fn choose(plan: &mut Plan) {
             }
         }
     }
+    add_cancellations(plan, span_ms);
     plan.steps.sort_by_key(|step| step.at_ms);
+}
+
+/// Has some requesters cancel, at a time that races with the approvals.
+fn add_cancellations(plan: &mut Plan, span_ms: u64) {
+    let mut rng = Rng::with_seed(plan.seed ^ 0x6361_6e63_656c_0001);
+    for mut step in plan.steps.clone() {
+        if let Act::Request {
+            act: act @ RequestAct::Request,
+            lasts_ms,
+            tx,
+            ..
+        } = &mut step.act
+            && (FIRST..FIRST + 4).contains(&tx.0)
+            && rng.u32(0..6) == 0
+        {
+            (*act, *lasts_ms) = (RequestAct::Cancel, 0);
+            step.at_ms += rng.u64(0..=(span_ms - step.at_ms) / 2);
+            plan.steps.push(step);
+        }
+    }
 }
 
 /// On a Safe, turns the requests of every second transaction into batches.

@@ -347,7 +347,7 @@ impl Reader {
         let right = "vote, crash, backup, pause, twin, sleep, partition, bridge, one-way, break, full, slow, \
                      clock, store, replies, watch, re-read, audit, chain, way, poor, keys, \
                      reorganise, drop, fee, stranger, revert, give, impostor, unban, collect, \
-                     request, approve, decline, withdraw, limit, bitcoin, forge, roll or fork";
+                     request, approve, decline, withdraw, cancel, limit, bitcoin, forge, roll or fork";
         Ok(match words.next(right)? {
             "vote" => Act::Vote {
                 node: self.member(words)?,
@@ -362,6 +362,7 @@ impl Reader {
             "approve" => self.request(RequestAct::Approve, words)?,
             "decline" => self.request(RequestAct::Decline, words)?,
             "withdraw" => self.request(RequestAct::Withdraw, words)?,
+            "cancel" => self.request(RequestAct::Cancel, words)?,
             "limit" => Act::Limit {
                 node: self.member(words)?,
                 most: words.parse("a number")?,

@@ -15,7 +15,7 @@ use super::{Exported, Source, each_page};
 use crate::failure::{Failure, Outcome};
 
 /// The width of each column, in characters.
-const WIDTHS: [u8; 12] = [24, 46, 20, 8, 46, 22, 32, 24, 70, 14, 22, 80];
+const WIDTHS: [u8; 13] = [24, 46, 20, 8, 46, 22, 32, 24, 70, 14, 22, 80, 24];
 
 /// The same for a statement.
 const STATEMENT_WIDTHS: [u8; 14] = [12, 22, 8, 22, 24, 46, 20, 32, 24, 24, 46, 70, 14, 80];

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_engine::{Engine, Funding, Holding};
+use quorate_engine::{Engine, Funding, Holding, Staff};
 use quorate_invoice::warning::{rank, warning};
 use quorate_protocol::ballot::{is_final, state_name};
 use quorate_protocol::request::Request;
@@ -44,8 +44,10 @@ pub(super) struct Facts {
     shut: Option<String>,
     /// How many other open requests have the same id.
     competing: usize,
-    /// The clients whose approvals no longer count.
-    revoked: Vec<String>,
+    /// What this trustee's own people have said.
+    staff: Staff,
+    /// The trustees that have yet to answer.
+    awaited: Vec<String>,
 }
 
 impl Facts {
@@ -67,6 +69,13 @@ impl Facts {
         let unreachable = state
             .approvers(request)
             .filter(|it| release.is_some() && !engine.reaches(it));
+        let awaited = state.rules().members().map(|it| &it.node_id).filter(|it| {
+            let has_answered = matches!(
+                request.answer_of(it),
+                RequestAct::Approve | RequestAct::Decline
+            );
+            !has_answered && !state.is_banned(it) && release.is_none()
+        });
         Self {
             attachment: request.attachment.clone(),
             failure: FailureEvidence::Unspecified,
@@ -85,7 +94,8 @@ impl Facts {
                 value: Some((&release.value).into()),
             }),
             competing: state.requested(tx_id).map_or(0, |it| it.all.len() - 1),
-            revoked: engine.revoked_approvers(tx_id, request),
+            staff: engine.staff(wall_ms(), tx_id, request),
+            awaited: awaited.map(NodeId::to_string).collect(),
         }
     }
 
@@ -322,10 +332,10 @@ impl<'a> Viewer<'a> {
                     .iter()
                     .map(|it| warning("DECLINED", self.declined(it, "this request"))),
             );
-            payment.warnings.extend(facts.revoked.iter().map(|name| warning("APPROVAL_REVOKED", format!(
-        "the approval of {name} no longer counts, because a TLS certificate was revoked \
-                         or a CA was removed since"
-    ))));
+            payment.warnings.extend(facts.staff.revoked.iter().map(|name| {
+                let why = "a passkey was removed, a TLS certificate was revoked or a CA was removed since";
+                warning("APPROVAL_REVOKED", format!("the approval of {name} no longer counts, because {why}"))
+            }));
         }
         if let Some(holding) = facts.holding {
             payment.waits_for = match holding {
@@ -360,6 +370,13 @@ impl<'a> Viewer<'a> {
             payment.waits_for += &format!(". This node cannot reach {names}");
         }
         payment.policy = facts.ruling;
+        payment.approved_by_people = facts.staff.approvers;
+        payment.requested_by_person = facts.staff.maker.unwrap_or_default();
+        payment.declined_by_person = facts.staff.decliner.unwrap_or_default();
+        payment.needed_people = facts.staff.needed as u32;
+        payment.awaited_people = facts.staff.awaited;
+        payment.needs_passkeys = facts.staff.needs_passkeys;
+        payment.awaited_trustees = facts.awaited;
         payment
             .warnings
             .extend(facts.shut.map(|why| warning("NOT_SIGNING", why)));
@@ -371,6 +388,30 @@ impl<'a> Viewer<'a> {
         (payment.request, payment.due_vote) = (facts.request, facts.due_vote);
         payment.warnings.sort_by_key(|it| rank(&it.reason));
         payment
+    }
+
+    /// Adds the people who had approved requests that have ended. Only the journal remembers them.
+    pub(super) async fn add_people(&self, payments: &mut [Payment]) -> Result<(), ApiError> {
+        let own = self.api.own.as_str();
+        let lacks = |it: &&mut Payment| {
+            it.approved_by_people.is_empty() && it.approved_by.iter().any(|it| it == own)
+        };
+        let lacking = Vec::from_iter(payments.iter_mut().filter(lacks));
+        if lacking.is_empty() {
+            return Ok(());
+        }
+        let digests = Vec::from_iter(lacking.iter().map(|it| it.digest.clone()));
+        let read = self
+            .api
+            .journal
+            .run(move |journal| digests.iter().map(|it| journal.approvers(it)).collect());
+        let names: Vec<_> = read
+            .await
+            .map_err(|it| ApiError::Internal(it.to_string()))?;
+        for (payment, names) in lacking.into_iter().zip(names) {
+            payment.approved_by_people = names;
+        }
+        Ok(())
     }
 
     /// The name under which the address book had the payee's address earlier.

@@ -95,6 +95,7 @@ pub(super) async fn get(api: &Api, tx_id: TxId) -> Result<GetPaymentResponse, Ap
         let _ = tokio::time::timeout(PAGE_TIME, found.add_details(&viewer)).await;
         payments.push(found.payment);
     }
+    viewer.add_people(&mut payments).await?;
     Ok(GetPaymentResponse { payments, ballots })
 }
 
@@ -195,7 +196,8 @@ pub(super) async fn page(
             }
             Ok::<_, ApiError>(found.payment)
         });
-        let detailed: Vec<_> = detailed.buffered(AT_ONCE).try_collect().await?;
+        let mut detailed: Vec<_> = detailed.buffered(AT_ONCE).try_collect().await?;
+        viewer.add_people(&mut detailed).await?;
         page.payments
             .extend(detailed.into_iter().filter(|it| filter.is_in_time(it)));
         if is_last && !is_cut {

@@ -112,6 +112,7 @@ enum Row {
 
 pub(super) async fn list(
     api: &Api,
+    caller: String,
     mut request: ListPaymentsRequest,
 ) -> Result<ListPaymentsResponse, ApiError> {
     let size = match request.page_size as usize {
@@ -135,7 +136,8 @@ pub(super) async fn list(
     let given = Some(&*filter.0.page_token).filter(|token| !token.is_empty());
     if let PaymentScope::Inbox | PaymentScope::Open = scope {
         let skip = given.map_or(Ok(0), str::parse).map_err(|_| bad_token())?;
-        return open(&viewer, &filter, scope == PaymentScope::Inbox, skip, size).await;
+        let inbox_of = (scope == PaymentScope::Inbox).then_some(caller);
+        return open(&viewer, &filter, inbox_of, skip, size).await;
     }
     let after = given
         .map(|it| read_token(it).ok_or_else(bad_token))
@@ -154,7 +156,9 @@ pub(super) async fn list(
     Ok(page)
 }
 
-fn rows(engine: &Engine, is_inbox: bool) -> Vec<(TxId, Row)> {
+/// The inbox of a client, or else all open requests.
+fn rows(engine: &Engine, inbox_of: Option<&str>) -> Vec<(TxId, Row)> {
+    let is_inbox = inbox_of.is_some();
     let (state, own, mut rows) = (engine.state(), engine.node_id(), Vec::new());
     for (tx_id, requested) in state.requests() {
         for (at, request) in requested.all.iter().enumerate() {
@@ -166,6 +170,7 @@ fn rows(engine: &Engine, is_inbox: bool) -> Vec<(TxId, Row)> {
                     !engine.signs_votes() && matches!(engine.owed_vote(tx_id), Some((_, None)))
                 }
                 (RequestAct::Decline, _) | (_, RequestState::Declined) => false,
+                _ if inbox_of.is_some_and(|it| engine.has_approved(it, tx_id, request)) => false,
                 _ => {
                     let ballot = requested
                         .release
@@ -215,13 +220,13 @@ fn rows(engine: &Engine, is_inbox: bool) -> Vec<(TxId, Row)> {
 async fn open(
     viewer: &Viewer<'_>,
     filter: &Filter,
-    is_inbox: bool,
+    inbox_of: Option<String>,
     skip: usize,
     size: usize,
 ) -> Result<ListPaymentsResponse, ApiError> {
     let rows = viewer
         .api
-        .look(move |engine| rows(engine, is_inbox))
+        .look(move |engine| rows(engine, inbox_of.as_deref()))
         .await?;
     // Decoding thousands of values takes time, so it is done only if a filter or the order needs it.
     let decodes = !(filter.0.payee.is_empty() && filter.0.asset.is_empty())

@@ -1,12 +1,13 @@
 //! Implements `RequestService`, with which people request, review and approve payments.
 //!
 //! `facts` gathers what the replicated log says about a payment, `say` has the engine sign requests
-//! and answers, and `list` and `history` list payments. `review` checks values with `duplicates`,
+//! and answers, `cancel` ends requests, and `list` and `history` list payments. `review` checks values with `duplicates`,
 //! `limits` and `totals`, which compare them with the payments from `known`. `payable` finds those
 //! that would not reach their payee, and `calls` encodes and simulates contract calls. `policy`
 //! implements `PolicyService`, and `statement` makes account statements.
 
 mod calls;
+mod cancel;
 mod duplicates;
 mod facts;
 mod history;
@@ -16,7 +17,7 @@ mod list;
 mod payable;
 mod policy;
 mod review;
-mod say;
+pub(super) mod say;
 mod simulated;
 mod statement;
 mod totals;
@@ -31,9 +32,10 @@ use quorate_invoice::{amount, id};
 use quorate_protocol::payment::Token;
 use quorate_protocol::wire::{
     self, AnswerRequestsRequest, AnswerRequestsResponse, ApproveUnlessDeclinedRequest,
-    ApproveUnlessDeclinedResponse, CreateRequestsRequest, CreateRequestsResponse,
-    GetAddressBookRequest, GetAddressBookResponse, GetPaymentRequest, GetPaymentResponse,
-    ListPaymentsRequest, ListPaymentsResponse, ReviewRequest, ReviewResponse,
+    ApproveUnlessDeclinedResponse, CancelRequestsRequest, CancelRequestsResponse,
+    CreateRequestsRequest, CreateRequestsResponse, GetAddressBookRequest, GetAddressBookResponse,
+    GetPaymentRequest, GetPaymentResponse, ListPaymentsRequest, ListPaymentsResponse,
+    ReviewRequest, ReviewResponse,
 };
 use tonic::{Request, Response, Status};
 
@@ -127,11 +129,23 @@ impl RequestService for Api {
         }))
     }
 
+    async fn cancel_requests(
+        &self,
+        request: Request<CancelRequestsRequest>,
+    ) -> Result<Response<CancelRequestsResponse>, Status> {
+        let call = say::Call::new(self, &request);
+        let results = call.cancel(&request.get_ref().requests).await?;
+        Ok(Response::new(CancelRequestsResponse { results }))
+    }
+
     async fn list_payments(
         &self,
         request: Request<ListPaymentsRequest>,
     ) -> Result<Response<ListPaymentsResponse>, Status> {
-        Ok(Response::new(list::list(self, request.into_inner()).await?))
+        let caller = super::name_of(request.extensions().get());
+        Ok(Response::new(
+            list::list(self, caller, request.into_inner()).await?,
+        ))
     }
 
     async fn get_payment(

@@ -18,6 +18,7 @@ use super::review::read_item;
 use crate::serve::service::{Api, in_time, name_of};
 use crate::shared::book::Book;
 use crate::shared::status::{ApiError, invalid};
+use crate::watch::notify::{Kind, Notice};
 
 fn limit_use(usage: &Usage, book: &Book, now_ms: u64) -> LimitUse {
     let (limit, paid) = (&usage.limit, usage.paid(now_ms));
@@ -135,12 +136,17 @@ impl PolicyService for Api {
         );
         check_memo(&reason).map_err(|detail| invalid("reason", detail))?;
         tracing::warn!(client, reason, "policy.paused");
+        self.people.challenges.cancel_approvals();
+        let text = format!("{client} has paused {}. {reason}", self.own);
         self.set_paused(Some(Paused {
             client,
             reason,
             since_ms: self.clock.wall_ms(),
         }))
         .await?;
+        self.oversight
+            .notices
+            .add(|| Notice::new(Kind::Paused, Default::default(), text));
         Ok(Response::new(PauseResponse {
             paused: self.paused().await?,
         }))

@@ -1,7 +1,7 @@
-//! Implements `CreateRequests` and `AnswerRequests`. Both have the engine sign statements, and then
-//! wait until the replicated log shows them.
+//! Makes and answers requests. Each call has the engine sign statements, and then waits until the
+//! replicated log shows them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_engine::{Caller, Engine, OperatorAct, Reject};
@@ -12,8 +12,8 @@ use quorate_protocol::request::{
 };
 use quorate_protocol::statement::{RequestBody, check_memo};
 use quorate_protocol::wire::{
-    AnswerRequestsRequest, AnswerRequestsResponse, AnswerResult, CreateRequestsRequest,
-    CreateRequestsResponse, RequestAct,
+    AnswerRequestsRequest, AnswerRequestsResponse, AnswerResult, CreateChallengeRequest,
+    CreateRequestsRequest, CreateRequestsResponse, RequestAct, RequestName,
 };
 use quorate_protocol::{Choice, TxId};
 use quorate_tls::PeerInfo;
@@ -23,17 +23,22 @@ use super::calls::forbids_approval;
 use super::facts::{Facts, Viewer, answer_of};
 use super::review::{describe, error_of, read_item, standing};
 use super::{check_count, duplicates, payable};
+use crate::people::challenges::Approved;
+use crate::serve::service::sessions::SignedIn;
 use crate::serve::service::{Api, deadline, name_of, tx_id};
-
 use crate::shared::status::{ApiError, invalid, unavailable};
+use crate::watch::notify::{Kind, Notice};
 
 /// The shortest time for which a request stays open.
 const LEAST_LIFETIME_MS: u64 = 1_000;
 
 /// One call of a client.
-pub(super) struct Call<'a> {
-    api: &'a Api,
-    client: Option<PeerInfo>,
+pub(in crate::serve::service) struct Call<'a> {
+    pub(super) api: &'a Api,
+    pub(super) client: Option<PeerInfo>,
+    is_session: bool,
+    /// The number of the passkey whose assertion was verified, and what it has approved by id.
+    signed: Option<(u64, BTreeMap<String, Approved>)>,
     until: Instant,
     /// Whether an approval leaves a request that this trustee has declined as it is.
     pub(super) keeps_declines: bool,
@@ -50,7 +55,50 @@ fn check_distinct<'a>(
     })
 }
 
-fn repeat() -> ApiError {
+/// Reads a list of requests, each with another id.
+pub(super) fn read_names(all: &[RequestName]) -> Result<Vec<(TxId, Vec<u8>)>, ApiError> {
+    check_count("requests", all.len())?;
+    let names = all.iter().map(|name| match name.digest.len() {
+        32 => Ok((tx_id(&id::typed(&name.tx_id))?, name.digest.clone())),
+        _ => Err(invalid(
+            "digest",
+            "must be the 32 bytes that identify the request",
+        )),
+    });
+    let names = names.collect::<Result<Vec<_>, _>>()?;
+    check_distinct("requests", names.iter().map(|(tx_id, _)| tx_id))?;
+    Ok(names)
+}
+
+/// The requests as a challenge names them. One that is not open gets the expiry 0, which fits no request.
+pub(in crate::serve::service) async fn challenged(
+    api: &Api,
+    wanted: &CreateChallengeRequest,
+) -> Result<Vec<Approved>, ApiError> {
+    let (names, viewer) = (read_names(&wanted.requests)?, Viewer::new(api)?);
+    let expiries = viewer.look_up(&names, |engine, (tx_id, digest)| {
+        Some(
+            engine
+                .state()
+                .requested(tx_id)?
+                .of_digest(digest)?
+                .expires_ms,
+        )
+    });
+    let overruled = BTreeSet::from_iter(wanted.overruled.iter().map(String::as_str));
+    let each = names
+        .iter()
+        .zip(expiries.await?)
+        .map(|((tx_id, digest), expires_ms)| Approved {
+            tx_id: tx_id.to_string(),
+            digest: hex::encode(digest),
+            expires_ms: expires_ms.unwrap_or(0),
+            overrules: overruled.contains(tx_id.as_str()),
+        });
+    Ok(each.collect())
+}
+
+pub(super) fn repeat() -> ApiError {
     unavailable(
         "NOT_RECORDED",
         "the replicated log has not recorded everything in time, but may still do so. \
@@ -60,17 +108,48 @@ fn repeat() -> ApiError {
 }
 
 impl<'a> Call<'a> {
-    pub(super) fn new<T>(api: &'a Api, request: &tonic::Request<T>) -> Self {
+    pub(in crate::serve::service) fn new<T>(api: &'a Api, request: &tonic::Request<T>) -> Self {
         Self {
             api,
             client: request.extensions().get::<PeerInfo>().cloned(),
+            is_session: request.extensions().get::<SignedIn>().is_some(),
+            signed: None,
             until: Instant::now() + deadline(request.metadata()),
             keeps_declines: false,
         }
     }
 
+    fn signed(&self, tx_id: &TxId) -> Option<&Approved> {
+        self.signed.as_ref()?.1.get(tx_id.as_str())
+    }
+
+    /// Approves the requests in the challenge of a verified assertion, and no others.
+    pub(in crate::serve::service) async fn approve_signed(
+        mut self,
+        passkey: u64,
+        all: Vec<Approved>,
+    ) -> Result<Vec<AnswerResult>, ApiError> {
+        let name = |it: &Approved| RequestName {
+            tx_id: it.tx_id.clone(),
+            digest: hex::decode(&it.digest).unwrap_or_default(),
+        };
+        let request = AnswerRequestsRequest {
+            act: RequestAct::Approve.into(),
+            requests: all.iter().map(name).collect(),
+            reason: String::new(),
+        };
+        self.signed = Some((
+            passkey,
+            all.into_iter().map(|it| (it.tx_id.clone(), it)).collect(),
+        ));
+        Ok(self.answer(request).await?.results)
+    }
+
     /// Passes statements to the engine, and returns its verdict on each.
-    async fn say(&self, all: Vec<RequestBody>) -> Result<Vec<Result<(), Reject>>, ApiError> {
+    pub(super) async fn say(
+        &self,
+        all: Vec<RequestBody>,
+    ) -> Result<Vec<Result<(), Reject>>, ApiError> {
         let api = self.api;
         api.not_now().map_or(Ok(()), Err)?;
         let caller = Caller {
@@ -81,15 +160,23 @@ impl<'a> Call<'a> {
                 .map(|it| it.serial.as_bytes().to_vec())
                 .unwrap_or_default(),
             keeps_decline: self.keeps_declines,
+            passkey: self.signed.as_ref().map_or(0, |it| it.0),
         };
         let mut acts = Vec::with_capacity(all.len());
         for said in all {
             if let Some(client) = &self.client {
                 let (choice, now_ms) = (Choice::from(said.value.clone()), api.clock.wall_ms());
-                api.requests
-                    .note_act(client, said.tx_id.clone(), said.act, &choice, now_ms);
+                api.requests.note_act(
+                    (client, self.is_session),
+                    said.tx_id.clone(),
+                    said.act,
+                    &choice,
+                    now_ms,
+                );
             }
-            acts.push(OperatorAct::Request(said, caller.clone()));
+            let mut caller = caller.clone();
+            caller.keeps_decline |= self.signed(&said.tx_id).is_some_and(|it| !it.overrules);
+            acts.push(OperatorAct::Request(said, caller));
         }
         let verdicts = api.mailbox.operate(&api.next_request, acts);
         Ok(tokio::time::timeout_at(self.until, verdicts)
@@ -97,7 +184,7 @@ impl<'a> Call<'a> {
             .map_err(|_| repeat())??)
     }
 
-    async fn wait(
+    pub(super) async fn wait(
         &self,
         ids: Vec<TxId>,
         is_done: impl Fn(&Engine, usize, &TxId) -> bool + Clone + Send + 'static,
@@ -199,7 +286,7 @@ impl<'a> Call<'a> {
         self,
         request: AnswerRequestsRequest,
     ) -> Result<AnswerRequestsResponse, ApiError> {
-        check_count("requests", request.requests.len())?;
+        let names = read_names(&request.requests)?;
         let (act, own) = (request.act(), &self.api.own);
         let shown = match act {
             RequestAct::Approve | RequestAct::Decline => act,
@@ -207,18 +294,15 @@ impl<'a> Call<'a> {
             _ => return Err(invalid("act", "must be APPROVE, DECLINE or WITHDRAW")),
         };
         check_memo(&request.reason).map_err(|why| invalid("reason", why))?;
-        let names = request
-            .requests
-            .into_iter()
-            .map(|name| match name.digest.len() {
-                32 => Ok((tx_id(&id::typed(&name.tx_id))?, name.digest)),
-                _ => Err(invalid(
-                    "digest",
-                    "must be the 32 bytes that identify the request",
-                )),
+        if act != RequestAct::Approve {
+            self.api.people.challenges.cancel_approvals();
+        } else if self.is_session && self.signed.is_none() {
+            return Err(ApiError::NotPossible {
+                reason: "PASSKEY_REQUIRED",
+                why: "a person who has signed in with a passkey must use it for each approval"
+                    .into(),
             });
-        let names = names.collect::<Result<Vec<_>, _>>()?;
-        check_distinct("requests", names.iter().map(|(tx_id, _)| tx_id))?;
+        }
         // A broken address book must not keep a trustee from taking an approval back.
         let mut viewer = match Viewer::new(self.api) {
             Err(_) if act != RequestAct::Approve => {
@@ -244,7 +328,14 @@ impl<'a> Call<'a> {
             if let Some((value, attachment, expires_ms, is_approved)) = open
                 && !(is_approved && act == RequestAct::Approve)
             {
-                if act == RequestAct::Approve {
+                if self
+                    .signed(&names[at].0)
+                    .is_some_and(|it| it.expires_ms != expires_ms)
+                {
+                    let why =
+                        "it was requested anew after your passkey was asked, so review it again";
+                    outcomes[at].error = Some(item_error("digest", "STALE_CHALLENGE", why));
+                } else if act == RequestAct::Approve {
                     outcomes[at].error =
                         forbids_approval(self.api, &value, attachment.as_deref()).await;
                 }
@@ -315,6 +406,14 @@ impl<'a> Call<'a> {
                 return Err(repeat());
             }
             let payment = viewer.payment(&tx_id, facts);
+            let caller = name_of(self.client.as_ref());
+            if !held.is_empty() && payment.approved_by_people.contains(&caller) {
+                let text = format!("Approved by {caller}, but {held}.");
+                self.api
+                    .oversight
+                    .notices
+                    .add(|| Notice::new(Kind::Held, request, text));
+            }
             if error.is_none() && !was_in_time {
                 let message = format!(
                     "{tx_id} is already {}, so this answer changes nothing",

@@ -20,6 +20,7 @@ fn line_of(kind: &str, payment: &Payment) -> AccountLine {
         tx_id: payment.tx_id.clone(),
         memo: memo.unwrap_or_default(),
         approved_by: payment.approved_by.clone(),
+        approved_by_people: payment.approved_by_people.clone(),
         description: payment.description.clone(),
         ..AccountLine::default()
     }

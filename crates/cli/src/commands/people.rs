@@ -1,0 +1,210 @@
+//! `quorate people` manages the people who sign in to a trustee's pages with passkeys.
+
+use clap::{Args, Subcommand};
+use quorate_wire::v1::{
+    ActivatePersonRequest, EndSessionsRequest, InvitePersonRequest, ListPeopleRequest, Person,
+    PersonState, RemovePersonRequest,
+};
+
+use super::requests::count;
+use crate::client::Client;
+use crate::failure::Outcome;
+use crate::operator::as_operator;
+use crate::output::{Out, clock, message_json};
+use crate::remote::{RemoteArgs, Target};
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate people invite ann --url https://pay.example.org/    prints a link for Ann
+  quorate people activate ann --code 3F9A-07C2-B1D4           Ann tells you the code
+  quorate people list
+  quorate people remove ann
+
+These commands need an operator certificate, and take effect without a restart. The people of a
+trustee are the same on all of its accounts.";
+
+/// Invite, activate and remove the people who approve with passkeys
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct PeopleArgs {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Print a link with which a person registers a passkey. It works once, for 72 hours
+    #[command(
+        after_help = "Examples:\n  quorate people invite ann\n  quorate people invite dana --role requester --url https://pay.example.org/"
+    )]
+    Invite {
+        #[command(flatten)]
+        who: Who,
+
+        /// What the person may do. Each role includes those before it
+        #[arg(long, default_value = "approver", value_parser = ["reader", "requester", "approver"])]
+        role: String,
+
+        /// The address at which the person opens the pages [default: the node's node.pages_url]
+        #[arg(long, value_name = "URL")]
+        url: Option<String>,
+    },
+    /// Let a person use the passkey that they have registered
+    #[command(
+        after_help = "Examples:\n  quorate people activate ann --code 3F9A-07C2-B1D4\n\nGet the code in person or on a call. It shows that nobody else has used the link."
+    )]
+    Activate {
+        #[command(flatten)]
+        who: Who,
+
+        /// The code that the person saw after creating the passkey
+        #[arg(long, value_name = "CODE")]
+        code: String,
+    },
+    /// Show the people, their roles and their sessions
+    #[command(after_help = "Examples:\n  quorate people list")]
+    List {
+        #[command(flatten)]
+        remote: RemoteArgs,
+    },
+    /// End all sessions of a person. Their passkey and their approvals stay
+    #[command(after_help = "Examples:\n  quorate people sign-out ann")]
+    SignOut(Who),
+    /// Remove a person with their passkey, their sessions and their pending approvals
+    #[command(
+        after_help = "Examples:\n  quorate people remove ann\n\nThis cannot stop a payment for which the node has already voted. If the person also has a\nTLS certificate or a gateway's token, revoke that too."
+    )]
+    Remove(Who),
+}
+
+#[derive(Debug, Args)]
+struct Who {
+    /// The person's name, as the policy's approvers have it
+    #[arg(value_name = "NAME")]
+    name: String,
+
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+/// The node to call. All accounts share the people, so the first is as good as any other.
+fn target(remote: &RemoteArgs) -> Outcome<Target> {
+    let trustee = as_operator(remote.trustee()?)?;
+    match remote.account.is_some() || remote.cluster_id.is_some() {
+        true => remote.choose(trustee),
+        false => Ok(trustee),
+    }
+}
+
+fn connect(remote: &RemoteArgs) -> Outcome<Client> {
+    Client::connect(&target(remote)?)
+}
+
+pub(crate) async fn run(args: PeopleArgs, out: Out) -> Outcome {
+    match args.command {
+        Command::Invite {
+            who: Who { name, remote },
+            role,
+            url,
+        } => {
+            let request = InvitePersonRequest {
+                name: name.clone(),
+                role,
+                url: url.unwrap_or_default(),
+            };
+            let invited = connect(&remote)?.invite_person(request).await?;
+            out.json_pretty(&message_json("InvitePersonResponse", &invited));
+            out.line(format!(
+                "Send this link to {name}. It works once, until {}:\n  {}\n\
+                 {name} then sees a code. Get it in person or on a call, and run:\n  \
+                 quorate people activate {name} --code CODE",
+                clock(invited.expires_ms),
+                invited.link
+            ));
+        }
+        Command::Activate {
+            who: Who { name, remote },
+            code,
+        } => {
+            let done = connect(&remote)?
+                .activate_person(ActivatePersonRequest { name, code })
+                .await?;
+            out.json_pretty(&message_json("ActivatePersonResponse", &done));
+            let Person {
+                name, role, url, ..
+            } = done.person.unwrap_or_default();
+            out.line(format!(
+                "{name} can now sign in at {url} with the role {role}"
+            ));
+        }
+        Command::List { remote } => {
+            let all = connect(&remote)?.list_people(ListPeopleRequest {}).await?;
+            out.json_pretty(&message_json("ListPeopleResponse", &all));
+            list(&all.people, out);
+        }
+        Command::SignOut(Who { name, remote }) => {
+            let done = connect(&remote)?
+                .end_sessions(EndSessionsRequest { name })
+                .await?;
+            out.json_pretty(&message_json("EndSessionsResponse", &done));
+            let Person { name, sessions, .. } = done.person.unwrap_or_default();
+            out.line(format!(
+                "ended {} of {name}",
+                count(sessions as usize, "session")
+            ));
+        }
+        Command::Remove(who) => remove(who, out).await?,
+    }
+    Ok(())
+}
+
+fn list(people: &[Person], out: Out) {
+    if people.is_empty() {
+        return out.line("this trustee has no people yet. `quorate people invite NAME` adds one");
+    }
+    let mut table = out.table(&["name", "role", "state", "since", "sessions", "pages"]);
+    for it in people {
+        let state = match it.state() {
+            PersonState::Active => "active",
+            PersonState::Registered => "waits for `quorate people activate`",
+            PersonState::Expired => "the invitation has expired",
+            _ => "invited",
+        };
+        table.add_row([
+            &it.name,
+            &it.role,
+            state,
+            &clock(it.since_ms),
+            &it.sessions.to_string(),
+            &it.url,
+        ]);
+    }
+    out.line(table);
+}
+
+async fn remove(Who { name, remote }: Who, out: Out) -> Outcome {
+    let done = connect(&remote)?
+        .remove_person(RemovePersonRequest { name })
+        .await?;
+    // The nodes of the other accounts would notice the removal only within a second.
+    let all = as_operator(remote.trustee()?)?.each_account();
+    for other in all.iter().filter(|_| all.len() > 1) {
+        if let Err(failure) = Client::connect(other)?
+            .list_people(ListPeopleRequest {})
+            .await
+        {
+            let account = other.context.account.as_deref().unwrap_or_default();
+            out.note(format!(
+                "note: the account {account} did not answer, and drops the approvals as soon as its node runs: {}",
+                failure.message()
+            ));
+        }
+    }
+    out.json_pretty(&message_json("RemovePersonResponse", &done));
+    let Person { name, sessions, .. } = done.person.unwrap_or_default();
+    out.line(format!(
+        "removed {name}, ended {}, and dropped their approvals of undecided requests",
+        count(sessions as usize, "session")
+    ));
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! Implements `CancelRequests`. The replicated log knows only which trustee has made a request, so
+//! the node checks which of its people has.
+
+use std::sync::Arc;
+
+use quorate_engine::{Engine, Reject};
+use quorate_invoice::warning::item_error;
+use quorate_protocol::TxId;
+use quorate_protocol::request::RequestError;
+use quorate_protocol::statement::RequestBody;
+use quorate_protocol::wire::{AnswerResult, ItemError, RequestAct, RequestName, RequestState};
+use quorate_tls::Role;
+
+use super::facts::{Facts, Viewer};
+use super::say::{Call, read_names, repeat};
+use crate::serve::service::name_of;
+use crate::shared::clock::wall_ms;
+use crate::shared::status::ApiError;
+
+/// The cancellation of an open request and the request's maker, or why the log would refuse it.
+fn cancellation(
+    engine: &Engine,
+    (tx_id, digest): &(TxId, Vec<u8>),
+) -> Option<Result<(RequestBody, Option<String>), ItemError>> {
+    let request = engine.state().requested(tx_id)?.of_digest(digest)?;
+    let said = RequestBody::new(
+        RequestAct::Cancel,
+        tx_id.clone(),
+        request.value.clone(),
+        request.expires_ms,
+    );
+    Some(
+        match engine.state().takes_request(engine.node_id(), &said) {
+            Ok(_) => Ok((said, engine.staff(wall_ms(), tx_id, request).maker)),
+            Err(error) => Err(item_error("tx_id", error.reason(), error)),
+        },
+    )
+}
+
+impl Call<'_> {
+    pub(super) async fn cancel(
+        self,
+        requests: &[RequestName],
+    ) -> Result<Vec<AnswerResult>, ApiError> {
+        let (names, caller) = (read_names(requests)?, name_of(self.client.as_ref()));
+        let is_operator = self
+            .client
+            .as_ref()
+            .is_some_and(|it| it.identity.role == Role::Operator);
+        let mut viewer = Viewer::with(self.api, self.api.book.current_or_empty());
+        let judge = |(said, maker): (RequestBody, Option<String>)| match maker {
+            _ if is_operator => Ok(said),
+            Some(maker) if maker == caller => Ok(said),
+            maker => Err(item_error(
+                "tx_id",
+                "NOT_OWN_REQUEST",
+                format!(
+                    "only {}an operator can cancel this request. An approver can decline it",
+                    maker
+                        .map(|it| format!("{it}, who has made it, or "))
+                        .unwrap_or_default()
+                ),
+            )),
+        };
+        let before = viewer.look_up(&names, cancellation).await?;
+        let all = Vec::from_iter(before.into_iter().filter_map(|it| it?.and_then(judge).ok()));
+        let (ids, wanted) = (
+            all.iter().map(|it| it.tx_id.clone()).collect(),
+            Arc::new(all.clone()),
+        );
+        for verdict in self.say(all).await? {
+            // The state of the request explains a refusal by the log, below.
+            if !matches!(verdict, Err(Reject::Request(_))) {
+                verdict?;
+            }
+        }
+        let is_done = move |engine: &Engine, at: usize, _: &TxId| {
+            engine.state().takes_request(engine.node_id(), &wanted[at]) != Ok(true)
+        };
+        self.wait(ids, is_done).await?;
+        let after = viewer.look_up(&names, |engine, name| {
+            let request = engine.state().requested(&name.0)?.of_digest(&name.1)?;
+            Some((
+                Facts::of_request(engine, &name.0, request),
+                cancellation(engine, name)?,
+            ))
+        });
+        let after = after.await?;
+        viewer.catch_up().await?;
+        let mut results = Vec::with_capacity(names.len());
+        for ((tx_id, digest), open) in names.into_iter().zip(after) {
+            let (facts, refusal) = match open {
+                Some((facts, said)) => (
+                    Some(facts),
+                    Some(said.and_then(judge).err().ok_or_else(repeat)?),
+                ),
+                None => (viewer.ended(&tx_id, &digest).await?, None),
+            };
+            let payment = facts.map(|it| viewer.payment(&tx_id, it));
+            let error = refusal.or_else(|| {
+                match payment
+                    .as_ref()
+                    .and_then(|it| Some((it.request.as_ref()?, &it.status)))
+                {
+                    Some((request, _)) if request.state() == RequestState::Cancelled => None,
+                    Some((_, status)) => Some(item_error(
+                        "tx_id",
+                        "TOO_LATE",
+                        format!("{tx_id} is already {status}"),
+                    )),
+                    None => Some(item_error(
+                        "digest",
+                        "UNKNOWN_REQUEST",
+                        RequestError::Unknown(tx_id),
+                    )),
+                }
+            });
+            results.push(AnswerResult {
+                payment,
+                error,
+                held: String::new(),
+            });
+        }
+        Ok(results)
+    }
+}

@@ -1,0 +1,50 @@
+//! Lets a call that names a session act as that session's person.
+
+use quorate_tls::identity::PersonRole;
+use quorate_tls::{Identity, PeerInfo};
+
+use crate::people::People;
+use crate::people::store::Person;
+use crate::shared::status::ApiError;
+
+/// The session of a call. The gate adds it to the call's extensions.
+#[derive(Clone)]
+pub(super) struct SignedIn {
+    pub(super) person: Person,
+    pub(super) session: String,
+}
+
+/// The roles that a person can have. Direct votes and operations need a TLS certificate.
+pub(super) fn role_named(name: &str) -> Option<PersonRole> {
+    match name {
+        "reader" => Some(PersonRole::Reader),
+        "requester" => Some(PersonRole::Requester),
+        "approver" => Some(PersonRole::Approver),
+        _ => None,
+    }
+}
+
+/// Finds a session's person, and returns the connection with that person's identity. The serial
+/// number stays, so that revoking a gateway's certificate drops the approvals that came through it.
+pub(super) fn resume(
+    people: &People,
+    peer: &PeerInfo,
+    session: &str,
+    now_ms: u64,
+) -> Result<(PeerInfo, SignedIn), ApiError> {
+    let person = people
+        .store
+        .in_session(session, now_ms)?
+        .ok_or(ApiError::NoSession)?;
+    let Identity {
+        cluster, node_id, ..
+    } = peer.identity.clone();
+    let identity = role_named(&person.role)
+        .and_then(|role| Identity::person(cluster, role, node_id, &person.name).ok());
+    let peer = PeerInfo {
+        identity: identity.ok_or(ApiError::NoSession)?,
+        ..peer.clone()
+    };
+    let session = session.to_owned();
+    Ok((peer, SignedIn { person, session }))
+}

@@ -1,0 +1,123 @@
+//! An authenticator in software, whose every field a test can make wrong.
+
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::encoding::AsDer as _;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RsaKeyPair};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use quorate_protocol::wire::{PasskeyAssertion, PasskeyChallenge, RegisterPasskeyRequest};
+use serde_json::{Value, json};
+
+pub const URL: &str = "https://pay.example.org/quorate/";
+
+pub enum Passkey {
+    Es256(EcdsaKeyPair),
+    Ed25519(Ed25519KeyPair),
+    Rs256(RsaKeyPair),
+}
+
+/// What the browser and the authenticator say about one use.
+pub struct Ceremony {
+    pub client: Value,
+    pub host: &'static str,
+    pub flags: u8,
+    pub counter: u32,
+}
+
+pub fn sha256(bytes: &[u8]) -> Vec<u8> {
+    digest(&SHA256, bytes).as_ref().to_vec()
+}
+
+impl Ceremony {
+    fn new(kind: &str, text: &str) -> Self {
+        let challenge = URL_SAFE_NO_PAD.encode(sha256(text.as_bytes()));
+        Self {
+            client: json!({ "type": kind, "challenge": challenge, "origin": "https://pay.example.org", "later_field": 1 }),
+            host: "pay.example.org",
+            flags: 0b101,
+            counter: 0,
+        }
+    }
+
+    fn data(&self) -> (Vec<u8>, Vec<u8>) {
+        let parts = [
+            &sha256(self.host.as_bytes())[..],
+            &[self.flags],
+            &self.counter.to_be_bytes(),
+        ];
+        (self.client.to_string().into(), parts.concat())
+    }
+}
+
+impl Passkey {
+    /// One passkey of each algorithm.
+    pub fn all() -> [Self; 3] {
+        [
+            Self::Es256(
+                EcdsaKeyPair::generate(&signature::ECDSA_P256_SHA256_ASN1_SIGNING).unwrap(),
+            ),
+            Self::Ed25519(Ed25519KeyPair::generate().unwrap()),
+            Self::Rs256(RsaKeyPair::generate(aws_lc_rs::rsa::KeySize::Rsa2048).unwrap()),
+        ]
+    }
+
+    fn public(&self) -> (i32, Vec<u8>) {
+        match self {
+            Self::Es256(key) => (-7, key.public_key().as_der().unwrap().as_ref().to_vec()),
+            Self::Ed25519(key) => (-8, key.public_key().as_der().unwrap().as_ref().to_vec()),
+            Self::Rs256(key) => (-257, key.public_key().as_der().unwrap().as_ref().to_vec()),
+        }
+    }
+
+    pub fn id(&self) -> Vec<u8> {
+        sha256(&self.public().1)
+    }
+
+    pub fn registration(&self, link: &str) -> RegisterPasskeyRequest {
+        let (client_data, authenticator_data) = Ceremony::new("webauthn.create", "").data();
+        let (algorithm, public_key) = self.public();
+        RegisterPasskeyRequest {
+            token: link
+                .strip_prefix(&format!("{URL}join?token="))
+                .unwrap()
+                .into(),
+            credential_id: self.id(),
+            algorithm,
+            public_key,
+            client_data,
+            authenticator_data,
+        }
+    }
+
+    pub fn sign(
+        &self,
+        challenge: &PasskeyChallenge,
+        change: impl FnOnce(&mut Ceremony),
+    ) -> PasskeyAssertion {
+        let mut ceremony = Ceremony::new("webauthn.get", &challenge.text);
+        change(&mut ceremony);
+        let (client_data, authenticator_data) = ceremony.data();
+        let (signed, random) = (
+            [&authenticator_data[..], &sha256(&client_data)].concat(),
+            SystemRandom::new(),
+        );
+        let signature = match self {
+            Self::Es256(key) => key.sign(&random, &signed).unwrap().as_ref().to_vec(),
+            Self::Ed25519(key) => key.sign(&signed).as_ref().to_vec(),
+            Self::Rs256(key) => {
+                let mut bytes = vec![0; key.public_modulus_len()];
+                key.sign(&signature::RSA_PKCS1_SHA256, &random, &signed, &mut bytes)
+                    .unwrap();
+                bytes
+            }
+        };
+        PasskeyAssertion {
+            challenge: Some(challenge.clone()),
+            credential_id: self.id(),
+            client_data,
+            authenticator_data,
+            signature,
+        }
+    }
+}
