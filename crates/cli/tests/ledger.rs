@@ -79,6 +79,12 @@ fn check_statement(home: &Home) {
     let statement = Statement::of(home, ALL);
     statement.assert_totals(0, 0, [1_000_000, 0, 60, 0, 0, 999_940]);
     statement.assert_splits(home);
+    let people = &statement.lines("payment")[0]["approved_by_people"];
+    assert_eq!(
+        *people,
+        run(home, "export")["payments"][0]["approved_by_people"]
+    );
+    assert!(people[0].is_string(), "{people}");
     let later = Statement::of(home, "--from 2999-01-01");
     later.assert_totals(0, 0, [999_940, 0, 0, 0, 0, 999_940]);
     let before = Statement::of(home, "--from 2020-01-01 --to 2020-01-31");

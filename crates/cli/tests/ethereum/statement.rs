@@ -33,13 +33,15 @@ pub(super) fn check(chain: &Anvil, endpoint: &Misbehaving, who: &Trustee, invoic
     let paid = i128::from(invoices * (invoices + 1) / 2) * 1_000_000_000;
     let first = Statement::until(home, ALL, invoices as usize, "payment");
     let account = first.0["summary"]["address"].as_str().expect("an address");
+    let checked: ChainAddress = account.parse().expect("an address");
+    assert_eq!(account, checked.to_string());
     let opening = quantity(&chain.ask("eth_getBalance", json!([account, "0x0"])));
     let totals = [opening, 0, paid, 0, ether - opening, ether - paid];
     first.assert_totals(0, 18, totals);
     for it in first.lines("payment") {
         let receipt = chain.ask("eth_getTransactionReceipt", json!([it["transaction_hash"]]));
         assert_eq!(it["block_number"], quantity(&receipt["blockNumber"]) as u64);
-        assert_eq!(it["approved_by"].as_array().map(Vec::len), Some(4), "{it}");
+        has(&it["approved_by"].to_string(), &["bob", "carol", "dave"]);
     }
 
     // Two days later come ether, tokens, a transfer of nothing, and ether without an event.

@@ -162,7 +162,7 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
                 let totals = statement::totals(&summary);
                 totals
                     .iter()
-                    .filter(|_| !is_json)
+                    .filter(|_| !is_json && !output::is_closed())
                     .for_each(|it| out.note(it));
             }
             None => export(&source, request, is_json, print).await?.warn(out),

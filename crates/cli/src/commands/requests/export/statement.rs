@@ -6,7 +6,7 @@ use quorate_sheet::{SUMMARY_COLUMNS, statement_header, statement_row, summary_ce
 use quorate_wire::v1::{AccountLine, AccountSummary, GetAccountStatementRequest};
 
 use crate::client::Client;
-use crate::failure::{Failure, Outcome};
+use crate::failure::Outcome;
 use crate::output::{self, Out, message_json};
 
 /// The node and the period of a statement.
@@ -19,7 +19,7 @@ pub(super) struct Wanted<'a> {
     pub(super) shows_progress: bool,
 }
 
-/// Passes each line to `take`.
+/// Passes each line to `take`. The summary is empty if the reader has closed standard output.
 pub(super) async fn each_line(
     wanted: Wanted<'_>,
     mut take: impl FnMut(&AccountLine) -> Outcome,
@@ -44,9 +44,7 @@ pub(super) async fn each_line(
             bar.set_message(part.progress);
         }
     }
-    Err(Failure::failed(
-        "the output was closed before the statement ended",
-    ))
+    Ok(AccountSummary::default())
 }
 
 /// Writes the statement as CSV or JSON.

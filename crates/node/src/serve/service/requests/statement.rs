@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use self::period::{Bound, patiently};
+use self::period::{Bound, failure, patiently};
 use super::facts::Viewer;
 use crate::serve::service::{Api, shutting_down};
 use crate::shared::status::{ApiError, invalid, unavailable};
@@ -132,15 +132,17 @@ async fn make(
     progress: &watch::Sender<String>,
 ) -> Result<AccountSummary, ApiError> {
     let viewer = Viewer::new(api)?;
-    let mut past = patiently!(api.payments.chain().history());
-    let last = patiently!(past.last_final());
+    let mut past = api.payments.chain().history().await.map_err(failure)?;
+    let last = past.last_final().await.map_err(failure)?;
     let until_ms = Some(period.until_ms).filter(|it| *it > 0);
     let opening = Bound::find(&mut *past, period.from_ms, last).await?;
     let closing = Bound::find(&mut *past, until_ms.unwrap_or(u64::MAX), last).await?;
     let mut tokens = Vec::from_iter(viewer.book.assets().map(|it| it.token));
     tokens.dedup();
+    let account = &viewer.rules.chain().account;
+    let address = viewer.book.format.address(account);
     let mut summary = AccountSummary {
-        address: viewer.rules.chain().account.clone(),
+        address: address.map_or_else(|_| account.clone(), |it| it.to_string()),
         opening_block: opening.block,
         closing_block: closing.block,
         notes: Vec::from_iter(past.fee_note().map(str::to_owned)),

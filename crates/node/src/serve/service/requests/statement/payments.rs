@@ -91,13 +91,16 @@ impl Making<'_> {
         }
         self.past.spare_turn().await;
         let is_undated = found.add_details(&self.viewer).await.is_err();
-        let payment = found.payment;
+        let mut payment = found.payment;
         let time_ms = Some(payment.block_time_ms).filter(|it| *it > 0);
         let time_ms = time_ms.unwrap_or(ended_ms);
         self.is_unsettled |= payment.block_number == 0;
         if !is_within(payment.block_number, time_ms) {
             return Ok(false);
         }
+        self.viewer
+            .add_people(std::slice::from_mut(&mut payment))
+            .await?;
         let value = payment
             .value
             .as_ref()

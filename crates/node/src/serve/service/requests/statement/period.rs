@@ -7,9 +7,9 @@ use quorate_chain::history::History;
 
 use crate::shared::status::{ApiError, unavailable};
 
-/// How often a question to the chain is repeated. The pauses add up to half a minute, so that a
+/// How often a question to the chain is repeated. The pauses add up to a minute, so that a
 /// rate limit does not end a long statement.
-const RETRIES: u32 = 5;
+const RETRIES: u32 = 6;
 
 /// Awaits a question to the chain, and asks again while the endpoints are unavailable.
 macro_rules! patiently {
@@ -28,10 +28,14 @@ macro_rules! patiently {
 }
 pub(super) use patiently;
 
+pub(super) fn failure(error: ChainError) -> ApiError {
+    let why = format!("cannot complete the statement, because {error}");
+    unavailable("CHAIN_UNAVAILABLE", why)
+}
+
 pub(super) async fn pause(error: ChainError, failures: &mut u32) -> Result<(), ApiError> {
     if *failures >= RETRIES || !matches!(error, ChainError::Unavailable(_)) {
-        let why = format!("cannot complete the statement, because {error}");
-        return Err(unavailable("CHAIN_UNAVAILABLE", why));
+        return Err(failure(error));
     }
     tokio::time::sleep(Duration::from_secs(1 << *failures)).await;
     *failures += 1;
