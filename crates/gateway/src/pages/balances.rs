@@ -35,9 +35,17 @@ fn assets(book: &GetAddressBookResponse) -> Markup {
 fn account(view: &View) -> Markup {
     let link = view.rules.rules.as_ref().and_then(|it| it.links.last());
     let chain = link.and_then(|it| RulesDocument::decode(&*it.document).ok()?.chain);
+    // The rules have an Ethereum address without its checksum.
+    let address = chain.map(|it| {
+        let read = view
+            .payments
+            .as_ref()
+            .and_then(|format| format.address(&it.account).ok());
+        read.map_or(it.account, |it| it.to_string())
+    });
     html! {
-        @if let Some(chain) = chain {
-            p { "The account's address is " (copyable(&chain.account, "account's address")) " " (view.network()) "." }
+        @if let Some(address) = address {
+            p { "The account's address " (view.network()) " is " (copyable(&address, "account's address")) }
         }
         p { a href=(view.link("./statement")) { "Account statement" } }
     }

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use quorate_protocol::wire::{AccountLine, AccountSummary, GetAccountStatementRequest};
 use quorate_sheet::{SUMMARY_COLUMNS, summary_cells};
 
-use super::words::{amount, copy, copyable, memo, moment, payment_url, short, table};
+use super::words::{amount, badge, copy, copyable, memo, moment, payment_url, short, table};
 use super::{Page, View, field};
 use crate::api::Pairs;
 use crate::error::Problem;
@@ -76,7 +76,7 @@ fn row(it: &AccountLine) -> (&'static str, [Markup; 6]) {
     let hash = &it.transaction_hash;
     let cells = [
         moment(it.time_ms),
-        html! { (it.kind) },
+        badge("", &it.kind),
         html! { @if !it.amount.is_empty() { (amount(&it.amount, &it.asset)) } },
         details,
         approved,
@@ -111,8 +111,8 @@ fn result(shown: &Shown, period: GetAccountStatementRequest) -> Markup {
         "Transaction",
     ];
     html! {
-        p { "The account " (copyable(&summary.address, "account's address")) ", after block " (summary.opening_block) " up to block " (summary.closing_block) "." }
-        div #totals .bare { (table(SUMMARY_COLUMNS, totals)) }
+        p { "After block " (summary.opening_block) " up to block " (summary.closing_block) ", for the account " (copyable(&summary.address, "account's address")) }
+        div #totals { (table(SUMMARY_COLUMNS, totals)) }
         @for it in &shown.doubts {
             p .notice.warn {
                 strong { (it.kind) } " " (it.tx_id)
@@ -125,7 +125,7 @@ fn result(shown: &Shown, period: GetAccountStatementRequest) -> Markup {
         h2 { "Deposits, payments and fees" }
         @if shown.left_out > 0 { p .notice { "Lines that are only in the download: " (shown.left_out) ". The totals include them." } }
         @if shown.lines.is_empty() { p { "None were found in this period." } }
-        @else { div #lines .bare { (table(headings, shown.lines.iter().map(row))) } }
+        @else { div #lines { (table(headings, shown.lines.iter().map(row))) } }
     }
 }
 
