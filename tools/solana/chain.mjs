@@ -1,7 +1,7 @@
 // Adds what LiteSVM lacks: slots, blockhashes, finality and history. Every slot has a block, and the
 // chain never forks. A transaction waits for the next slot, so two rivals can both pass the preflight.
 import { createHash, randomBytes } from "node:crypto";
-import { FAUCET } from "./faucet.mjs";
+import { FAUCET, TOKEN_PROGRAMS } from "./faucet.mjs";
 import { Journal } from "./journal.mjs";
 import { Runtime } from "./runtime.mjs";
 import { SYSTEM, parse, toBase58 } from "./transaction.mjs";
@@ -11,7 +11,7 @@ import { SYSTEM, parse, toBase58 } from "./transaction.mjs";
  * @typedef {import("./runtime.mjs").Outcome} Outcome
  * @typedef {import("./transaction.mjs").Transaction} Transaction
  * @typedef {Outcome & {signature: string, hash: string, keys: string[], bytes: string,
- *   balances: string[][], slot: number}} Landed
+ *   balances: string[][], tokens?: (string | null)[], slot: number}} Landed
  */
 
 /** A blockhash is valid for this many blocks after its own. */
@@ -23,6 +23,13 @@ const RECORDED = 32;
 const NONCE = { bytes: 80, state: 4, value: 40, end: 72 };
 
 const now = () => Math.floor(Date.now() / 1000);
+
+/** What a token account holds, or null for any other account. @param {Account | null} account */
+function unitsOf(account) {
+  if (!account || !TOKEN_PROGRAMS.includes(account.owner)) return null;
+  const data = Buffer.from(account.data, "base64");
+  return data.length === 165 || data[165] === 2 ? `${data.readBigUInt64LE(64)}` : null;
+}
 
 export class Chain {
   runtime = new Runtime();
@@ -171,6 +178,7 @@ export class Chain {
       const { keys, written, hash, nonceAccount } = transaction;
       for (const it of written) if (!before.has(it)) before.set(it, this.runtime.get(it));
       const balances = () => keys.map((it) => this.runtime.get(it)?.lamports ?? "0");
+      const tokens = keys.map((it) => unitsOf(this.runtime.get(it)));
       const [pre, outcome, post] = [balances(), this.runtime.execute(transaction), balances()];
       // A transaction that could not pay its fee is in no block.
       if (outcome.err && pre[0] === post[0]) continue;
@@ -178,7 +186,7 @@ export class Chain {
       const [signature, bytes] = [transaction.signatures[0], transaction.bytes.toString("base64")];
       // Only the logs of failures are kept, because the others would be most of the journal.
       const logs = outcome.err ? outcome.logs : [];
-      const it = { ...outcome, logs, signature, hash, keys, bytes, balances: [pre, post], slot };
+      const it = { ...outcome, logs, signature, hash, keys, bytes, balances: [pre, post], tokens, slot };
       landed.push(it);
       this.#index(it);
     }

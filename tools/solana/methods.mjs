@@ -1,5 +1,6 @@
 // Imitates the JSON-RPC methods of Agave 4.2.2. The shapes, limits and errors follow its crate
-// `solana-rpc`. Token balances, inner instructions and the encoding `jsonParsed` are left out.
+// `solana-rpc`. Inner instructions and the encoding `jsonParsed` are left out, and of a transaction's
+// token balances it has only the earlier amounts.
 import { BLOCKHASH_BLOCKS } from "./chain.mjs";
 import { RpcError, describe, invalidParams } from "./errors.mjs";
 import { TOKEN_PROGRAMS } from "./faucet.mjs";
@@ -195,12 +196,13 @@ export function methodsOf(chain, faucet) {
         throw new RpcError(-32015, `Transaction version (${version}) is not supported by the requesting client. ${advice}`);
       }
       const [preBalances, postBalances] = landed.balances.map((it) => it.map(BigInt));
+      const preTokenBalances = landed.tokens?.flatMap((amount, accountIndex) => (amount ? [{ accountIndex, uiTokenAmount: { amount } }] : []));
       const logMessages = landed.err ? landed.logs : null;
       return {
         slot: landed.slot,
         blockTime: chain.time(landed.slot),
         transaction: encodeTransaction(transaction, config?.encoding ?? "json"),
-        meta: { ...resultOf(landed), fee, preBalances, postBalances, logMessages, computeUnitsConsumed: landed.units },
+        meta: { ...resultOf(landed), fee, preBalances, postBalances, preTokenBalances, logMessages, computeUnitsConsumed: landed.units },
         version: supported < 0 ? undefined : version,
       };
     },

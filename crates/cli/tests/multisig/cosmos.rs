@@ -7,6 +7,7 @@ use quorate_testkit::servers::DevnetNode;
 use serde_json::json;
 
 use super::{Club, People, fund, has, start, text};
+use crate::common::statement::{ALL, Statement};
 use crate::common::trustee::{CONFIG, Trustee, change_rules};
 use crate::common::{Home, run, until};
 
@@ -355,4 +356,14 @@ fn an_endpoint_without_results_ends_no_payment() {
     alice.until("status a", "archive endpoint");
     club.until_state("a", "SUBMITTED");
     assert_eq!(node.chain.balance(&payee).ok(), Some(1_000_000));
+
+    // A statement takes neither this payment nor its fee for a smaller deposit.
+    let statement = Statement::until(&alice.home, ALL, 1, "missing");
+    let left = node
+        .chain
+        .balance(&club.account())
+        .expect("a balance")
+        .cast_signed();
+    statement.assert_totals(0, 6, [0, 0, 0, 0, left, left]);
+    assert_eq!(statement.lines("pending")[0]["tx_id"], "a");
 }

@@ -12,6 +12,7 @@ use quorate_testkit::devnet::Devnet;
 use serde_json::{Value, json};
 
 use super::{Club, People, fund, has, start, text};
+use crate::common::statement::{ALL, Statement};
 use crate::common::trustee::{CONFIG, Trustee};
 use crate::common::{Home, run, until};
 
@@ -165,6 +166,25 @@ fn people_pay_sol_and_tokens_and_see_the_rent() {
     ] {
         has(&shown, &[text(&hash), "1.5"]);
     }
+    let statement = Statement::until(&it.home, ALL, 3, "payment");
+    for (symbol, paid) in [("USDC", 2), ("NEW", 3)] {
+        let mut all = statement.0["summary"]["assets"]
+            .as_array()
+            .expect("assets")
+            .iter();
+        let at = all.position(|it| it["asset"] == symbol).expect("the token");
+        statement.assert_totals(at, 0, [0, 100, paid, 0, 0, 100 - paid]);
+    }
+    // This period ends before the payments, so its balances come from their transactions.
+    let times = statement
+        .lines("payment")
+        .into_iter()
+        .filter_map(|it| it["time_ms"].as_u64());
+    let path = format!("/v1/statement?until_ms={}", times.min().expect("a time"));
+    has(
+        &it.ui.page(&path),
+        &["closing,,USDC,100,", "closing,,NEW,100,"],
+    );
     for shown in [it.says("info"), it.ui.page("/health")] {
         has(&shown, &["998.", "SOL", "wallet"]);
     }

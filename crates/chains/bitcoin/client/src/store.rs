@@ -139,3 +139,24 @@ pub(crate) fn forget_final_block(dir: &Path) -> io::Result<()> {
         Err(error) => Err(error),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_of_an_earlier_version_leaves_its_blocks_to_be_read_again() {
+        let mut scan = Scan {
+            active: [7].into(),
+            active_from: 5,
+            ..Scan::default()
+        };
+        scan.view.height = 9;
+        let bytes = encode(&scan);
+        assert_eq!(decode(&bytes), Some(scan));
+        let earlier = &bytes[..bytes.len() - 32 - 3 * 8];
+        let sum = sha256::Hash::hash(earlier).to_byte_array();
+        let scan = decode(&[earlier, &sum].concat()).unwrap();
+        assert_eq!((scan.active_from, scan.active.len()), (10, 0));
+    }
+}
