@@ -260,6 +260,15 @@ async fn the_commands_see_what_a_program_does_over_grpc() {
     assert!(open.payments.iter().any(|it| it.digest == digest));
     let found = client.get_payment(v1::GetPaymentRequest { tx_id: tx_id() });
     assert_eq!(found.await.expect("a payment").get_ref().payments.len(), 1);
+    let backwards = v1::GetAccountStatementRequest {
+        from_ms: 2,
+        until_ms: 1,
+    };
+    let refused = client
+        .get_account_statement(backwards)
+        .await
+        .expect_err("a refusal");
+    assert!(refused.message().contains("until_ms"), "{refused}");
     let book = client.get_address_book(v1::GetAddressBookRequest::default());
     assert_eq!(
         run(home, "addresses")["path"],

@@ -6,7 +6,7 @@
 mod payments;
 mod period;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_chain::history::{History, Movement};
@@ -121,8 +121,9 @@ struct Making<'a> {
     sums: BTreeMap<Token, Sums>,
     /// Some movements are not listed.
     has_gaps: bool,
-    /// Some payment may be in the period's blocks without being counted, or the reverse.
-    is_unsettled: bool,
+    /// The tokens of payments that may be in the period's blocks without being counted, or the
+    /// reverse. The native asset is the empty text.
+    unsettled: BTreeSet<String>,
 }
 
 async fn make(
@@ -164,7 +165,7 @@ async fn make(
         tokens: tokens.clone(),
         sums: BTreeMap::new(),
         has_gaps: false,
-        is_unsettled: false,
+        unsettled: BTreeSet::new(),
     };
     for token in &tokens {
         let (opening, line) = making
@@ -316,7 +317,7 @@ impl Making<'_> {
         let mut sums = self.sums.get(token).copied().unwrap_or_default();
         let mut rest = sums.rest(closing);
         if let Some((is_negative, units @ 1..)) = rest {
-            let is_sure = !(is_negative || self.has_gaps || self.is_unsettled);
+            let is_sure = !(is_negative || self.has_gaps || self.unsettled.contains(&last.token));
             let (kind, description) = match is_sure && !self.past.lists_deposits() {
                 true => {
                     (sums.deposits, rest) = (units, Some((false, 0)));

@@ -55,7 +55,7 @@ impl Making<'_> {
                         read += 1;
                     }
                     BallotState::Submitted if payment.opened_ms < self.closing.time_ms => {
-                        self.is_unsettled = true;
+                        self.unsettled.insert(payment.token.clone());
                         let mut line = line_of("pending", payment);
                         line.description += ". It is not counted, because it is not confirmed yet. \
                             If the chain has made it in this period, its amount is unexplained.";
@@ -94,7 +94,9 @@ impl Making<'_> {
         let mut payment = found.payment;
         let time_ms = Some(payment.block_time_ms).filter(|it| *it > 0);
         let time_ms = time_ms.unwrap_or(ended_ms);
-        self.is_unsettled |= payment.block_number == 0;
+        if payment.block_number == 0 {
+            self.unsettled.insert(payment.token.clone());
+        }
         if !is_within(payment.block_number, time_ms) {
             return Ok(false);
         }
