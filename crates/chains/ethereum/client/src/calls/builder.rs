@@ -34,7 +34,8 @@ pub(crate) fn read(
             "a Transaction Builder file may have 1 MiB, and this one is larger",
         ));
     }
-    let text = text_of(bytes).ok_or_else(|| invalid("the file is not text in UTF-8 or UTF-16"))?;
+    let text = quorate_crypto::file::text(bytes)
+        .ok_or_else(|| invalid("the file is not text in UTF-8 or UTF-16"))?;
     let file: Json = serde_json::from_str(&text)
         .map_err(|why| invalid(format!("the file is not valid JSON: {why}. Give a file from the Transaction Builder, and not a spreadsheet")))?;
     let Some(listed) = file["transactions"].as_array().filter(|it| !it.is_empty()) else {
@@ -77,21 +78,6 @@ pub(crate) fn read(
             "the file cannot be used:\n  {}",
             errors.join("\n  ")
         ))),
-    }
-}
-
-/// Editors and shells on Windows add a byte-order mark, or save as UTF-16.
-fn text_of(bytes: &[u8]) -> Option<String> {
-    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16(&Vec::from_iter(
-            rest.as_chunks().0.iter().copied().map(unit),
-        ))
-        .ok()
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
     }
 }
 
