@@ -12,7 +12,7 @@ use tonic::{Code, Request, Status};
 
 use crate::common::passkey::{Ceremony, Passkey, URL};
 use crate::common::*;
-use crate::notify::{create, issue, requests, takes_requests};
+use crate::notify::{create, issue, requests, takes_requests, warned};
 
 const POLICY: &str = "rule = [{ name = 'two', kind = 'number', result = 'hold', approvers = ['ann', 'ben', 'cleo'], needed = 2, passkey = true }]";
 
@@ -54,12 +54,18 @@ impl Site {
         issue(&cluster, "reader", "gateway");
         let node = cluster.start(0).await;
         takes_requests(&[&node]).await;
+        let warning = warned(&node, "passkeys_missing", true).await.unwrap();
+        assert!(
+            warning.contains("ann, ben") && warning.contains("cleo"),
+            "{warning}"
+        );
         let (site, [ann, ben, cleo]) = (Self(cluster), Passkey::all());
         let people = [
             site.enrol("ann", "approver", ann).await,
             site.enrol("ben", "approver", ben).await,
             site.enrol("cleo", "approver", cleo).await,
         ];
+        warned(&node, "passkeys_missing", false).await;
         (site, node, people)
     }
 

@@ -147,6 +147,7 @@ fn one(node: &Seen, findings: &mut Findings) {
             | "paused"
             | "signer_slow"
             | "webhook_failing"
+            | "passkeys_missing"
             | "watcher_doubtful"
             | "address_book_invalid" => Level::Warn,
             "payment_waits" => {
@@ -161,6 +162,7 @@ fn one(node: &Seen, findings: &mut Findings) {
             "automation_stopped" | "watcher_doubtful" if found.contains("watcher:") => "bridge",
             "paused" | "policy_invalid" | "automation_stopped" => "policy",
             "signer_slow" => "keys",
+            "passkeys_missing" => "guides/people",
             "ids_unchecked" => "accounts",
             "webhook_failing" => "notifications",
             "address_book_invalid" | "waits_for_money" => "approvals",

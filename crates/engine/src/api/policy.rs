@@ -109,15 +109,16 @@ pub struct Consents {
 }
 
 impl Consents {
-    /// The digest of each request, and the names of the clients that approve it. A request is left
-    /// out if the absence of approvers says nothing, as after a pause.
-    pub fn approvers(&self) -> impl Iterator<Item = (&[u8], Vec<&str>)> {
+    /// The digest and the expiry of each request, and the names of the clients that approve it. A
+    /// request is left out if the absence of approvers says nothing, as after a pause.
+    pub fn approvers(&self) -> impl Iterator<Item = (&[u8], u64, Vec<&str>)> {
         let is_known =
             |it: &&Consent| !it.approvers.is_empty() || it.vetoed || !it.revoked.is_empty();
         let known = self.each.iter().filter(is_known);
         known.map(|it| {
             (
                 &*it.digest,
+                it.expires_ms,
                 it.approvers.iter().map(|it| &*it.name).collect(),
             )
         })

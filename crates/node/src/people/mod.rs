@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::Event;
+use quorate_engine::policy::{Policy, Verdict};
 use quorate_protocol::wire::PasskeyAssertion;
 
 use self::challenges::{Action, Challenge, Challenges};
@@ -63,6 +64,29 @@ impl People {
             }
             was_read = failure.is_none();
         }
+    }
+
+    /// Names the first rule that too few people can satisfy, because they have no active passkeys.
+    pub(crate) fn shortage(&self, policy: &Policy) -> Option<String> {
+        policy.rules.iter().find_map(|rule| {
+            let hold = match &rule.verdict {
+                Verdict::Hold(hold) if hold.needs_passkeys => hold,
+                _ => return None,
+            };
+            let people = self.store.all(0).unwrap_or_default();
+            let active = people.iter().filter(|it| it.is_active && it.role == "approver");
+            let active = BTreeSet::from_iter(active.map(|it| it.name.clone()));
+            let lacking = Vec::from_iter(hold.approvers.difference(&active));
+            let (able, who) = match hold.approvers.len() {
+                0 => (active.len(), "anybody".to_owned()),
+                named => (named - lacking.len(), quorate_invoice::listed(lacking, 10)),
+            };
+            (able < hold.needed).then(|| format!(
+                "the rule {:?} holds every request that it matches, because there is no active passkey \
+                 with the role approver for {who}. `quorate people list` shows the people",
+                rule.name
+            ))
+        })
     }
 
     /// Verifies an assertion and uses its challenge up. Returns who has signed what.

@@ -16,6 +16,7 @@ use quorate_protocol::{NodeId, TxId, Value};
 
 use super::file::Loaded;
 use super::program::Waiting;
+use crate::people::People;
 use crate::record::requests::VoteRequests;
 use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::Mailbox;
@@ -60,6 +61,8 @@ pub(crate) struct State {
     programs: BTreeMap<String, ProgramState>,
     /// Why each of these watchers may be unable to see a deposit.
     doubts: BTreeMap<String, Vec<String>>,
+    /// See [`People::shortage`].
+    shortage: Option<String>,
     patterns: Patterns,
     warnings: Vec<(&'static str, String)>,
     raised: BTreeMap<Name, Instant>,
@@ -282,6 +285,7 @@ impl Oversight {
                 .misfit
                 .iter()
                 .chain(&state.advice)
+                .chain(&state.shortage)
                 .chain(state.doubts.values().flatten())
                 .cloned()
                 .collect(),
@@ -298,18 +302,28 @@ impl Oversight {
             .warnings
             .iter()
             .cloned()
+            .chain(state.shortage.clone().map(|it| ("passkeys_missing", it)))
             .chain(doubts.map(|it| ("watcher_doubtful", it)))
             .collect()
     }
 
     /// Reports the lasting conditions for as long as the node runs.
-    pub(crate) async fn run(self: Arc<Self>, mailbox: Mailbox) {
+    pub(crate) async fn run(self: Arc<Self>, mailbox: Mailbox, people: Arc<People>) {
         let (mut lasting, meter) = (Lasting::new(self.alerts.clone()), &self.meter);
         for signal in PAYMENT_SIGNALS {
             meter.payment_signals.of([signal]);
         }
-        let look = |engine: &Engine, _| (engine.paused().and(engine.shut()), engine.lacks_policy());
-        while let Ok((paused, lacks_policy)) = mailbox.look(look).await {
+        let look = |engine: &Engine, _| {
+            (
+                engine.paused().and(engine.shut()),
+                engine.lacks_policy(),
+                engine.policy().cloned(),
+            )
+        };
+        while let Ok((paused, lacks_policy, policy)) = mailbox.look(look).await {
+            self.state().shortage = policy
+                .filter(|it| !it.only_reports)
+                .and_then(|it| people.shortage(&it));
             let view = self.view();
             let consequence = match (lacks_policy, view.fingerprint.is_empty()) {
                 (true, _) => "this node refuses all approvals and votes",

@@ -24,22 +24,26 @@ pub(super) const V9: &str = "
 CREATE TABLE payee (name TEXT, address TEXT, PRIMARY KEY (name, address)) WITHOUT ROWID;
 ";
 
-/// What version 11 adds: the names of the clients that approved, by the digest of the request. Unlike
-/// `consent`, it outlasts the request, so that exports can name them.
+/// What version 11 adds: the names of the clients that approved, by the digest and the expiry of the
+/// request. Unlike `consent`, it outlasts the request, so that exports can name them.
 pub(super) const V11: &str = "
 CREATE TABLE approvers (key BLOB PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
 ";
+
+fn request_key(digest: &[u8], expires_ms: u64) -> Vec<u8> {
+    [digest, &expires_ms.to_be_bytes()].concat()
+}
 
 pub(super) fn set_consents(
     transaction: &Transaction<'_>,
     tx_id: &TxId,
     consents: Option<&Consents>,
 ) -> Result<(), JournalError> {
-    for (digest, names) in consents.into_iter().flat_map(Consents::approvers) {
+    for (digest, expires_ms, names) in consents.into_iter().flat_map(Consents::approvers) {
         set(
             transaction,
             "approvers",
-            digest,
+            request_key(digest, expires_ms),
             (!names.is_empty()).then(|| names.join("\n")),
         )?;
     }
@@ -98,11 +102,17 @@ impl Journal {
         })
     }
 
-    pub(crate) fn approvers(&self, digest: &[u8]) -> Result<Vec<String>, JournalError> {
+    pub(crate) fn approvers(
+        &self,
+        digest: &[u8],
+        expires_ms: u64,
+    ) -> Result<Vec<String>, JournalError> {
         let mut select = self
             .connection
             .prepare_cached("SELECT value FROM approvers WHERE key = ?1")?;
-        let names: Option<String> = select.query_row([digest], |row| row.get(0)).optional()?;
+        let names: Option<String> = select
+            .query_row([request_key(digest, expires_ms)], |row| row.get(0))
+            .optional()?;
         Ok(names
             .unwrap_or_default()
             .lines()

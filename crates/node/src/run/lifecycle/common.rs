@@ -202,7 +202,11 @@ impl Common {
             };
             tokio::spawn(funds.run());
         }
-        tokio::spawn(self.oversight.clone().run(self.mailbox.clone()));
+        tokio::spawn(
+            self.oversight
+                .clone()
+                .run(self.mailbox.clone(), self.people.clone()),
+        );
         tokio::spawn(ask_the_driver(
             self.beats.clone(),
             self.mailbox.clone(),

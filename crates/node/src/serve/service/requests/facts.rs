@@ -400,11 +400,18 @@ impl<'a> Viewer<'a> {
         if lacking.is_empty() {
             return Ok(());
         }
-        let digests = Vec::from_iter(lacking.iter().map(|it| it.digest.clone()));
-        let read = self
-            .api
-            .journal
-            .run(move |journal| digests.iter().map(|it| journal.approvers(it)).collect());
+        let key = |it: &Payment| {
+            (
+                it.digest.clone(),
+                it.request.as_ref().map_or(0, |it| it.expires_ms),
+            )
+        };
+        let keys = Vec::from_iter(lacking.iter().map(|it| key(it)));
+        let read = self.api.journal.run(move |journal| {
+            keys.iter()
+                .map(|it| journal.approvers(&it.0, it.1))
+                .collect()
+        });
         let names: Vec<_> = read
             .await
             .map_err(|it| ApiError::Internal(it.to_string()))?;
