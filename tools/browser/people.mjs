@@ -93,6 +93,7 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
     await dana.sees("dl", /Requestedby node1 \(you\)/);
     assert.equal(await dana.page.getByRole("button", { name: /Approve|Decline/ }).count(), 0);
     await dana.tap("Cancel the request…");
+    await dana.sees("h1", "Cancel 1 request?");
     await inspect(dana.page, "cancel");
     await dana.tap("Cancel 1 request");
     await dana.sees(".standing", "Cancelled");
@@ -119,7 +120,8 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
     await ann.page.getByRole("button", { name: "Withdraw…" }).waitFor();
     await inspect(ann.page, "passkey-approved");
     await follow(ann.page, "Inbox");
-    await ann.sees("main", "No request waits");
+    await ann.sees("h1", "Needs your approval");
+    assert.equal(await ann.page.getByLabel("Select inv-17").count(), 0);
   });
 
   await t.test("a colleague approves a list from the keyboard, after a passkey that stayed locked", async () => {

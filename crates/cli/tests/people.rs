@@ -101,12 +101,16 @@ fn people_are_managed_and_only_its_maker_cancels_a_request() {
     let request = |value: &str| home.vote(&["request", "a", "--value", value]);
     request("1");
     run(home, &format!("approve a --yes {ann}"));
+    let waiting = |who: &str| {
+        let all = run(home, &format!("inbox {who}"))["payments"].take();
+        all.as_array()?
+            .iter()
+            .find(|it| it["tx_id"] == "a")
+            .cloned()
+    };
+    assert_eq!(waiting(&ann), None);
     assert_eq!(
-        run(home, &format!("inbox {ann}"))["payments"],
-        serde_json::json!([])
-    );
-    assert_eq!(
-        run(home, &format!("inbox {ben}"))["payments"][0]["awaited_people"],
+        waiting(&ben).expect("a request")["awaited_people"],
         serde_json::json!(["ben"])
     );
     has(
@@ -137,7 +141,7 @@ fn people_are_managed_and_only_its_maker_cancels_a_request() {
         run(home, &format!("approve a --yes {who}"));
     }
     until("the correction", || {
-        (run(home, "inbox --node node2")["payments"][0]["description"] == "2").then_some(())
+        waiting("--node node2").filter(|it| it["description"] == "2")
     });
     run(home, "approve a --yes --node node2");
     assert_eq!(until_request(home, "a", "CONFIRMED")["description"], "2");

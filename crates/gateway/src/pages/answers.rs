@@ -100,7 +100,7 @@ pub(super) fn approvers(view: &View, payment: &Payment) -> String {
     );
     if !payment.approved_by.contains(own) && !people.is_empty() {
         let people = Vec::from_iter(people.iter().map(|it| you(view, it))).join(", ");
-        all.push(format!("{people} (not yet counted for {own})"));
+        all.push(format!("{people} ({own} still holds it)"));
     }
     all.join(", ")
 }

@@ -8,8 +8,8 @@ use quorate_review::{Plan, Source, exact, is_open};
 use super::ballot::Which;
 use super::review::{self, pick};
 use super::words::{
-    advice, amount, badge, ballot_url, copyable, count, memo, moment, outcome, payee, state, table,
-    warnings,
+    advice, amount, badge, ballot_url, copyable, memo, moment, outcome, payee, payment_url, state,
+    table, warnings,
 };
 use super::{Page, View, answers, calls, policy, rules};
 use crate::error::Problem;
@@ -96,7 +96,6 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) ->
             p .notice.warn { "Your vote in the ballot " (due.tx_id) " is due. Your node does not hold the vote key, so sign the vote on the machine that has it." }
         }
         (warnings(payment.warnings.iter().filter(|it| it.reason == "DECLINED")))
-        (policy::ruling(payment))
         (rules::change(view, &payment.tx_id, payment.value.as_ref()))
         dl {
             @if payment.payee.is_empty() {
@@ -114,7 +113,6 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) ->
                 dd {
                     @let approvers = answers::approvers(view, payment);
                     @if approvers.is_empty() { "nobody" } @else { (approvers) }
-                    span .faint { " (it needs " (count(request.threshold as usize, "trustee")) ")" }
                 }
                 @if let Some(missing) = answers::missing(view, payment) { dt { "Still missing" } dd #missing { (missing) } }
                 @for decline in &request.declines {
@@ -138,6 +136,7 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) ->
             dt { "Id" } dd { (copyable(&payment.tx_id, "id")) }
             @if request.is_some() { dt { "Digest" } dd { (copyable(&hex::encode(&payment.digest), "digest")) } }
         }
+        (policy::ruling(payment))
         (calls::list(payment))
         @if payment.advice.contains("--replace") {
             form method="post" action="./new" {
@@ -178,7 +177,12 @@ fn actions(view: &View, payment: &Payment, is_direct: bool) -> Markup {
         @if is_open(payment) {
             form method="post" action="./review" {
                 input type="hidden" name="pick" value=(pick(payment, ""));
-                @if answers::may_approve(view, payment) && !is_direct { button name="act" value="approve" { "Approve…" } }
+                @match (answers::may_approve(view, payment), is_direct) {
+                    (false, _) => {}
+                    (true, false) => button name="act" value="approve" { "Approve…" },
+                    // The link loads the page anew, because the review does not refresh itself.
+                    (true, true) => a .button href={ (payment_url(&payment.tx_id)) "&at=" (payment.approved_by_people.len()) "#review" } { "Review and approve ↓" },
+                }
                 @if view.approves() {
                     @if trustee != RequestAct::Decline { button .quiet name="act" value="decline" { "Decline…" } }
                     @if [own, trustee] != [RequestAct::Unspecified; 2] { button .quiet name="act" value="withdraw" { "Withdraw…" } }

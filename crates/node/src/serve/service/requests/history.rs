@@ -198,6 +198,7 @@ pub(super) async fn page(
         });
         let mut detailed: Vec<_> = detailed.buffered(AT_ONCE).try_collect().await?;
         viewer.add_people(&mut detailed).await?;
+        viewer.add_people(&mut page.undone).await?;
         page.payments
             .extend(detailed.into_iter().filter(|it| filter.is_in_time(it)));
         if is_last && !is_cut {
