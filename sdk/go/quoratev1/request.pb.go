@@ -39,6 +39,9 @@ const (
 	RequestAct_REQUEST_ACT_DECLINE RequestAct = 3
 	// Takes an approval or a decline back.
 	RequestAct_REQUEST_ACT_WITHDRAW RequestAct = 4
+	// Ends a request that this member has made, unless it has ever been released. It exists from
+	// protocol version 9 on.
+	RequestAct_REQUEST_ACT_CANCEL RequestAct = 5
 )
 
 // Enum value maps for RequestAct.
@@ -49,6 +52,7 @@ var (
 		2: "REQUEST_ACT_APPROVE",
 		3: "REQUEST_ACT_DECLINE",
 		4: "REQUEST_ACT_WITHDRAW",
+		5: "REQUEST_ACT_CANCEL",
 	}
 	RequestAct_value = map[string]int32{
 		"REQUEST_ACT_UNSPECIFIED": 0,
@@ -56,6 +60,7 @@ var (
 		"REQUEST_ACT_APPROVE":     2,
 		"REQUEST_ACT_DECLINE":     3,
 		"REQUEST_ACT_WITHDRAW":    4,
+		"REQUEST_ACT_CANCEL":      5,
 	}
 )
 
@@ -108,6 +113,8 @@ const (
 	RequestState_REQUEST_STATE_EXPIRED RequestState = 6
 	// The tx_id was used for another value.
 	RequestState_REQUEST_STATE_SUPERSEDED RequestState = 7
+	// The requester has cancelled the request before its release. Its tx_id can be used again.
+	RequestState_REQUEST_STATE_CANCELLED RequestState = 8
 )
 
 // Enum value maps for RequestState.
@@ -121,6 +128,7 @@ var (
 		5: "REQUEST_STATE_FAILED",
 		6: "REQUEST_STATE_EXPIRED",
 		7: "REQUEST_STATE_SUPERSEDED",
+		8: "REQUEST_STATE_CANCELLED",
 	}
 	RequestState_value = map[string]int32{
 		"REQUEST_STATE_UNSPECIFIED": 0,
@@ -131,6 +139,7 @@ var (
 		"REQUEST_STATE_FAILED":      5,
 		"REQUEST_STATE_EXPIRED":     6,
 		"REQUEST_STATE_SUPERSEDED":  7,
+		"REQUEST_STATE_CANCELLED":   8,
 	}
 )
 
@@ -613,14 +622,15 @@ const file_quorate_v1_request_proto_rawDesc = "" +
 	"\x0eRequestChanged\x121\n" +
 	"\x06change\x18\x01 \x01(\x0e2\x19.quorate.v1.RequestChangeR\x06change\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12-\n" +
-	"\arequest\x18\x03 \x01(\v2\x13.quorate.v1.RequestR\arequest*\x8e\x01\n" +
+	"\arequest\x18\x03 \x01(\v2\x13.quorate.v1.RequestR\arequest*\xa6\x01\n" +
 	"\n" +
 	"RequestAct\x12\x1b\n" +
 	"\x17REQUEST_ACT_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13REQUEST_ACT_REQUEST\x10\x01\x12\x17\n" +
 	"\x13REQUEST_ACT_APPROVE\x10\x02\x12\x17\n" +
 	"\x13REQUEST_ACT_DECLINE\x10\x03\x12\x18\n" +
-	"\x14REQUEST_ACT_WITHDRAW\x10\x04*\xed\x01\n" +
+	"\x14REQUEST_ACT_WITHDRAW\x10\x04\x12\x16\n" +
+	"\x12REQUEST_ACT_CANCEL\x10\x05*\x8a\x02\n" +
 	"\fRequestState\x12\x1d\n" +
 	"\x19REQUEST_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12REQUEST_STATE_OPEN\x10\x01\x12\x1a\n" +
@@ -629,7 +639,8 @@ const file_quorate_v1_request_proto_rawDesc = "" +
 	"\x17REQUEST_STATE_CONFIRMED\x10\x04\x12\x18\n" +
 	"\x14REQUEST_STATE_FAILED\x10\x05\x12\x19\n" +
 	"\x15REQUEST_STATE_EXPIRED\x10\x06\x12\x1c\n" +
-	"\x18REQUEST_STATE_SUPERSEDED\x10\a*\xf8\x01\n" +
+	"\x18REQUEST_STATE_SUPERSEDED\x10\a\x12\x1b\n" +
+	"\x17REQUEST_STATE_CANCELLED\x10\b*\xf8\x01\n" +
 	"\rRequestChange\x12\x1e\n" +
 	"\x1aREQUEST_CHANGE_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18REQUEST_CHANGE_REQUESTED\x10\x01\x12\x1b\n" +

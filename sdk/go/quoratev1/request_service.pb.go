@@ -31,7 +31,8 @@ const (
 	// The default. It means the same as PAYMENT_SCOPE_HISTORY.
 	PaymentScope_PAYMENT_SCOPE_UNSPECIFIED PaymentScope = 0
 	// What waits for this trustee: the requests that it has not answered, its due votes, and the
-	// ballots that others have opened with a direct vote.
+	// ballots that others have opened with a direct vote. A request that the policy holds is left out
+	// once the caller has approved it.
 	PaymentScope_PAYMENT_SCOPE_INBOX PaymentScope = 1
 	// All requests that have not ended.
 	PaymentScope_PAYMENT_SCOPE_OPEN PaymentScope = 2
@@ -675,9 +676,24 @@ type Payment struct {
 	// The gas of a batch. It is 0 for any other value.
 	Gas uint64 `protobuf:"varint,33,opt,name=gas,proto3" json:"gas,omitempty"`
 	// What this node's simulation of the calls has shown. Only a review has it.
-	Effects       *Effects `protobuf:"bytes,34,opt,name=effects,proto3" json:"effects,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Effects *Effects `protobuf:"bytes,34,opt,name=effects,proto3" json:"effects,omitempty"`
+	// The people, TLS certificates and programs of this trustee that approve the request, or that had
+	// approved it when it ended. Only this node knows them.
+	ApprovedByPeople []string `protobuf:"bytes,35,rep,name=approved_by_people,json=approvedByPeople,proto3" json:"approved_by_people,omitempty"`
+	// The person who made the request, if it is open and was made through this node.
+	RequestedByPerson string `protobuf:"bytes,36,opt,name=requested_by_person,json=requestedByPerson,proto3" json:"requested_by_person,omitempty"`
+	// The person who has declined the open request for this trustee, if one has.
+	DeclinedByPerson string `protobuf:"bytes,37,opt,name=declined_by_person,json=declinedByPerson,proto3" json:"declined_by_person,omitempty"`
+	// How many more people must approve before this trustee's policy ends its hold.
+	NeededPeople uint32 `protobuf:"varint,38,opt,name=needed_people,json=neededPeople,proto3" json:"needed_people,omitempty"`
+	// The people whose approvals would count towards that number, if the policy names them.
+	AwaitedPeople []string `protobuf:"bytes,39,rep,name=awaited_people,json=awaitedPeople,proto3" json:"awaited_people,omitempty"`
+	// Whether those people must approve with passkeys.
+	NeedsPasskeys bool `protobuf:"varint,40,opt,name=needs_passkeys,json=needsPasskeys,proto3" json:"needs_passkeys,omitempty"`
+	// The trustees that have not answered an open request and are not banned.
+	AwaitedTrustees []string `protobuf:"bytes,41,rep,name=awaited_trustees,json=awaitedTrustees,proto3" json:"awaited_trustees,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Payment) Reset() {
@@ -944,6 +960,55 @@ func (x *Payment) GetGas() uint64 {
 func (x *Payment) GetEffects() *Effects {
 	if x != nil {
 		return x.Effects
+	}
+	return nil
+}
+
+func (x *Payment) GetApprovedByPeople() []string {
+	if x != nil {
+		return x.ApprovedByPeople
+	}
+	return nil
+}
+
+func (x *Payment) GetRequestedByPerson() string {
+	if x != nil {
+		return x.RequestedByPerson
+	}
+	return ""
+}
+
+func (x *Payment) GetDeclinedByPerson() string {
+	if x != nil {
+		return x.DeclinedByPerson
+	}
+	return ""
+}
+
+func (x *Payment) GetNeededPeople() uint32 {
+	if x != nil {
+		return x.NeededPeople
+	}
+	return 0
+}
+
+func (x *Payment) GetAwaitedPeople() []string {
+	if x != nil {
+		return x.AwaitedPeople
+	}
+	return nil
+}
+
+func (x *Payment) GetNeedsPasskeys() bool {
+	if x != nil {
+		return x.NeedsPasskeys
+	}
+	return false
+}
+
+func (x *Payment) GetAwaitedTrustees() []string {
+	if x != nil {
+		return x.AwaitedTrustees
 	}
 	return nil
 }
@@ -2208,6 +2273,98 @@ func (x *ApproveUnlessDeclinedResponse) GetResults() []*AnswerResult {
 	return nil
 }
 
+// The requests to cancel.
+type CancelRequestsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The requests. Each must have a different tx_id.
+	Requests      []*RequestName `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelRequestsRequest) Reset() {
+	*x = CancelRequestsRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelRequestsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelRequestsRequest) ProtoMessage() {}
+
+func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelRequestsRequest.ProtoReflect.Descriptor instead.
+func (*CancelRequestsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *CancelRequestsRequest) GetRequests() []*RequestName {
+	if x != nil {
+		return x.Requests
+	}
+	return nil
+}
+
+// The results of the cancellations.
+type CancelRequestsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One result for each request, in the same order.
+	Results       []*AnswerResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelRequestsResponse) Reset() {
+	*x = CancelRequestsResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelRequestsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelRequestsResponse) ProtoMessage() {}
+
+func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelRequestsResponse.ProtoReflect.Descriptor instead.
+func (*CancelRequestsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *CancelRequestsResponse) GetResults() []*AnswerResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 // The result of answering one request.
 type AnswerResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2225,7 +2382,7 @@ type AnswerResult struct {
 
 func (x *AnswerResult) Reset() {
 	*x = AnswerResult{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2237,7 +2394,7 @@ func (x *AnswerResult) String() string {
 func (*AnswerResult) ProtoMessage() {}
 
 func (x *AnswerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2250,7 +2407,7 @@ func (x *AnswerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerResult.ProtoReflect.Descriptor instead.
 func (*AnswerResult) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AnswerResult) GetPayment() *Payment {
@@ -2309,7 +2466,7 @@ type ListPaymentsRequest struct {
 
 func (x *ListPaymentsRequest) Reset() {
 	*x = ListPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2321,7 +2478,7 @@ func (x *ListPaymentsRequest) String() string {
 func (*ListPaymentsRequest) ProtoMessage() {}
 
 func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2334,7 +2491,7 @@ func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListPaymentsRequest) GetScope() PaymentScope {
@@ -2441,7 +2598,7 @@ type ListPaymentsResponse struct {
 
 func (x *ListPaymentsResponse) Reset() {
 	*x = ListPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2453,7 +2610,7 @@ func (x *ListPaymentsResponse) String() string {
 func (*ListPaymentsResponse) ProtoMessage() {}
 
 func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2466,7 +2623,7 @@ func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListPaymentsResponse) GetPayments() []*Payment {
@@ -2508,7 +2665,7 @@ type GetPaymentRequest struct {
 
 func (x *GetPaymentRequest) Reset() {
 	*x = GetPaymentRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2520,7 +2677,7 @@ func (x *GetPaymentRequest) String() string {
 func (*GetPaymentRequest) ProtoMessage() {}
 
 func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2533,7 +2690,7 @@ func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentRequest.ProtoReflect.Descriptor instead.
 func (*GetPaymentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetPaymentRequest) GetTxId() string {
@@ -2557,7 +2714,7 @@ type GetPaymentResponse struct {
 
 func (x *GetPaymentResponse) Reset() {
 	*x = GetPaymentResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2726,7 @@ func (x *GetPaymentResponse) String() string {
 func (*GetPaymentResponse) ProtoMessage() {}
 
 func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2739,7 @@ func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentResponse.ProtoReflect.Descriptor instead.
 func (*GetPaymentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetPaymentResponse) GetPayments() []*Payment {
@@ -2610,7 +2767,7 @@ type GetAddressBookRequest struct {
 
 func (x *GetAddressBookRequest) Reset() {
 	*x = GetAddressBookRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2622,7 +2779,7 @@ func (x *GetAddressBookRequest) String() string {
 func (*GetAddressBookRequest) ProtoMessage() {}
 
 func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2635,7 +2792,7 @@ func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressBookRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetAddressBookRequest) GetBalances() bool {
@@ -2662,7 +2819,7 @@ type GetAddressBookResponse struct {
 
 func (x *GetAddressBookResponse) Reset() {
 	*x = GetAddressBookResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2674,7 +2831,7 @@ func (x *GetAddressBookResponse) String() string {
 func (*GetAddressBookResponse) ProtoMessage() {}
 
 func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2687,7 +2844,7 @@ func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookResponse.ProtoReflect.Descriptor instead.
 func (*GetAddressBookResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetAddressBookResponse) GetPayees() []*Payee {
@@ -2733,7 +2890,7 @@ type Payee struct {
 
 func (x *Payee) Reset() {
 	*x = Payee{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +2902,7 @@ func (x *Payee) String() string {
 func (*Payee) ProtoMessage() {}
 
 func (x *Payee) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +2915,7 @@ func (x *Payee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payee.ProtoReflect.Descriptor instead.
 func (*Payee) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Payee) GetName() string {
@@ -2801,7 +2958,7 @@ type Asset struct {
 
 func (x *Asset) Reset() {
 	*x = Asset{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2813,7 +2970,7 @@ func (x *Asset) String() string {
 func (*Asset) ProtoMessage() {}
 
 func (x *Asset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2826,7 +2983,7 @@ func (x *Asset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asset.ProtoReflect.Descriptor instead.
 func (*Asset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Asset) GetSymbol() string {
@@ -2869,7 +3026,7 @@ var File_quorate_v1_request_service_proto protoreflect.FileDescriptor
 const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\n" +
 	" quorate/v1/request_service.proto\x12\n" +
-	"quorate.v1\x1a\x16quorate/v1/board.proto\x1a\x18quorate/v1/request.proto\x1a\x1aquorate/v1/statement.proto\x1a\x1dquorate/v1/vote_service.proto\"\xa1\x02\n" +
+	"quorate.v1\x1a\"quorate/v1/account_statement.proto\x1a\x16quorate/v1/board.proto\x1a\x18quorate/v1/request.proto\x1a\x1aquorate/v1/statement.proto\x1a\x1dquorate/v1/vote_service.proto\"\xa1\x02\n" +
 	"\vRequestItem\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12*\n" +
 	"\x05value\x18\x02 \x01(\v2\x12.quorate.v1.ChoiceH\x00R\x05value\x120\n" +
@@ -2900,7 +3057,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x14\n" +
 	"\x05asset\x18\x03 \x01(\tR\x05asset\x12\x1d\n" +
 	"\n" +
-	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xc2\t\n" +
+	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xec\v\n" +
 	"\aPayment\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12(\n" +
@@ -2942,7 +3099,14 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"attachment\x18  \x01(\v2\x16.quorate.v1.AttachmentR\n" +
 	"attachment\x12\x10\n" +
 	"\x03gas\x18! \x01(\x04R\x03gas\x12-\n" +
-	"\aeffects\x18\" \x01(\v2\x13.quorate.v1.EffectsR\aeffects\"\xe5\x01\n" +
+	"\aeffects\x18\" \x01(\v2\x13.quorate.v1.EffectsR\aeffects\x12,\n" +
+	"\x12approved_by_people\x18# \x03(\tR\x10approvedByPeople\x12.\n" +
+	"\x13requested_by_person\x18$ \x01(\tR\x11requestedByPerson\x12,\n" +
+	"\x12declined_by_person\x18% \x01(\tR\x10declinedByPerson\x12#\n" +
+	"\rneeded_people\x18& \x01(\rR\fneededPeople\x12%\n" +
+	"\x0eawaited_people\x18' \x03(\tR\rawaitedPeople\x12%\n" +
+	"\x0eneeds_passkeys\x18( \x01(\bR\rneedsPasskeys\x12)\n" +
+	"\x10awaited_trustees\x18) \x03(\tR\x0fawaitedTrustees\"\xe5\x01\n" +
 	"\n" +
 	"CallReview\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12 \n" +
@@ -3027,6 +3191,10 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x1cApproveUnlessDeclinedRequest\x123\n" +
 	"\brequests\x18\x01 \x03(\v2\x17.quorate.v1.RequestNameR\brequests\"S\n" +
 	"\x1dApproveUnlessDeclinedResponse\x122\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.quorate.v1.AnswerResultR\aresults\"L\n" +
+	"\x15CancelRequestsRequest\x123\n" +
+	"\brequests\x18\x01 \x03(\v2\x17.quorate.v1.RequestNameR\brequests\"L\n" +
+	"\x16CancelRequestsResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.quorate.v1.AnswerResultR\aresults\"~\n" +
 	"\fAnswerResult\x12-\n" +
 	"\apayment\x18\x01 \x01(\v2\x13.quorate.v1.PaymentR\apayment\x12+\n" +
@@ -3086,16 +3254,18 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x11PAYMENT_SORT_TIME\x10\x01\x12\x13\n" +
 	"\x0fPAYMENT_SORT_ID\x10\x02\x12\x17\n" +
 	"\x13PAYMENT_SORT_AMOUNT\x10\x03\x12\x16\n" +
-	"\x12PAYMENT_SORT_PAYEE\x10\x042\xea\x04\n" +
+	"\x12PAYMENT_SORT_PAYEE\x10\x042\xad\x06\n" +
 	"\x0eRequestService\x12?\n" +
 	"\x06Review\x12\x19.quorate.v1.ReviewRequest\x1a\x1a.quorate.v1.ReviewResponse\x12W\n" +
 	"\x0eCreateRequests\x12!.quorate.v1.CreateRequestsRequest\x1a\".quorate.v1.CreateRequestsResponse\x12W\n" +
 	"\x0eAnswerRequests\x12!.quorate.v1.AnswerRequestsRequest\x1a\".quorate.v1.AnswerRequestsResponse\x12l\n" +
-	"\x15ApproveUnlessDeclined\x12(.quorate.v1.ApproveUnlessDeclinedRequest\x1a).quorate.v1.ApproveUnlessDeclinedResponse\x12Q\n" +
+	"\x15ApproveUnlessDeclined\x12(.quorate.v1.ApproveUnlessDeclinedRequest\x1a).quorate.v1.ApproveUnlessDeclinedResponse\x12W\n" +
+	"\x0eCancelRequests\x12!.quorate.v1.CancelRequestsRequest\x1a\".quorate.v1.CancelRequestsResponse\x12Q\n" +
 	"\fListPayments\x12\x1f.quorate.v1.ListPaymentsRequest\x1a .quorate.v1.ListPaymentsResponse\x12K\n" +
 	"\n" +
 	"GetPayment\x12\x1d.quorate.v1.GetPaymentRequest\x1a\x1e.quorate.v1.GetPaymentResponse\x12W\n" +
-	"\x0eGetAddressBook\x12!.quorate.v1.GetAddressBookRequest\x1a\".quorate.v1.GetAddressBookResponseB\x9b\x01\n" +
+	"\x0eGetAddressBook\x12!.quorate.v1.GetAddressBookRequest\x1a\".quorate.v1.GetAddressBookResponse\x12h\n" +
+	"\x13GetAccountStatement\x12&.quorate.v1.GetAccountStatementRequest\x1a'.quorate.v1.GetAccountStatementResponse0\x01B\x9b\x01\n" +
 	"\x0ecom.quorate.v1B\x13RequestServiceProtoP\x01Z+github.com/quorate/quorate/sdk/go/quoratev1\xa2\x02\x03QXX\xaa\x02\n" +
 	"Quorate.V1\xca\x02\n" +
 	"Quorate\\V1\xe2\x02\x16Quorate\\V1\\GPBMetadata\xea\x02\vQuorate::V1b\x06proto3"
@@ -3113,7 +3283,7 @@ func file_quorate_v1_request_service_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_quorate_v1_request_service_proto_goTypes = []any{
 	(PaymentScope)(0),                     // 0: quorate.v1.PaymentScope
 	(PaymentSort)(0),                      // 1: quorate.v1.PaymentSort
@@ -3142,45 +3312,49 @@ var file_quorate_v1_request_service_proto_goTypes = []any{
 	(*AnswerRequestsResponse)(nil),        // 24: quorate.v1.AnswerRequestsResponse
 	(*ApproveUnlessDeclinedRequest)(nil),  // 25: quorate.v1.ApproveUnlessDeclinedRequest
 	(*ApproveUnlessDeclinedResponse)(nil), // 26: quorate.v1.ApproveUnlessDeclinedResponse
-	(*AnswerResult)(nil),                  // 27: quorate.v1.AnswerResult
-	(*ListPaymentsRequest)(nil),           // 28: quorate.v1.ListPaymentsRequest
-	(*ListPaymentsResponse)(nil),          // 29: quorate.v1.ListPaymentsResponse
-	(*GetPaymentRequest)(nil),             // 30: quorate.v1.GetPaymentRequest
-	(*GetPaymentResponse)(nil),            // 31: quorate.v1.GetPaymentResponse
-	(*GetAddressBookRequest)(nil),         // 32: quorate.v1.GetAddressBookRequest
-	(*GetAddressBookResponse)(nil),        // 33: quorate.v1.GetAddressBookResponse
-	(*Payee)(nil),                         // 34: quorate.v1.Payee
-	(*Asset)(nil),                         // 35: quorate.v1.Asset
-	(*Choice)(nil),                        // 36: quorate.v1.Choice
-	(*Attachment)(nil),                    // 37: quorate.v1.Attachment
-	(*Request)(nil),                       // 38: quorate.v1.Request
-	(BallotState)(0),                      // 39: quorate.v1.BallotState
-	(RequestAct)(0),                       // 40: quorate.v1.RequestAct
-	(FailureEvidence)(0),                  // 41: quorate.v1.FailureEvidence
-	(*Ballot)(nil),                        // 42: quorate.v1.Ballot
+	(*CancelRequestsRequest)(nil),         // 27: quorate.v1.CancelRequestsRequest
+	(*CancelRequestsResponse)(nil),        // 28: quorate.v1.CancelRequestsResponse
+	(*AnswerResult)(nil),                  // 29: quorate.v1.AnswerResult
+	(*ListPaymentsRequest)(nil),           // 30: quorate.v1.ListPaymentsRequest
+	(*ListPaymentsResponse)(nil),          // 31: quorate.v1.ListPaymentsResponse
+	(*GetPaymentRequest)(nil),             // 32: quorate.v1.GetPaymentRequest
+	(*GetPaymentResponse)(nil),            // 33: quorate.v1.GetPaymentResponse
+	(*GetAddressBookRequest)(nil),         // 34: quorate.v1.GetAddressBookRequest
+	(*GetAddressBookResponse)(nil),        // 35: quorate.v1.GetAddressBookResponse
+	(*Payee)(nil),                         // 36: quorate.v1.Payee
+	(*Asset)(nil),                         // 37: quorate.v1.Asset
+	(*Choice)(nil),                        // 38: quorate.v1.Choice
+	(*Attachment)(nil),                    // 39: quorate.v1.Attachment
+	(*Request)(nil),                       // 40: quorate.v1.Request
+	(BallotState)(0),                      // 41: quorate.v1.BallotState
+	(RequestAct)(0),                       // 42: quorate.v1.RequestAct
+	(FailureEvidence)(0),                  // 43: quorate.v1.FailureEvidence
+	(*Ballot)(nil),                        // 44: quorate.v1.Ballot
+	(*GetAccountStatementRequest)(nil),    // 45: quorate.v1.GetAccountStatementRequest
+	(*GetAccountStatementResponse)(nil),   // 46: quorate.v1.GetAccountStatementResponse
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
-	36, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
+	38, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
 	6,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
 	3,  // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
 	5,  // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
 	4,  // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
-	36, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
-	37, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
-	36, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
-	38, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
-	39, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
-	40, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
+	38, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
+	39, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
+	38, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
+	40, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
+	41, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
+	42, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
 	12, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
 	13, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
 	11, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
 	13, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
-	41, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
+	43, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
 	8,  // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
-	37, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
+	39, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
 	9,  // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
 	10, // 19: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
-	36, // 20: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
+	38, // 20: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
 	16, // 21: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
 	2,  // 22: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
 	15, // 23: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
@@ -3192,40 +3366,46 @@ var file_quorate_v1_request_service_proto_depIdxs = []int32{
 	7,  // 29: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
 	2,  // 30: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
 	7,  // 31: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
-	40, // 32: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
+	42, // 32: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
 	22, // 33: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	27, // 34: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	29, // 34: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
 	22, // 35: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
-	27, // 36: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
-	7,  // 37: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
-	14, // 38: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
-	0,  // 39: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	1,  // 40: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	7,  // 41: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	7,  // 42: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
-	7,  // 43: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	42, // 44: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	34, // 45: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	35, // 46: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	17, // 47: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	20, // 48: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	23, // 49: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	25, // 50: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	28, // 51: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	30, // 52: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	32, // 53: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	18, // 54: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	21, // 55: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	24, // 56: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	26, // 57: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	29, // 58: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	31, // 59: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	33, // 60: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	54, // [54:61] is the sub-list for method output_type
-	47, // [47:54] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	29, // 36: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
+	22, // 37: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	29, // 38: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	7,  // 39: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
+	14, // 40: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
+	0,  // 41: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	1,  // 42: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	7,  // 43: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	7,  // 44: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
+	7,  // 45: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	44, // 46: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	36, // 47: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	37, // 48: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	17, // 49: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	20, // 50: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	23, // 51: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	25, // 52: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	27, // 53: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
+	30, // 54: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	32, // 55: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	34, // 56: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	45, // 57: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
+	18, // 58: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	21, // 59: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	24, // 60: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	26, // 61: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	28, // 62: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
+	31, // 63: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	33, // 64: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	35, // 65: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	46, // 66: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
+	58, // [58:67] is the sub-list for method output_type
+	49, // [49:58] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }
@@ -3233,6 +3413,7 @@ func file_quorate_v1_request_service_proto_init() {
 	if File_quorate_v1_request_service_proto != nil {
 		return
 	}
+	file_quorate_v1_account_statement_proto_init()
 	file_quorate_v1_board_proto_init()
 	file_quorate_v1_request_proto_init()
 	file_quorate_v1_statement_proto_init()
@@ -3250,7 +3431,7 @@ func file_quorate_v1_request_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_service_proto_rawDesc), len(file_quorate_v1_request_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   34,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,9 +26,11 @@ const (
 	RequestService_CreateRequests_FullMethodName        = "/quorate.v1.RequestService/CreateRequests"
 	RequestService_AnswerRequests_FullMethodName        = "/quorate.v1.RequestService/AnswerRequests"
 	RequestService_ApproveUnlessDeclined_FullMethodName = "/quorate.v1.RequestService/ApproveUnlessDeclined"
+	RequestService_CancelRequests_FullMethodName        = "/quorate.v1.RequestService/CancelRequests"
 	RequestService_ListPayments_FullMethodName          = "/quorate.v1.RequestService/ListPayments"
 	RequestService_GetPayment_FullMethodName            = "/quorate.v1.RequestService/GetPayment"
 	RequestService_GetAddressBook_FullMethodName        = "/quorate.v1.RequestService/GetAddressBook"
+	RequestService_GetAccountStatement_FullMethodName   = "/quorate.v1.RequestService/GetAccountStatement"
 )
 
 // RequestServiceClient is the client API for RequestService service.
@@ -52,12 +54,18 @@ type RequestServiceClient interface {
 	// Approves as AnswerRequests does, but leaves a request that this trustee has declined as it is,
 	// with the error DECLINED. Use it to approve a list, so that nobody's decline is undone unseen.
 	ApproveUnlessDeclined(ctx context.Context, in *ApproveUnlessDeclinedRequest, opts ...grpc.CallOption) (*ApproveUnlessDeclinedResponse, error)
+	// Ends requests that the caller has made and that have never been released, and returns when the
+	// replicated log shows that. An operator may cancel any request that this node has made.
+	CancelRequests(ctx context.Context, in *CancelRequestsRequest, opts ...grpc.CallOption) (*CancelRequestsResponse, error)
 	// Lists the inbox, the open requests, or the history of any age.
 	ListPayments(ctx context.Context, in *ListPaymentsRequest, opts ...grpc.CallOption) (*ListPaymentsResponse, error)
 	// Returns the requests and the ballots of one transaction id, of any age.
 	GetPayment(ctx context.Context, in *GetPaymentRequest, opts ...grpc.CallOption) (*GetPaymentResponse, error)
 	// Returns this trustee's address book, and optionally the account's balances.
 	GetAddressBook(ctx context.Context, in *GetAddressBookRequest, opts ...grpc.CallOption) (*GetAddressBookResponse, error)
+	// Returns the balances, deposits, payments and fees of a period, and compares them with the
+	// chain. The node reads the chain meanwhile, so a long period can take many minutes.
+	GetAccountStatement(ctx context.Context, in *GetAccountStatementRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetAccountStatementResponse], error)
 }
 
 type requestServiceClient struct {
@@ -108,6 +116,16 @@ func (c *requestServiceClient) ApproveUnlessDeclined(ctx context.Context, in *Ap
 	return out, nil
 }
 
+func (c *requestServiceClient) CancelRequests(ctx context.Context, in *CancelRequestsRequest, opts ...grpc.CallOption) (*CancelRequestsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CancelRequestsResponse)
+	err := c.cc.Invoke(ctx, RequestService_CancelRequests_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *requestServiceClient) ListPayments(ctx context.Context, in *ListPaymentsRequest, opts ...grpc.CallOption) (*ListPaymentsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListPaymentsResponse)
@@ -138,6 +156,25 @@ func (c *requestServiceClient) GetAddressBook(ctx context.Context, in *GetAddres
 	return out, nil
 }
 
+func (c *requestServiceClient) GetAccountStatement(ctx context.Context, in *GetAccountStatementRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetAccountStatementResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &RequestService_ServiceDesc.Streams[0], RequestService_GetAccountStatement_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[GetAccountStatementRequest, GetAccountStatementResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type RequestService_GetAccountStatementClient = grpc.ServerStreamingClient[GetAccountStatementResponse]
+
 // RequestServiceServer is the server API for RequestService service.
 // All implementations must embed UnimplementedRequestServiceServer
 // for forward compatibility.
@@ -159,12 +196,18 @@ type RequestServiceServer interface {
 	// Approves as AnswerRequests does, but leaves a request that this trustee has declined as it is,
 	// with the error DECLINED. Use it to approve a list, so that nobody's decline is undone unseen.
 	ApproveUnlessDeclined(context.Context, *ApproveUnlessDeclinedRequest) (*ApproveUnlessDeclinedResponse, error)
+	// Ends requests that the caller has made and that have never been released, and returns when the
+	// replicated log shows that. An operator may cancel any request that this node has made.
+	CancelRequests(context.Context, *CancelRequestsRequest) (*CancelRequestsResponse, error)
 	// Lists the inbox, the open requests, or the history of any age.
 	ListPayments(context.Context, *ListPaymentsRequest) (*ListPaymentsResponse, error)
 	// Returns the requests and the ballots of one transaction id, of any age.
 	GetPayment(context.Context, *GetPaymentRequest) (*GetPaymentResponse, error)
 	// Returns this trustee's address book, and optionally the account's balances.
 	GetAddressBook(context.Context, *GetAddressBookRequest) (*GetAddressBookResponse, error)
+	// Returns the balances, deposits, payments and fees of a period, and compares them with the
+	// chain. The node reads the chain meanwhile, so a long period can take many minutes.
+	GetAccountStatement(*GetAccountStatementRequest, grpc.ServerStreamingServer[GetAccountStatementResponse]) error
 	mustEmbedUnimplementedRequestServiceServer()
 }
 
@@ -187,6 +230,9 @@ func (UnimplementedRequestServiceServer) AnswerRequests(context.Context, *Answer
 func (UnimplementedRequestServiceServer) ApproveUnlessDeclined(context.Context, *ApproveUnlessDeclinedRequest) (*ApproveUnlessDeclinedResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ApproveUnlessDeclined not implemented")
 }
+func (UnimplementedRequestServiceServer) CancelRequests(context.Context, *CancelRequestsRequest) (*CancelRequestsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CancelRequests not implemented")
+}
 func (UnimplementedRequestServiceServer) ListPayments(context.Context, *ListPaymentsRequest) (*ListPaymentsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListPayments not implemented")
 }
@@ -195,6 +241,9 @@ func (UnimplementedRequestServiceServer) GetPayment(context.Context, *GetPayment
 }
 func (UnimplementedRequestServiceServer) GetAddressBook(context.Context, *GetAddressBookRequest) (*GetAddressBookResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetAddressBook not implemented")
+}
+func (UnimplementedRequestServiceServer) GetAccountStatement(*GetAccountStatementRequest, grpc.ServerStreamingServer[GetAccountStatementResponse]) error {
+	return status.Error(codes.Unimplemented, "method GetAccountStatement not implemented")
 }
 func (UnimplementedRequestServiceServer) mustEmbedUnimplementedRequestServiceServer() {}
 func (UnimplementedRequestServiceServer) testEmbeddedByValue()                        {}
@@ -289,6 +338,24 @@ func _RequestService_ApproveUnlessDeclined_Handler(srv interface{}, ctx context.
 	return interceptor(ctx, in, info, handler)
 }
 
+func _RequestService_CancelRequests_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelRequestsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).CancelRequests(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_CancelRequests_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).CancelRequests(ctx, req.(*CancelRequestsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _RequestService_ListPayments_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListPaymentsRequest)
 	if err := dec(in); err != nil {
@@ -343,6 +410,17 @@ func _RequestService_GetAddressBook_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _RequestService_GetAccountStatement_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(GetAccountStatementRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(RequestServiceServer).GetAccountStatement(m, &grpc.GenericServerStream[GetAccountStatementRequest, GetAccountStatementResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type RequestService_GetAccountStatementServer = grpc.ServerStreamingServer[GetAccountStatementResponse]
+
 // RequestService_ServiceDesc is the grpc.ServiceDesc for RequestService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -367,6 +445,10 @@ var RequestService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _RequestService_ApproveUnlessDeclined_Handler,
 		},
 		{
+			MethodName: "CancelRequests",
+			Handler:    _RequestService_CancelRequests_Handler,
+		},
+		{
 			MethodName: "ListPayments",
 			Handler:    _RequestService_ListPayments_Handler,
 		},
@@ -379,6 +461,12 @@ var RequestService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _RequestService_GetAddressBook_Handler,
 		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "GetAccountStatement",
+			Handler:       _RequestService_GetAccountStatement_Handler,
+			ServerStreams: true,
+		},
+	},
 	Metadata: "quorate/v1/request_service.proto",
 }
