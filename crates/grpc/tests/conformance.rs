@@ -377,7 +377,7 @@ impl Chance {
 fn one(field: &FieldDescriptor, chance: &mut Chance) -> Value {
     match field.kind() {
         Kind::Bool => Value::Bool(chance.below(2) == 1),
-        Kind::Int32 => Value::I32(chance.number() as i32),
+        Kind::Int32 | Kind::Sint32 => Value::I32(chance.number() as i32),
         Kind::Uint32 => Value::U32(chance.number() as u32),
         Kind::Uint64 | Kind::Fixed64 => Value::U64(chance.number()),
         Kind::String => Value::String(chance.text()),
