@@ -141,7 +141,7 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
     await inspect(ben.page, "passkey-held");
     await home.run("approve inv-17 --yes --node node2");
     await ann.page.goto(`${site}payment?tx_id=inv-17`);
-    await ann.sees(".standing", "Paid");
+    await ann.sees(".standing", /^Paid/);
     await ann.sees("dl", "node1 (you, ben), node2");
     await inspect(ann.page, "passkey-paid");
     assert.match(await (await ann.page.request.get(`${site}v1/export`)).text(), /^inv-17,.*,ann ben\r$/m);

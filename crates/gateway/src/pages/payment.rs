@@ -89,8 +89,10 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) ->
         p .standing {
             (answers::status(view, payment))
             @if let Some(own) = answers::own_badge(view, payment) { " " (own) }
-            " " (payment.waits_for)
+            @if payment.status == "SUBMITTED" { " It is approved, and can no longer be withdrawn. It waits for the chain." }
+            @else { " " (payment.waits_for) }
         }
+        @if payment.status == "SUBMITTED" { p .faint { "For operators: " (payment.waits_for) } }
         (advice(&payment.advice))
         @if let Some(due) = &payment.due_vote {
             p .notice.warn { "Your vote in the ballot " (due.tx_id) " is due. Your node does not hold the vote key, so sign the vote on the machine that has it." }
@@ -174,7 +176,7 @@ fn actions(view: &View, payment: &Payment, is_direct: bool) -> Markup {
         ("memo", &request.memo),
     ];
     html! {
-        @if is_open(payment) {
+        @if is_open(payment) && payment.status != "SUBMITTED" {
             form method="post" action="./review" {
                 input type="hidden" name="pick" value=(pick(payment, ""));
                 @match (answers::may_approve(view, payment), is_direct) {
