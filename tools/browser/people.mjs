@@ -110,13 +110,13 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
     await inspect(ann.page, "passkey-sign-in");
     await ann.page.setViewportSize({ width: 360, height: 640 });
     await ann.tap("Sign in with a passkey");
-    await ann.sees("#missing", "For node1: 2 of you, ben, cleo, with a passkey");
+    await ann.sees("#missing", "People of node1, with a passkey – any 2 of these: you, ben, cleo");
     await inspect(ann.page, "passkey-review");
     await ann.page.setViewportSize({ width: 360, height: 640 });
     await ann.tap("Approve with your passkey");
     await ann.sees(".standing", "you approved");
     assert.equal(ann.taps, 4, "two buttons and two prompts of the passkey");
-    await ann.sees("#missing", /For node1: 1 of ben, cleo.*Trustees: 2 of node1, node2, node3/);
+    await ann.sees("#missing", /any 1 of these: ben, cleo.*Trustees – any 2 of these: node1, node2, node3/);
     await ann.page.getByRole("button", { name: "Withdraw…" }).waitFor();
     await inspect(ann.page, "passkey-approved");
     await follow(ann.page, "Inbox");
@@ -148,6 +148,18 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
     const today = new Date().toISOString().slice(0, 10);
     await ann.page.goto(`${site}statement?from=2026-01-01&to=${today}`);
     await ann.sees("main", "ann, ben");
+  });
+
+  await t.test("the button that approves goes when its request is replaced", async () => {
+    await home.run("request inv-19 --pay acme --amount 3ETH --yes");
+    await ann.page.goto(`${site}payment?tx_id=inv-19`);
+    await ann.sees("#review", /inv-19: 3.* ETH to acme/);
+    await home.run("cancel inv-19");
+    await home.run("request inv-19 --pay globex --amount 30ETH --yes");
+    await ann.sees("dl", /30.* ETH.*globex/);
+    assert.equal(await ann.page.getByRole("button", { name: "Approve with your passkey" }).count(), 0);
+    await follow(ann.page, "Review and approve ↓");
+    await ann.sees("#review", /inv-19: 30.* ETH to globex.*Approve with your passkey/);
   });
 
   await t.test("an auditor verifies the assertions without Quorate", () => {

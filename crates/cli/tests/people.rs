@@ -115,7 +115,7 @@ fn people_are_managed_and_only_its_maker_cancels_a_request() {
     );
     has(
         &says(home, 0, "status a"),
-        &["ann approved, and 1 more of ben must"],
+        &["ann approved; still missing: 1 of ben"],
     );
     has(
         &says(home, 1, &format!("cancel a {ben}")),

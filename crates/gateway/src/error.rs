@@ -46,7 +46,7 @@ impl Problem {
                 "a vote cannot be changed. If the ballot fails or is aborted, its `advice` says how to repeat the payment"
             }
             ("BAD_INVITATION" | "BAD_PASSKEY", _) => {
-                "if you have registered a passkey, sign in with it. Otherwise ask your operator for a new invitation"
+                "if you have registered a passkey, sign in with it, which shows its code until it is activated. Otherwise ask your operator for a new invitation"
             }
             ("STALE_CHALLENGE" | "PASSKEY_REQUIRED", _) => {
                 "open the request again to see whether your approval counts, and approve it if it does not"

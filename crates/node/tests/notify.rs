@@ -412,11 +412,19 @@ async fn slack_hears_of_a_decline_a_colleagues_approval_a_limit_and_a_pause() {
         requests: vec![name.clone()],
         reason: "<!here> too much".into(),
     };
-    at("ben").answer_requests(decline).await.unwrap();
+    at("ben").answer_requests(decline.clone()).await.unwrap();
     hears("node1 has declined: &lt;!here&gt; too much").await;
     approve(at("ann"), &name).await.unwrap();
-    hears("Approved by ann, but").await;
-    approve(at("ben"), &name).await.unwrap();
+    hears("Approved by ann. It needs 1 more of these people: ben.").await;
+    let withdrawal = wire::AnswerRequestsRequest {
+        act: RequestAct::Withdraw.into(),
+        ..decline
+    };
+    at("ann").answer_requests(withdrawal).await.unwrap();
+    hears("node1 has withdrawn its answer").await;
+    for person in ["ann", "ben"] {
+        approve(at(person), &name).await.unwrap();
+    }
     let name = create(at("client"), &["second"], "").await.unwrap();
     for person in ["ann", "ben"] {
         approve(at(person), &name).await.unwrap();

@@ -71,6 +71,25 @@ pub(super) fn may_approve(view: &View, payment: &Payment) -> bool {
     view.approves() && ![own(view, payment), payment.own_answer()].contains(&RequestAct::Approve)
 }
 
+/// Says before a person approves that the policy will not count it.
+pub(super) fn uncounted(view: &View, payment: &Payment) -> Markup {
+    let (name, awaited) = (&view.me.name, &payment.awaited_people);
+    let why = if payment.needed_people == 0 || payment.approved_by_people.contains(name) {
+        None
+    } else if payment.requested_by_person == *name {
+        Some("you have made this request".to_owned())
+    } else if !awaited.is_empty() && !awaited.contains(name) {
+        Some(format!(
+            "the policy waits for {}, and you are {name}",
+            awaited.join(", ")
+        ))
+    } else {
+        (payment.needs_passkeys && view.node.person.is_none())
+            .then(|| "you have not signed in with a passkey".to_owned())
+    };
+    html! { @if let Some(why) = why { p .notice.warn { "Your approval will not end the hold on " (payment.tx_id) ", because " (why) "." } } }
+}
+
 /// A trustee's name. The own trustee's is followed by the people who have acted for it.
 pub(super) fn trustee(view: &View, node_id: &str, people: &[String]) -> String {
     let people = Vec::from_iter(
@@ -112,7 +131,7 @@ pub(super) fn missing(view: &View, payment: &Payment) -> Option<Markup> {
         .checked_sub(request.approved_by.len())
         .filter(|it| *it > 0)?;
     let some_of = |number: usize, names: Vec<&str>| match names.len() > number {
-        true => format!("{number} of {}", names.join(", ")),
+        true => format!("any {number} of these: {}", names.join(", ")),
         false => names.join(", "),
     };
     let people = match Vec::from_iter(payment.awaited_people.iter().map(|it| you(view, it))) {
@@ -124,10 +143,14 @@ pub(super) fn missing(view: &View, payment: &Payment) -> Option<Markup> {
     (!awaited.is_empty() || payment.needed_people > 0).then(|| html! {
         @if payment.needed_people > 0 {
             div {
-                "For " (view.rules.node_id) ": " (people) @if payment.needs_passkeys { ", with a passkey" }
+                "People of " (view.rules.node_id) @if payment.needs_passkeys { ", with a passkey" } " – " (people)
                 @if is_short { ". That is not enough, because the person who made the request does not count" }
             }
         }
-        @if !awaited.is_empty() { div { "Trustees: " (some_of(trustees, awaited)) } }
+        @if !awaited.is_empty() { div {
+            @let declined = trustees.saturating_sub(awaited.len());
+            "Trustees – " (some_of(trustees, awaited))
+            @if declined > 0 { ", and " (declined) " of those that have declined" }
+        } }
     })
 }

@@ -36,6 +36,9 @@ async function refresh() {
   if (answer.status === 401) return location.reload();
   if (document.getElementById("problem")) return answer.ok && location.reload();
   if (!answer.ok) throw new Error(page.getElementById("problem")?.textContent ?? answer.statusText);
+  const [before, now] = [document, page].map((it) => it.getElementById("payment")?.dataset.reviewed);
+  // The review and its button are for the request as it was when the page was loaded.
+  if (before !== now) document.getElementById("review")?.remove();
   for (const part of document.querySelectorAll("[data-live]")) {
     replace(part, page.getElementById(part.id));
   }

@@ -3,7 +3,7 @@
 use axum::extract::Query;
 use maud::{Markup, html};
 use quorate_protocol::wire::{Ballot, GetPaymentRequest, GetPaymentResponse, Payment, RequestAct};
-use quorate_review::{Plan, Source, exact, is_open};
+use quorate_review::{Plan, Source, exact, is_open, is_unconfirmed};
 
 use super::ballot::Which;
 use super::review::{self, pick};
@@ -13,6 +13,8 @@ use super::words::{
 };
 use super::{Page, View, answers, calls, policy, rules};
 use crate::error::Problem;
+
+const DAY_MS: u64 = 86_400_000;
 
 pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -> Page {
     let request = GetPaymentRequest {
@@ -39,7 +41,7 @@ pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -
         .first()
         .map_or("unknown", |it| answers::plain(&view, it));
     let main = html! {
-        div #payment data-live data-final[payments.iter().any(is_paid)] data-spoken={ (tx_id) ": " (first) } {
+        div #payment data-live data-reviewed=(open.iter().map(|it| version(it)).collect::<String>()) data-final[payments.iter().any(is_paid)] data-spoken={ (tx_id) ": " (first) } {
             @if open.len() > 1 {
                 p .notice.bad { (open.len()) " different requests have this id, and at most one of them is paid. Compare each with your own records." }
             }
@@ -78,8 +80,18 @@ pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -
     view.show(&tx_id, &main)
 }
 
+/// Changes whenever a review of the request becomes outdated, so that `live.js` removes that review.
+fn version(payment: &Payment) -> String {
+    let request = payment
+        .request
+        .as_ref()
+        .map(|it| (it.expires_ms, &it.declines));
+    let facts = format!("{:?}", (&payment.digest, request, payment.own_answer,));
+    blake3::hash(facts.as_bytes()).to_hex()[..8].to_owned()
+}
+
 fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) -> Markup {
-    let request = payment.request.as_ref();
+    let (request, missing) = (payment.request.as_ref(), answers::missing(view, payment));
     let ballot = ballots.iter().find(|it| it.tx_id == payment.ballot_id);
     let explorer = ballot.and_then(|it| it.submission.as_ref());
     let explorer = explorer
@@ -90,9 +102,10 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) ->
             (answers::status(view, payment))
             @if let Some(own) = answers::own_badge(view, payment) { " " (own) }
             @if payment.status == "SUBMITTED" { " It is approved, and can no longer be withdrawn. It waits for the chain." }
-            @else { " " (payment.waits_for) }
+            @else if payment.status == "THRESHOLD_REACHED" { " The trustees' nodes are signing it." }
+            @else if missing.is_none() { " " (payment.waits_for) }
         }
-        @if payment.status == "SUBMITTED" { p .faint { "For operators: " (payment.waits_for) } }
+        @if is_unconfirmed(payment) { p .faint { "For operators: " (payment.waits_for) } }
         (advice(&payment.advice))
         @if let Some(due) = &payment.due_vote {
             p .notice.warn { "Your vote in the ballot " (due.tx_id) " is due. Your node does not hold the vote key, so sign the vote on the machine that has it." }
@@ -116,7 +129,7 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) ->
                     @let approvers = answers::approvers(view, payment);
                     @if approvers.is_empty() { "nobody" } @else { (approvers) }
                 }
-                @if let Some(missing) = answers::missing(view, payment) { dt { "Still missing" } dd #missing { (missing) } }
+                @if let Some(missing) = &missing { dt { "Still missing" } dd #missing { (missing) } }
                 @for decline in &request.declines {
                     dt { "Declined by" }
                     dd { (answers::trustee(view, &decline.node_id, std::slice::from_ref(&payment.declined_by_person))) " " (memo(&decline.reason)) }
@@ -160,7 +173,18 @@ fn actions(view: &View, payment: &Payment, is_direct: bool) -> Markup {
         "operator" => request.requested_by == view.rules.node_id,
         role => !role.is_empty() && role != "reader" && payment.requested_by_person == view.me.name,
     };
+    // A colleague's answer is replaced by an answer of one's own, and not by a withdrawal.
+    let is_nobodys = trustee != RequestAct::Unspecified
+        && payment.approved_by_people.is_empty()
+        && payment.declined_by_person.is_empty();
+    let days = request
+        .expires_ms
+        .saturating_sub(request.opened_ms)
+        .saturating_add(DAY_MS / 2)
+        / DAY_MS;
+    let days = days.clamp(1, 90).to_string();
     let typed = [
+        ("days", &days),
         ("tx_id", &payment.tx_id),
         (
             "payee",
@@ -183,11 +207,11 @@ fn actions(view: &View, payment: &Payment, is_direct: bool) -> Markup {
                     (false, _) => {}
                     (true, false) => button name="act" value="approve" { "Approve…" },
                     // The link loads the page anew, because the review does not refresh itself.
-                    (true, true) => a .button href={ (payment_url(&payment.tx_id)) "&at=" (payment.approved_by_people.len()) "#review" } { "Review and approve ↓" },
+                    (true, true) => a .button href={ (payment_url(&payment.tx_id)) "&at=" (version(payment)) "#review" } { "Review and approve ↓" },
                 }
                 @if view.approves() {
                     @if trustee != RequestAct::Decline { button .quiet name="act" value="decline" { "Decline…" } }
-                    @if [own, trustee] != [RequestAct::Unspecified; 2] { button .quiet name="act" value="withdraw" { "Withdraw…" } }
+                    @if own != RequestAct::Unspecified || is_nobodys { button .quiet name="act" value="withdraw" { "Withdraw…" } }
                 }
                 @if is_maker && request.tries.is_empty() { button .quiet name="act" value="cancel" { "Cancel the request…" } }
             }

@@ -171,7 +171,7 @@ pub(super) fn page(view: &View, intent: Intent, plan: &Plan, back: &str) -> Page
             p { a .button href=(back) { "Back" } }
         } @else {
             h2 { @if is_new { "Payments" } @else { "Requests" } }
-            ul #reviewed { @for row in &rows { (entry(view, row, is_new, rows.len() > 1)) } }
+            ul #reviewed { @for row in &rows { (entry(view, row, intent.act, rows.len() > 1)) } }
             (confirmation(view, intent, plan, &title, Some(back)))
         }
     };
@@ -230,6 +230,10 @@ pub(super) fn findings(view: &View, plan: &Plan, approves: bool) -> Markup {
             (super::calls::effects(payment))
         }
         @if let Some(intent) = intent {
+            @for Entry { payment, .. } in &plan.entries {
+                p .value { strong { (payment.tx_id) } ": " (view.describe(payment)) }
+                (answers::uncounted(view, payment))
+            }
             p { (consequence(view, intent)) }
             (confirmation(view, intent, plan, "Approve with your passkey", None))
         }
@@ -262,15 +266,15 @@ fn consequence(view: &View, intent: Intent) -> String {
     let (own, t) = (&view.rules.node_id, view.summary().threshold);
     match intent.act {
         RequestAct::Approve => format!(
-            "You approve for the trustee {own}. A request is paid as soon as it has {}, and cannot be stopped after that.",
-            count(t as usize, "approval")
+            "You approve for the trustee {own}. A request is paid as soon as it is approved by {}, and cannot be stopped after that.",
+            count(t as usize, "trustee")
         ),
         RequestAct::Decline => format!(
-            "You decline for the trustee {own}. Nobody is banned for declining, and you can still approve later. A request is still paid if it gets {} from the others.",
+            "You decline for the trustee {own}, which also takes back your colleagues' approvals. Nobody is banned for declining, and you can still approve later. A request is still paid if it gets {} from the others.",
             count(t as usize, "approval")
         ),
         RequestAct::Withdraw => format!(
-            "You take back the answer of the trustee {own}, together with the approvals of your colleagues. This cannot stop a payment that your node has already voted for."
+            "You take back the answer of the trustee {own}, together with your colleagues' approvals and declines. This cannot stop a payment that your node has already voted for."
         ),
         RequestAct::Cancel => "The request ends for all trustees, and loses its approvals. You can then request the right payment under the same id.".to_owned(),
         _ => format!(
@@ -281,13 +285,16 @@ fn consequence(view: &View, intent: Intent) -> String {
 }
 
 /// One payment in full. Nothing is shortened here, because the trustee signs all of it.
-fn entry(view: &View, item: &Entry, is_new: bool, is_in_list: bool) -> Markup {
+fn entry(view: &View, item: &Entry, act: RequestAct, is_in_list: bool) -> Markup {
     let payment = &item.payment;
     // The warnings at the top are repeated only where they could be out of sight.
     let own = warnings_of(payment)
         .into_iter()
         .filter(|it| is_in_list || rank(&it.reason) >= Rank::Ordinary);
-    let request = payment.request.as_ref().filter(|_| !is_new);
+    let request = payment
+        .request
+        .as_ref()
+        .filter(|_| act != RequestAct::Request);
     html! {
         li {
             div .facts {
@@ -313,6 +320,7 @@ fn entry(view: &View, item: &Entry, is_new: bool, is_in_list: bool) -> Markup {
             (super::calls::list(payment))
             (super::calls::effects(payment))
             (super::policy::ruling(payment))
+            @if act == RequestAct::Approve { (answers::uncounted(view, payment)) }
             (warnings(own))
         }
     }

@@ -66,14 +66,21 @@ impl People {
         }
     }
 
-    /// Names the first rule that too few people can satisfy, because they have no active passkeys.
+    /// Names the first hold that too few people can satisfy, or that spells a person's name otherwise.
     pub(crate) fn shortage(&self, policy: &Policy) -> Option<String> {
+        let people = std::cell::LazyCell::new(|| self.store.all(0).unwrap_or_default());
         policy.rules.iter().find_map(|rule| {
-            let hold = match &rule.verdict {
-                Verdict::Hold(hold) if hold.needs_passkeys => hold,
-                _ => return None,
+            let (Verdict::Hold(hold), rule) = (&rule.verdict, &rule.name) else {
+                return None;
             };
-            let people = self.store.all(0).unwrap_or_default();
+            for Person { name, .. } in people.iter().filter(|it| !hold.approvers.contains(&it.name)) {
+                if let Some(other) = hold.approvers.iter().find(|it| it.eq_ignore_ascii_case(name)) {
+                    return Some(format!(
+                        "the rule {rule:?} names {other}, so the approvals of {name} do not count. Write the \
+                         name with the same letter case"
+                    ));
+                }
+            }
             let active = people.iter().filter(|it| it.is_active && it.role == "approver");
             let active = BTreeSet::from_iter(active.map(|it| it.name.clone()));
             let lacking = Vec::from_iter(hold.approvers.difference(&active));
@@ -81,10 +88,9 @@ impl People {
                 0 => (active.len(), "anybody".to_owned()),
                 named => (named - lacking.len(), quorate_invoice::listed(lacking, 10)),
             };
-            (able < hold.needed).then(|| format!(
-                "the rule {:?} holds every request that it matches, because there is no active passkey \
-                 with the role approver for {who}. `quorate people list` shows the people",
-                rule.name
+            (hold.needs_passkeys && able < hold.needed).then(|| format!(
+                "the rule {rule:?} holds every request that it matches, because there is no active passkey \
+                 with the role approver for {who}. `quorate people list` shows the people"
             ))
         })
     }

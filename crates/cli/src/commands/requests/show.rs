@@ -99,12 +99,15 @@ fn people(payment: &Payment) -> String {
         payment.approved_by_people.join(", "),
         payment.awaited_people.join(", "),
     );
-    let of = if awaited.is_empty() { "" } else { " of " };
-    match (approved.is_empty(), payment.needed_people) {
-        (true, 0) => String::new(),
-        (false, 0) => format!("{approved} approved"),
-        (true, needed) => format!("{needed}{of}{awaited} must approve"),
-        (false, needed) => format!("{approved} approved, and {needed} more{of}{awaited} must"),
+    let missing = match (payment.needed_people, awaited.is_empty()) {
+        (0, _) => String::new(),
+        (needed, true) => format!("still missing: {needed}"),
+        (needed, false) => format!("still missing: {needed} of {awaited}"),
+    };
+    match (approved.is_empty(), missing.is_empty()) {
+        (true, _) => missing,
+        (false, true) => format!("{approved} approved"),
+        (false, false) => format!("{approved} approved; {missing}"),
     }
 }
 

@@ -73,6 +73,11 @@ impl Notifier {
                     payment.failure = ballot.failure;
                     payment.advice.clone_from(&ballot.advice);
                 }
+                if let (Kind::Withdrawn, Some(Event::RequestChanged(changed))) =
+                    (kind, &event.event)
+                {
+                    payment.advice = format!("{} has withdrawn its answer.", changed.node_id);
+                }
                 payment
             };
             let place = (format!("{}-{index}", entry.revision), entry.time_ms);
@@ -110,6 +115,7 @@ impl Notifier {
                     RequestChange::Closed => Kind::Closed(request.state()),
                     RequestChange::Released if self.must_vote(request) => Kind::VoteDue,
                     RequestChange::Declined => Kind::Declined,
+                    RequestChange::Withdrawn => Kind::Withdrawn,
                     _ => return None,
                 };
                 let mut request = request.clone();

@@ -34,8 +34,8 @@ fn not_possible(reason: &'static str, why: impl ToString) -> ApiError {
 fn used_invitation() -> ApiError {
     not_possible(
         "BAD_INVITATION",
-        "this invitation has been used or replaced, or has expired. If you have not registered a \
-         passkey with it, tell your operator, who can invite you again",
+        "this invitation has been used or replaced, has expired, or is incomplete. If you have not \
+         registered a passkey with it, tell your operator, who can invite you again",
     )
 }
 
@@ -139,7 +139,7 @@ impl PeopleService for Api {
         }
         self.people.store.activate(&person, now_ms)?;
         self.people.catch_up().await?;
-        tracing::info!(
+        tracing::warn!(
             name,
             by,
             key = hex::encode(sha256(&passkey.public_key)),
@@ -200,7 +200,16 @@ impl PeopleService for Api {
     ) -> Answer<GetInvitationResponse> {
         let person = self.invited(&request.get_ref().token)?;
         Ok(Response::new(GetInvitationResponse {
-            user_id: person.id.to_be_bytes().to_vec(),
+            // A device replaces a passkey that has the same user handle, so a person keeps only one.
+            user_id: sha256(
+                format!(
+                    "{} {} {}",
+                    self.rules.get().cluster_id(),
+                    self.own,
+                    person.name.to_lowercase()
+                )
+                .as_bytes(),
+            ),
             label: format!("{} at {}", person.name, self.own),
             person: Some(person.view(self.clock.wall_ms())),
         }))

@@ -40,6 +40,8 @@ pub(crate) enum Kind {
     Held,
     /// A trustee has declined.
     Declined,
+    /// A trustee has taken its answer back.
+    Withdrawn,
     /// This node's vote waits for a rolling limit.
     Limited,
     Closed(RequestState),
@@ -50,7 +52,7 @@ impl Kind {
     fn is_for_people(self) -> bool {
         matches!(
             self,
-            Self::Paused | Self::Held | Self::Declined | Self::Limited
+            Self::Paused | Self::Held | Self::Declined | Self::Withdrawn | Self::Limited
         )
     }
 
@@ -59,6 +61,7 @@ impl Kind {
             Self::Paused => "trustee.paused",
             Self::Held => "request.held",
             Self::Declined => "request.declined",
+            Self::Withdrawn => "request.withdrawn",
             Self::Limited => "request.limited",
             Self::Undone => "payment.undone",
             Self::Reopened => "payment.reopened",
@@ -82,6 +85,7 @@ impl Kind {
             Self::Paused => "pause".into(),
             Self::Held => "approved by a colleague".into(),
             Self::Declined => "declined by a trustee".into(),
+            Self::Withdrawn => "short of an answer again".into(),
             Self::Limited => "waiting for a limit".into(),
             Self::Closed(state) => request_word(state).to_lowercase(),
         }

@@ -332,10 +332,15 @@ impl<'a> Viewer<'a> {
                     .iter()
                     .map(|it| warning("DECLINED", self.declined(it, "this request"))),
             );
-            payment.warnings.extend(facts.staff.revoked.iter().map(|name| {
-                let why = "a passkey was removed, a TLS certificate was revoked or a CA was removed since";
-                warning("APPROVAL_REVOKED", format!("the approval of {name} no longer counts, because {why}"))
-            }));
+            payment
+                .warnings
+                .extend(facts.staff.revoked.iter().map(|name| {
+                    let why = "the person was removed, or a TLS certificate or its CA was revoked";
+                    warning(
+                        "APPROVAL_REVOKED",
+                        format!("the approval of {name} no longer counts, because {why}"),
+                    )
+                }));
         }
         if let Some(holding) = facts.holding {
             payment.waits_for = match holding {

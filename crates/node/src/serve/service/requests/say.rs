@@ -408,7 +408,15 @@ impl<'a> Call<'a> {
             let payment = viewer.payment(&tx_id, facts);
             let caller = name_of(self.client.as_ref());
             if !held.is_empty() && payment.approved_by_people.contains(&caller) {
-                let text = format!("Approved by {caller}, but {held}.");
+                let text = match (payment.needed_people, payment.awaited_people.join(", ")) {
+                    (0, _) => format!("Approved by {caller}. The policy's delay has begun."),
+                    (more, names) if names.is_empty() => {
+                        format!("Approved by {caller}. It needs {more} more.")
+                    }
+                    (more, names) => format!(
+                        "Approved by {caller}. It needs {more} more of these people: {names}."
+                    ),
+                };
                 self.api
                     .oversight
                     .notices
