@@ -135,7 +135,12 @@ fn people_are_managed_and_only_its_maker_cancels_a_request() {
     // The same value is requested again, and Ann's earlier approval does not count for it.
     request("1");
     assert_eq!(run(home, &format!("approve a --yes {ben}"))["answered"], 0);
-    assert_eq!(run(home, "cancel a --operator")["answered"], 1);
+    let digest = until_request(home, "a", "OPEN")["digest"].take();
+    let digest = digest.as_str().expect("a digest");
+    assert_eq!(
+        run(home, &format!("cancel a --operator --digest {digest}"))["answered"],
+        1
+    );
     request("2");
     for who in [&ben, &ann] {
         run(home, &format!("approve a --yes {who}"));

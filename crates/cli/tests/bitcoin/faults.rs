@@ -35,6 +35,14 @@ fn check_statements(chain: &Bitcoin, club: &Club, invoices: u32) {
     let statement = Statement::until(&bob.home, ALL, invoices as usize, "payment");
     statement.assert_totals(0, 8, [0, 1_000_000_000, paid, fees, 0, change]);
     statement.assert_splits(&bob.home);
+    // The trustee that lost its disk withdrew its approvals of payments that it had voted for.
+    for line in statement.lines("payment") {
+        assert_eq!(
+            line["approved_by"].as_array().map(Vec::len),
+            Some(4),
+            "{line}"
+        );
+    }
 
     let height = chain.height();
     let account = statement.0["summary"]["address"]

@@ -315,6 +315,18 @@ impl<'a> Viewer<'a> {
             }
             payment.opened_ms = request.opened_ms;
             payment.approved_by.clone_from(&request.approved_by);
+            // An approval that was withdrawn after its vote has still made the payment.
+            if let Some(ballot) = facts.ballot.as_ref().filter(|_| facts.is_decided()) {
+                let voters = ballot
+                    .trustees
+                    .iter()
+                    .filter(|it| it.choice.is_some() && it.choice == ballot.value);
+                payment
+                    .approved_by
+                    .extend(voters.map(|it| it.node_id.clone()));
+                payment.approved_by.sort_unstable();
+                payment.approved_by.dedup();
+            }
             payment.set_own_answer(answer_of(request, &self.api.own));
         }
         if facts.is_decided() {
