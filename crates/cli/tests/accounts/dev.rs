@@ -76,7 +76,7 @@ fn a_spreadsheet_pays_on_every_chain(home: &Home, dev: &Dev) {
     let export = says(home, 0, "export --all-accounts");
     has(
         &export,
-        &["description,account\r", ",anvil\r\nb,", ",solana\r"],
+        &["description,people,account\r", ",anvil\r\nb,", ",solana\r"],
     );
     says(home, 0, "export --all-accounts -o all.xlsx");
 
