@@ -321,6 +321,13 @@ impl World {
         {
             return false;
         }
+        // A failure that lying endpoints have faked is corrected at the nodes' next look.
+        if self.bitcoin().is_some()
+            && !self.sees_clearly()
+            && self.now < self.plan.calm_ms + NOTICED_MS
+        {
+            return false;
+        }
         let alive = self.is_live();
         alive
             && self.unexplained_refusal().is_none()
