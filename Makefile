@@ -398,14 +398,23 @@ upgrade-test: $(OLD_QUORATE) $(LAST_QUORATE) ## Build earlier versions from git,
 	@tools/setup test
 	cargo test --workspace --locked --test cli -- --ignored --nocapture after_the_upgrade
 
+AGAINST ?= e773596
+BOTH = $(TARGET)/$(AGAINST)/target/measure/quorate $(TARGET)/measure/quorate
+
 .PHONY: bench-against
-bench-against: ## Compare CPU time, throughput and disk use with the earlier version, in alternating runs
+bench-against: ## Compare with the last release (AGAINST) at fixed rates, at the peak and over long links (1 hour)
 	@tools/setup cluster
-	mkdir -p $(TARGET)/$(OLD_COMMIT)
-	git archive $(OLD_COMMIT) | tar -x -C $(TARGET)/$(OLD_COMMIT)
-	cd $(TARGET)/$(OLD_COMMIT) && cargo build --locked --profile measure --target-dir target -p quorate-cli
+	mkdir -p $(TARGET)/$(AGAINST)
+	git archive $(AGAINST) | tar -x -C $(TARGET)/$(AGAINST)
+	cd $(TARGET)/$(AGAINST) && cargo build --locked --profile measure --target-dir target -p quorate-cli
 	cargo build --locked --profile measure -p quorate-cli
-	tools/bench-against $(TARGET)/$(OLD_COMMIT)/target/measure/quorate $(TARGET)/measure/quorate
+	tools/bench-against $(BOTH)
+	tools/bench-against $(BOTH) --pbft
+	tools/bench-against $(BOTH) --pbft --scenario distance
+	tools/bench-against $(TARGET)/measure/quorate --scenario rates
+	tools/bench-against $(TARGET)/measure/quorate --scenario rates --pbft
+	tools/bench-against $(TARGET)/measure/quorate --scenario ten
+	tools/bench-against $(TARGET)/measure/quorate --scenario ten --pbft
 
 .PHONY: bench-keys
 bench-keys: ## Compare keys in SoftHSM with keys in files on the cluster of `make bench`, in alternating runs

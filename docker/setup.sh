@@ -4,7 +4,8 @@
 #
 #   setup.sh DIR        writes the files to DIR, which is /cluster in the containers
 #
-# These environment variables change the defaults. In a pattern, %d is the node's number.
+# These environment variables change the defaults. In a pattern, %d is the node's number,
+# and %02d is that number with two digits.
 #
 #   NODES            the number of trustees                    [5]
 #   THRESHOLD        the number of votes that decide           [4]
@@ -28,7 +29,8 @@ generate=$here/generate-certs.sh
 
 # filled PATTERN NUMBER
 filled() {
-    printf '%s' "${1//%d/$2}"
+    local padded=${1//%02d/$(printf '%02d' "$2")}
+    printf '%s' "${padded//%d/$2}"
 }
 
 QUORATE=${QUORATE:-quorate}

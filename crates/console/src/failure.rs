@@ -49,6 +49,7 @@ struct Inner {
     code: Option<Code>,
     reason: Option<String>,
     metadata: BTreeMap<String, String>,
+    retry_after: Option<std::time::Duration>,
 }
 
 /// What a command returns.
@@ -64,6 +65,7 @@ impl Failure {
             code: None,
             reason: None,
             metadata: BTreeMap::new(),
+            retry_after: None,
         }))
     }
 
@@ -154,21 +156,24 @@ impl Failure {
             failure.0.hint = Some(connection_hint(&cause, endpoint));
             return failure;
         }
-        let retry = details
-            .retry_info()
-            .and_then(|retry| retry.retry_delay)
-            .map(|delay| {
-                let ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
-                format!(
-                    "repeat the same command in about {}",
-                    quorate_protocol::words::duration(ms)
-                )
-            });
+        failure.0.retry_after = details.retry_info().and_then(|retry| retry.retry_delay);
+        let retry = failure.0.retry_after.map(|delay| {
+            let ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+            format!(
+                "repeat the same command in about {}",
+                quorate_protocol::words::duration(ms)
+            )
+        });
         // Waiting alone neither ends a ban nor repairs the replicated log.
         let retry = retry
             .filter(|_| !matches!(failure.reason(), Some("TOO_FEW_TRUSTEES" | "NOT_RECORDED")));
         failure.0.hint = retry.or_else(|| hint_of(status.code(), failure.reason()));
         failure
+    }
+
+    /// How long the node has asked the client to wait before it repeats the call.
+    pub fn retry_after(&self) -> Option<std::time::Duration> {
+        self.0.retry_after
     }
 
     /// The stable reason that the node gave.

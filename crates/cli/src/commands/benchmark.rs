@@ -16,14 +16,15 @@ const EXAMPLES: &str = "\
 Examples:
   quorate benchmark                                1,000 ballots, 64 at a time, until CONFIRMED
   quorate benchmark --ballots 20000 --in-flight 256
-  quorate benchmark --rate 200                     start 200 ballots per second (open loop)
+  quorate benchmark --rate 200 --seconds 60        start 200 ballots per second for a minute
   quorate benchmark --node node1,node2,node3,node4 leave the fifth trustee out
   quorate benchmark --iterations 1000000           measure serialisation, without a cluster
 
 The benchmark votes at every node whose context belongs to the same cluster as the current
 context. The ballots are real: they are named bench-…, use nonces, and stay in the audit record.
 Use a separate cluster, such as one from `quorate dev`. A cluster that pays real money is
-refused. The exit code is 1 if any ballot fails.";
+refused. At most 1,024 ballots run at once, and a vote is repeated when a node says that it is too
+busy. The exit code is 1 if any ballot fails.";
 
 /// Measure a cluster's ballots per second and their latency
 #[derive(Debug, Args)]
@@ -42,12 +43,16 @@ pub(crate) struct BenchmarkArgs {
     #[arg(long, value_name = "N", conflicts_with = "in_flight", value_parser = value_parser!(u32).range(1..))]
     rate: Option<u32>,
 
+    /// Start ballots for this many seconds, instead of a fixed number of ballots
+    #[arg(long, value_name = "N", conflicts_with = "ballots", value_parser = value_parser!(u32).range(1..=3_600))]
+    seconds: Option<u32>,
+
     /// The stage that each ballot must reach at every node
     #[arg(long, value_enum, default_value_t = Wait::Confirmed)]
     wait: Wait,
 
     /// Instead of running ballots, serialise a vote this many times, as protobuf and as JSON
-    #[arg(long, value_name = "N", conflicts_with_all = ["ballots", "in_flight", "rate", "wait"], value_parser = value_parser!(u32).range(1..=100_000_000))]
+    #[arg(long, value_name = "N", conflicts_with_all = ["ballots", "in_flight", "rate", "seconds", "wait"], value_parser = value_parser!(u32).range(1..=100_000_000))]
     iterations: Option<u32>,
 
     #[command(flatten)]

@@ -30,37 +30,52 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
     let name = SystemTime::now().duration_since(UNIX_EPOCH);
     let name = name.unwrap_or_default().as_micros();
     let began = Instant::now();
-    let ballots = futures_util::stream::iter(0..args.ballots).map(|number| async move {
-        let mut due = Instant::now();
-        if let Some(rate) = args.rate {
-            due = began + Duration::from_secs(number.into()) / rate;
+    let end = args
+        .seconds
+        .map(|it| began + Duration::from_secs(it.into()));
+    let count = end.map_or(args.ballots, |_| u32::MAX);
+    // Ballots start in order, so only the next one has to wait for its time.
+    let due = futures_util::stream::iter(0..count).then(|number| async move {
+        let Some(rate) = args.rate else {
+            return (number, Instant::now());
+        };
+        let due = began + Duration::from_secs(number.into()) / rate;
+        if due > Instant::now() {
             tokio::time::sleep_until(due).await;
         }
-        let tx_id = format!("bench-{name:x}-{number:07}");
-        ballot(clients, tx_id, args.wait)
-            .await
-            .map(|()| due.elapsed())
+        (number, due)
     });
+    let ballots = due
+        .take_while(|_| std::future::ready(end.is_none_or(|end| Instant::now() < end)))
+        .map(|(number, due)| async move {
+            let tx_id = format!("bench-{name:x}-{number:07}");
+            let ended = ballot(clients, tx_id, args.wait).await;
+            ended.map(|()| due.elapsed())
+        });
     let in_flight = args.rate.map_or(args.in_flight, |_| MOST_IN_FLIGHT);
-    let mut ballots = ballots.buffer_unordered(in_flight as usize).enumerate();
-    let bar = out.is_live().then(|| ProgressBar::new(args.ballots.into()));
+    let mut ballots = std::pin::pin!(ballots.buffer_unordered(in_flight as usize).enumerate());
+    let length = args.seconds.unwrap_or(args.ballots);
+    let bar = out.is_live().then(|| ProgressBar::new(length.into()));
     let (mut latencies, mut errors, mut told) = (Vec::new(), BTreeMap::new(), began);
-    while let Some((done, ended)) = ballots.next().await {
+    while let Some((before, ended)) = ballots.next().await {
         match ended {
             Ok(took) => latencies.push(took),
             Err(why) => *errors.entry(why).or_default() += 1,
         }
+        let (done, unit) = match end {
+            Some(_) => (began.elapsed().as_secs().min(length.into()), "seconds"),
+            None => (before as u64 + 1, "ballots"),
+        };
         if let Some(bar) = &bar {
-            bar.inc(1);
+            bar.set_position(done);
         } else if told.elapsed() >= LINE_EVERY {
             told = Instant::now();
-            out.note(format!("{} of {} ballots", done + 1, args.ballots));
+            out.note(format!("{done} of {length} {unit}"));
         }
     }
     let seconds = began.elapsed().as_secs_f64();
     bar.inspect(ProgressBar::finish_and_clear);
-    latencies.sort_unstable();
-    report(out, clients.len(), seconds, &latencies, &errors)
+    report(out, clients, seconds, latencies, &errors)
 }
 
 /// Connects to the nodes, and checks that they are enough trustees of one cluster that does not pay
@@ -127,17 +142,31 @@ fn percentile(sorted: &[Duration], percent: usize) -> Option<f64> {
     Some(sorted.get(rank.checked_sub(1)?)?.as_micros() as f64 / 1e3)
 }
 
+/// The median of each quarter of the times, in milliseconds. It shows whether a queue grows.
+fn trend(times: &[Duration]) -> Vec<f64> {
+    let quarters = times.chunks(times.len().div_ceil(4).max(1));
+    let median = |quarter: &[Duration]| {
+        let mut sorted = quarter.to_vec();
+        sorted.sort_unstable();
+        percentile(&sorted, 50)
+    };
+    quarters.filter_map(median).collect()
+}
+
 fn report(
     out: Out,
-    nodes: usize,
+    voters: &[Voter],
     seconds: f64,
-    latencies: &[Duration],
+    mut latencies: Vec<Duration>,
     errors: &BTreeMap<String, u32>,
 ) -> Outcome {
+    let (nodes, trend) = (voters.len(), trend(&latencies));
+    let retries: u64 = voters.iter().map(Voter::retries).sum();
+    latencies.sort_unstable();
     let (ballots, failed) = (latencies.len(), errors.values().sum::<u32>());
     let per_second = ballots as f64 / seconds;
     let ranks = [("p50", 50), ("p90", 90), ("p99", 99), ("max", 100)];
-    let ranks = ranks.map(|(name, percent)| (name, percentile(latencies, percent)));
+    let ranks = ranks.map(|(name, percent)| (name, percentile(&latencies, percent)));
     out.json_pretty(&json!({
         "nodes": nodes,
         "ballots": ballots,
@@ -145,11 +174,14 @@ fn report(
         "seconds": seconds,
         "ballots_per_second": per_second,
         "latency_ms": BTreeMap::from(ranks),
+        "p50_ms_by_quarter": trend,
+        "retries": retries,
         "errors": errors,
     }));
     let ranks = ranks
         .iter()
         .filter_map(|(name, ms)| Some(format!("{name} {:.0} ms", (*ms)?)));
+    let trend: Vec<_> = trend.iter().map(|ms| format!("{ms:.0} ms")).collect();
     let rows = [
         (
             "ballots",
@@ -158,11 +190,16 @@ fn report(
         ),
         ("a second", Tone::Good, format!("{per_second:.1}")),
         ("latency", Tone::Plain, ranks.collect::<Vec<_>>().join(", ")),
+        ("p50 by quarter", Tone::Plain, trend.join(", ")),
     ];
+    let retries = (retries > 0).then(|| {
+        let told = format!("{retries} votes, because their nodes were too busy");
+        ("repeated", Tone::Plain, told)
+    });
     let errors = errors
         .iter()
         .map(|(why, count)| ("failed", Tone::Bad, format!("{count}: {why}")));
-    out.line(out.pairs(rows.into_iter().chain(errors)));
+    out.line(out.pairs(rows.into_iter().chain(retries).chain(errors)));
     match failed {
         0 => Ok(()),
         _ => Err(Failure::failed(format!("{failed} of the ballots failed"))
@@ -180,5 +217,7 @@ mod tests {
         let found = [50, 90, 99, 100].map(|percent| percentile(&times, percent));
         assert_eq!(found, [5.0, 9.0, 10.0, 10.0].map(Some));
         assert_eq!(percentile(&[], 50), None);
+        assert_eq!(trend(&times), [2.0, 5.0, 8.0, 10.0]);
+        assert!(trend(&[]).is_empty());
     }
 }

@@ -2,15 +2,25 @@
 //! stream breaks, the votes go by single calls instead. Repeating a vote is always safe.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use quorate_client::GRACE;
 use quorate_wire::v1::submit_stream_response::Result as Outcome;
 use quorate_wire::v1::{SubmitRequest, SubmitResponse, SubmitStreamRequest};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 use tonic::Status;
 
 use crate::client::Client;
+use crate::failure::Failure;
 use crate::output::Out;
+
+/// The reasons for which a vote is repeated. Any other error is a result of the benchmark.
+const BUSY: [&str; 3] = ["OVERLOADED", "RATE_LIMITED", "CLIENT_QUOTA"];
+
+/// The rate limit names the time until the next single call, which many votes are waiting for.
+const LEAST_PAUSE: Duration = Duration::from_millis(100);
 
 type Job = (SubmitRequest, oneshot::Sender<Outcome>);
 
@@ -18,6 +28,7 @@ type Job = (SubmitRequest, oneshot::Sender<Outcome>);
 pub(super) struct Voter {
     client: Client,
     jobs: mpsc::UnboundedSender<Job>,
+    retries: AtomicU64,
 }
 
 impl Voter {
@@ -32,23 +43,60 @@ impl Voter {
                 ));
             }
         });
-        Self { client, jobs }
+        let retries = AtomicU64::new(0);
+        Self {
+            client,
+            jobs,
+            retries,
+        }
     }
 
-    /// Casts a vote. An error is its stable reason if it has one, and else its message.
+    /// How many votes were repeated because the node was too busy.
+    pub(super) fn retries(&self) -> u64 {
+        self.retries.load(Ordering::Relaxed)
+    }
+
+    /// Casts a vote, and repeats it when a busy node says so. An error is its stable reason if it
+    /// has one, and else its message.
     pub(super) async fn submit(&self, request: SubmitRequest) -> Result<SubmitResponse, String> {
+        let deadline = Instant::now() + self.client.timeout();
+        loop {
+            let (reason, pause) = match self.try_once(request.clone()).await {
+                Ok(answer) => return Ok(answer),
+                Err(refusal) => refusal,
+            };
+            let again = pause.map(|pause| Instant::now() + pause.max(LEAST_PAUSE));
+            match again.filter(|at| *at < deadline && BUSY.contains(&&*reason)) {
+                Some(at) => tokio::time::sleep_until(at).await,
+                None => return Err(reason),
+            }
+            self.retries.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// An error comes with the pause that the node advises.
+    async fn try_once(
+        &self,
+        request: SubmitRequest,
+    ) -> Result<SubmitResponse, (String, Option<Duration>)> {
         let (answer, answered) = oneshot::channel();
         // If the stream has ended, the sender is dropped with the job.
         let _ = self.jobs.send((request.clone(), answer));
-        match tokio::time::timeout(self.client.timeout() + GRACE, answered).await {
-            Ok(Ok(Outcome::Submitted(answer))) => Ok(answer),
-            Ok(Ok(Outcome::Error(error))) => Err(error.reason),
-            Ok(Err(_)) => {
-                let answer = self.client.submit(request).await;
-                answer.map_err(|why| why.reason().unwrap_or(why.message()).to_owned())
+        let failure = match tokio::time::timeout(self.client.timeout() + GRACE, answered).await {
+            Ok(Ok(Outcome::Submitted(answer))) => return Ok(answer),
+            Ok(Ok(Outcome::Error(error))) => {
+                let details = error.details.into();
+                let status = Status::with_details(error.code.into(), error.message, details);
+                Failure::from_status(&status, "the node")
             }
-            Err(_) => Err("DEADLINE_EXCEEDED".to_owned()),
-        }
+            Ok(Err(_)) => match self.client.submit(request).await {
+                Ok(answer) => return Ok(answer),
+                Err(failure) => failure,
+            },
+            Err(_) => return Err(("DEADLINE_EXCEEDED".to_owned(), None)),
+        };
+        let reason = failure.reason().unwrap_or(failure.message());
+        Err((reason.to_owned(), failure.retry_after()))
     }
 }
 

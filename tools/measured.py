@@ -1,0 +1,55 @@
+"""Starts a cluster of tools/cluster for a benchmark, puts load on it, and removes it again. Linux only."""
+
+import contextlib
+import json
+import os
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import cpu
+
+CLUSTER = Path(__file__).resolve().parent / "cluster"
+
+
+@dataclass
+class Cluster:
+    state: Path
+    env: dict[str, str]
+    # The build that generates the load. It is the same for all clusters that are compared.
+    client: Path
+
+    def run(self, *words: object) -> str:
+        command = [str(word) for word in words]
+        return subprocess.run(command, env=self.env, check=True, stdout=subprocess.PIPE, text=True, timeout=900).stdout
+
+    def load(self, *flags: object) -> dict[str, Any]:
+        """Runs `quorate benchmark`. It adds the CPU milliseconds that each part has used for a ballot."""
+        before = cpu.seconds(self.state)
+        told: dict[str, Any] = json.loads(self.run(self.client, "--json", "benchmark", *flags))
+        used = cpu.ms_per_ballot(self.state, before, told["ballots"])
+        parts = ("node", "etcd", "postgres", "client")
+        told["cpu_ms"] = {part: sum(ms for name, ms in used.items() if name.startswith(part)) for part in parts}
+        told["cpu_ms"]["node"] /= told["nodes"]
+        return told
+
+
+@contextlib.contextmanager
+def running(build: Path, client: Path, pbft: bool, **settings: object) -> Iterator[Cluster]:
+    """`settings` are variables of tools/cluster, such as SIZE for QUORATE_CLUSTER_SIZE."""
+    with tempfile.TemporaryDirectory() as directory:
+        state = Path(directory, "cluster")
+        env = {name: value for name, value in os.environ.items() if name not in ("QUORATE_ENDPOINT", "QUORATE_CONTEXT")}
+        env.update({f"QUORATE_CLUSTER_{name}": str(value) for name, value in settings.items()})
+        env.update(QUORATE=str(build), QUORATE_CLUSTER_DIR=str(state), QUORATE_CONFIG=str(state / "contexts.toml"))
+        cluster = Cluster(state, env, client)
+        try:
+            cluster.run(CLUSTER, "up")
+            if pbft:
+                cluster.run(build, "cluster", "move", "--to", "pbft", "--all")
+            yield cluster
+        finally:
+            cluster.run(CLUSTER, "wipe")
