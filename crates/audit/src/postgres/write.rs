@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use deadpool_postgres::{Client, GenericClient, Transaction};
+use futures_util::future::join_all;
 use quorate_protocol::TxId;
 use tokio_postgres::types::ToSql;
 
@@ -95,16 +96,22 @@ async fn run(all: &Transaction<'_>, sql: &str, params: &[&(dyn ToSql + Sync)]) -
     all.execute(&statement, params).await.map(drop)
 }
 
-/// Runs the statements in order. A statement without rows is not sent.
+/// Runs the statements in order, in one round trip. A statement without rows is not sent.
 pub(super) async fn execute(all: &Transaction<'_>, statements: &[Statement<'_>]) -> Done {
+    let mut prepared = Vec::new();
     for statement in statements {
-        match &statement.bulk {
-            Some(_) if statement.rows == 0 => {}
-            Some(sql) => run(all, sql, &statement.arrays()).await?,
-            None => run(all, &statement.sql, &statement.postgres_params(0)).await?,
-        }
+        let (sql, params) = match &statement.bulk {
+            Some(_) if statement.rows == 0 => continue,
+            Some(sql) => (sql, statement.arrays()),
+            None => (&statement.sql, statement.postgres_params(0)),
+        };
+        prepared.push((all.prepare_cached(sql).await?, params));
     }
-    Ok(())
+    // The client sends a prepared statement when its future is first polled, which happens in order.
+    let sent = prepared.iter().map(|(it, params)| all.execute(it, params));
+    let done = join_all(sent).await;
+    // The statements after a failed one fail too, so only the first error names the cause.
+    done.into_iter().try_for_each(|done| done.map(drop))
 }
 
 /// Writes to a table that has no schema version, and creates the table if it is missing.
