@@ -13,7 +13,7 @@ use rand_core::{TryCryptoRng, TryRng};
 use crate::ml_dsa;
 
 /// The least number of signatures for which a batch is worth its set-up.
-const LEAST_BATCH: usize = 4;
+const LEAST_BATCH: usize = 2;
 
 /// One signature to be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -22,6 +22,9 @@ use quorate_protocol::wire::{
 
 use crate::shared::rules::InForce;
 
+/// Fewer bytes than these, some 32 statements, are not worth another thread.
+pub(crate) const SMALL: usize = 8192;
+
 /// Warms the cache of verified signatures.
 #[derive(Clone)]
 pub(crate) struct Prewarmer {
@@ -49,17 +52,31 @@ impl Prewarmer {
     /// Verifies small frames of all streams together on the current thread. Verifying
     /// signatures one by one costs three times as much.
     pub(crate) fn small_frames<'a>(&self, frames: impl Iterator<Item = &'a Frame>) {
+        self.here(frames, |found, frame| found.frame(frame));
+    }
+
+    fn here<'a, T: 'a>(
+        &self,
+        things: impl Iterator<Item = &'a T>,
+        collect: fn(&mut Found<'_>, &T),
+    ) {
         let mut found = Found {
             rules: &self.rules.get(),
             verifier: &self.verifier,
             items: Vec::new(),
         };
-        frames.for_each(|frame| found.frame(frame));
-        self.verifier.prewarm(found.items);
+        things.for_each(|thing| collect(&mut found, thing));
+        if !found.items.is_empty() {
+            self.verifier.prewarm(found.items);
+        }
     }
 
     /// The same for segments of the log.
     pub(crate) async fn segments(&self, segments: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+        if segments.iter().map(Vec::len).sum::<usize>() < SMALL {
+            self.here(segments.iter(), |found, segment| found.segment(segment));
+            return segments;
+        }
         self.run(segments, |found, segment| found.segment(segment))
             .await
     }
@@ -77,17 +94,7 @@ impl Prewarmer {
         let this = self.clone();
         let things = Arc::new(things);
         let shared = things.clone();
-        let work = move || {
-            let mut found = Found {
-                rules: &this.rules.get(),
-                verifier: &this.verifier,
-                items: Vec::new(),
-            };
-            shared.iter().for_each(|thing| collect(&mut found, thing));
-            if !found.items.is_empty() {
-                this.verifier.prewarm(found.items);
-            }
-        };
+        let work = move || this.here(shared.iter(), collect);
         // Even if that thread failed, the engine verifies for itself.
         if let Err(error) = tokio::task::spawn_blocking(work).await {
             tracing::warn!(%error, "prewarm.failed");

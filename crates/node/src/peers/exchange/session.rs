@@ -21,13 +21,11 @@ use super::codec::{BadBytes, bad_bytes, decode};
 use super::pack::{MAX_FRAME, encode, pack};
 use super::{GOODBYE_TIME, Sessions};
 use crate::shared::mailbox::{Arrival, Gone, Message, Received, StreamUp};
+use crate::shared::prewarm::SMALL;
 use crate::shared::queue::{Waiting, queue};
 
 /// Frames that are read, verified and handed over together.
 const CHUNK: usize = 64;
-
-/// Fewer bytes than these, some 16 statements, are not worth another thread.
-const SMALL: usize = 4096;
 
 /// How many bytes of one stream may wait for the engine. A limit on the number of frames
 /// would not bound their memory.
