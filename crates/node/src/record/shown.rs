@@ -1,5 +1,5 @@
 //! Writes human-readable keys into the log's store: the state of each ballot, the bans, t
-//! and N. The node that currently writes the log updates them at most once a second. They
+//! and N. The node that currently writes the log updates them within two seconds. They
 //! exist for operators, and no node reads them.
 
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use quorate_log::LogStore;
-use quorate_protocol::ballot::{Ballot, state_name};
+use quorate_protocol::ballot::{Ballot, is_final, state_name};
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::{NodeId, TxId, Value};
@@ -38,8 +38,9 @@ pub(crate) async fn show(store: Arc<dyn LogStore>, mailbox: Mailbox, feed: Arc<F
     let mut heads = feed.heads();
     let mut shown = feed.head();
     let mut epoch = None;
+    let mut put_off = BTreeSet::new();
     loop {
-        if heads.wait_for(|head| *head > shown).await.is_err() {
+        if put_off.is_empty() && heads.wait_for(|head| *head > shown).await.is_err() {
             return;
         }
         tokio::time::sleep(TOGETHER).await;
@@ -47,7 +48,9 @@ pub(crate) async fn show(store: Arc<dyn LogStore>, mailbox: Mailbox, feed: Arc<F
         let Ok(writes) = writes.await else { return };
         if !writes {
             shown = feed.head();
-            continue;
+            if put_off.is_empty() {
+                continue;
+            }
         }
         let mut changed = Changed::default();
         while changed.ballots.len() < MOST
@@ -71,13 +74,22 @@ pub(crate) async fn show(store: Arc<dyn LogStore>, mailbox: Mailbox, feed: Arc<F
                 }
             }
         }
+        let overdue = std::mem::take(&mut put_off);
         let look = mailbox.look(move |engine, _| {
             let state = engine.state();
-            (keys(state, &changed), state.rules().clone())
+            // Most ballots end within the next round, so waiting for it saves half of the writes.
+            let is_moving = |tx_id: &TxId| {
+                !overdue.contains(tx_id)
+                    && state.ballot(tx_id).is_some_and(|it| !is_final(it.state))
+            };
+            let moving: BTreeSet<_> = changed.ballots.extract_if(.., is_moving).collect();
+            changed.ballots.extend(overdue);
+            (keys(state, &changed), state.rules().clone(), moving)
         });
-        let Ok((mut keys, rules)) = look.await else {
+        let Ok((mut keys, rules, moving)) = look.await else {
             return;
         };
+        put_off = moving;
         if epoch.replace(rules.epoch()) != Some(rules.epoch()) {
             keys.extend([
                 (
