@@ -54,6 +54,7 @@ const (
 	ErrVoteKeyAway            Reason = "VOTE_KEY_AWAY"
 	ErrVoteTooOld             Reason = "VOTE_TOO_OLD"
 	ErrVoteNotDue             Reason = "VOTE_NOT_DUE"
+	ErrOverloaded             Reason = "OVERLOADED"
 	ErrTooFewTrustees         Reason = "TOO_FEW_TRUSTEES"
 	ErrIDsUnchecked           Reason = "IDS_UNCHECKED"
 	ErrDeadlineExceeded       Reason = "DEADLINE_EXCEEDED"

@@ -151,6 +151,9 @@ pub enum Event {
         /// Their bytes.
         segments: Vec<Vec<u8>>,
     },
+    /// The primary of PBFT as this node's replica knows it, or `None` with any other store. It
+    /// affects only how fast the log is written.
+    Primary(Option<NodeId>),
     /// Answer to [`Effect::Write`].
     Written {
         /// Names the question.

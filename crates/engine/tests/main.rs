@@ -13,6 +13,7 @@ mod lies;
 mod mesh;
 mod operator;
 mod overdue;
+mod overload;
 mod policy;
 mod pressure;
 mod recorded;

@@ -47,24 +47,6 @@ fn a_vote_that_is_overdue_holds_new_ballots_back_and_not_open_ones() {
 }
 
 #[test]
-fn sixteen_mebibytes_of_votes_are_the_most() {
-    let mut world = ByHand::new(Cluster::new(1, 1));
-
-    hang(&mut world);
-    let vote = |world: &mut ByHand, numbers: std::ops::Range<u32>| {
-        for n in numbers {
-            world.submit(0, &tx(&format!("tx_{n}")), data(&[7; 1024]), Wait::Recorded);
-        }
-        world.run(10);
-    };
-    // Each is 1.2 kB.
-    vote(&mut world, 0..13_000);
-    assert!(!is_turned_away(&mut world, "one_more"));
-    vote(&mut world, 13_000..15_000);
-    assert!(is_turned_away(&mut world, "too_many"));
-}
-
-#[test]
 fn what_a_peer_says_turns_no_client_away() {
     let mut world = ByHand::new(Cluster::new(4, 3));
     world.kill(3);

@@ -23,6 +23,7 @@ mod killed;
 mod metrics;
 mod notify;
 mod operator;
+mod overload;
 mod payments;
 mod pbft;
 mod people;

@@ -60,3 +60,29 @@ fn a_script_with_pbft_has_no_store_that_could_lie() {
     let read = "nodes 4\npbft 200\nat 5 roll back 1".parse::<Plan>();
     assert_eq!(read.map_err(|it| it.problem), Err(Problem::NoStore));
 }
+
+/// The milliseconds from the votes on a ballot to its certificate, with 150 ms between the nodes.
+/// Earlier ballots let the nodes learn the latency of the log.
+fn time_to_certificate(settle_ms: u64) -> u64 {
+    let mut script = format!("nodes 4\npbft 2000\nsettle {settle_ms}\nnoise frame 150..150\n");
+    for (ballot, at_ms) in [(1, 5_000), (2, 10_000), (3, 15_000)] {
+        for node in 1..=4 {
+            script += &format!("at {at_ms} vote node{node} tx-{ballot} 42\n");
+        }
+    }
+    let (outcome, story) = Runner::default().tell(&Arc::new(script.parse().expect("a script")));
+    assert_eq!(outcome.failure, None);
+    let line = story.lines.iter().find(|it| it.contains("certifies tx-3"));
+    let seconds = line.and_then(|it| it.split_whitespace().next());
+    seconds.unwrap().replace('.', "").parse::<u64>().unwrap() - 15_000
+}
+
+#[test]
+fn a_certificate_takes_nine_message_delays_and_the_settle_window() {
+    // The votes travel to the primary (1) and are ordered (3). The heads (1) and the decisions (1)
+    // follow, and the certificate is ordered (3).
+    for settle_ms in [0, 100] {
+        let took_ms = time_to_certificate(settle_ms);
+        assert!(took_ms < 10 * 150 + settle_ms, "{took_ms} ms");
+    }
+}

@@ -36,6 +36,7 @@ export type Reason =
   | "VOTE_KEY_AWAY"
   | "VOTE_TOO_OLD"
   | "VOTE_NOT_DUE"
+  | "OVERLOADED"
   | "TOO_FEW_TRUSTEES"
   | "IDS_UNCHECKED"
   | "DEADLINE_EXCEEDED"

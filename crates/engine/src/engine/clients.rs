@@ -16,6 +16,13 @@ use crate::api::{Answer, Effect, Handed, Now, Record, Reject, RequestId, Submit,
 /// When a client should try again, in milliseconds.
 const RETRY_MS: u64 = 1_000;
 
+/// Whether a vote has passed admission control.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Turn {
+    Awaited,
+    Granted,
+}
+
 impl Engine {
     /// This node's local state for a transaction. The first call starts a lookup in the journal.
     pub(super) fn local(&mut self, now: Now, tx_id: &TxId) -> &mut Local {
@@ -34,13 +41,23 @@ impl Engine {
     }
 
     pub(super) fn submit(&mut self, now: Now, request: RequestId, submit: Submit) {
-        match self.try_submit(now, request, submit) {
-            Ok(()) => {}
-            Err(reject) => self.answer(request, Err(reject)),
+        self.submit_in(now, request, submit, Turn::Awaited);
+    }
+
+    pub(super) fn submit_in(&mut self, now: Now, request: RequestId, submit: Submit, turn: Turn) {
+        if let Err(reject) = self.try_submit(now, Some(request), submit, turn) {
+            self.answer(request, Err(reject));
         }
     }
 
-    fn try_submit(&mut self, now: Now, request: RequestId, submit: Submit) -> Result<(), Reject> {
+    /// Checks and casts a vote. It has no `request` if its client was already told to retry.
+    pub(super) fn try_submit(
+        &mut self,
+        now: Now,
+        request: Option<RequestId>,
+        submit: Submit,
+        turn: Turn,
+    ) -> Result<(), Reject> {
         if let Some(why) = self.not_a_member().filter(|_| !self.is_early()) {
             return Err(Reject::NotAMember(why));
         }
@@ -70,6 +87,8 @@ impl Engine {
             }
         };
         let (choice, vote) = handed;
+        // The latest call for a transaction replaces one that was turned away.
+        self.admission.take_kept(&tx_id);
         let ballot = self.state.ballot(&tx_id);
         if let Some(ballot) = ballot.filter(|ballot| !self.takes_part(ballot)) {
             return Err(self.not_its_ballot(ballot));
@@ -93,10 +112,8 @@ impl Engine {
             wait: submit.wait,
             repeated,
         };
-        let local = self.local(now, &tx_id);
-        if local.journal != Journal::Known {
-            local.parked.insert(request, submit);
-            self.requests.insert(request, waiting);
+        if self.local(now, &tx_id).journal != Journal::Known {
+            self.park(now, request, submit, waiting);
             return Ok(());
         }
         if !repeated && let Some(ban) = self.own_ban() {
@@ -109,18 +126,36 @@ impl Engine {
         if !repeated && !signing {
             // Votes on existing ballots are still accepted. They let those ballots finish, and keep
             // this trustee from being marked silent.
-            if self.state.ballot(&tx_id).is_none()
-                && let Some(why) = self.back_pressure(now)
-            {
-                return Err(unavailable("COORDINATOR_UNAVAILABLE", &why));
+            if self.state.ballot(&tx_id).is_none() {
+                if let Some(why) = self.back_pressure(now) {
+                    return Err(unavailable("COORDINATOR_UNAVAILABLE", &why));
+                }
+                // A change of rules may be what ends the overload.
+                let may_open = tx_id.is_rules() || self.admission.is_free();
+                if let (Turn::Awaited, false, Some(call)) = (turn, may_open, request) {
+                    self.park(now, request, submit, waiting);
+                    self.await_turn(now, tx_id, call);
+                    return Ok(());
+                }
             }
             self.admit_vote(now, &tx_id, &choice, &submit.client)?;
             self.begin_vote(now, &tx_id, choice, vote)?;
         }
-        self.requests.insert(request, waiting);
-        self.local(now, &tx_id).waiters.insert(request);
+        if let Some(request) = request {
+            self.requests.insert(request, waiting);
+            self.local(now, &tx_id).waiters.insert(request);
+        }
         self.touch(&tx_id);
         Ok(())
+    }
+
+    /// Sets a call aside until the journal has answered, or until its turn has come.
+    fn park(&mut self, now: Now, request: Option<RequestId>, submit: Submit, waiting: Waiting) {
+        if let Some(request) = request {
+            let local = self.local(now, &waiting.tx_id);
+            local.parked.insert(request, submit);
+            self.requests.insert(request, waiting);
+        }
     }
 
     pub(super) fn not_its_ballot(&self, ballot: &Ballot) -> Reject {
@@ -274,6 +309,7 @@ impl Engine {
         if let Some(value) = choice.value() {
             self.claim(now, Holder::Ballot(tx_id), value)?;
         }
+        self.admission.vote_began(now, tx_id);
         if let Some(vote) = handed {
             self.guard(tx_id, choice, vote.signed.statement.clone());
             self.say_own_vote(now, tx_id, vote.signed);
@@ -328,6 +364,7 @@ impl Engine {
         match result {
             Ok(signed) => self.say_own_vote(now, tx_id, signed),
             Err(why) => {
+                self.admission.vote_failed(tx_id);
                 let why = format!("the vote key could not sign: {why}");
                 self.reject_waiters(tx_id, &unavailable("VOTE_KEY_AWAY", &why));
                 // Nobody waits any more: there may be nothing left to know about it.
@@ -336,22 +373,13 @@ impl Engine {
         }
     }
 
-    /// Queues this trustee's vote for the log, and sends it to the peers because any of them may be
-    /// the writer.
+    /// Queues this trustee's vote for the log, and sends it to the peers.
     fn say_own_vote(&mut self, now: Now, tx_id: &TxId, signed: wire::SignedStatement) {
         let local = self.local(now, tx_id);
         local.own_vote = Some(signed.clone());
         local.own_vote_mono = now.mono_ms;
         self.writer.backlog.put(now, Said::Vote(signed.clone()));
-        let votes = vec![wire::TracedVote {
-            vote: Some(signed),
-            traceparent: String::new(),
-        }];
-        let batch = wire::Batch {
-            votes,
-            ..wire::Batch::default()
-        };
-        self.broadcast(now, batch);
+        self.spread_vote(now, tx_id, signed);
         self.touch(tx_id);
     }
 
@@ -476,11 +504,13 @@ impl Engine {
     }
 
     /// The log has a vote.
-    pub(super) fn vote_recorded(&mut self, tx_id: &TxId, recorded: &VoteRecorded) {
+    pub(super) fn vote_recorded(&mut self, now: Now, tx_id: &TxId, recorded: &VoteRecorded) {
         if self.config.node_id.as_str() == recorded.node_id
             && let Some(local) = self.locals.get_mut(tx_id)
         {
             local.own_vote = None;
+            self.admission.vote_recorded(now, tx_id);
+            self.unspread.recorded(tx_id, self.state.head().number);
         }
     }
 

@@ -41,6 +41,7 @@ impl Engine {
         if !self.is_live() {
             return;
         }
+        self.follow_opened(now, tx_id);
         // Nearly every event leads here, and usually there is little to do. Look up the ballot and
         // these flags once, because no step below changes the ballot or sets the flags.
         let Some(local) = self.locals.get(tx_id) else {

@@ -18,6 +18,8 @@ pub struct Load {
     pub questions: usize,
     /// Requests of clients that wait.
     pub requests: usize,
+    /// Votes of clients that wait for their turn to open a ballot.
+    pub waiting_votes: usize,
     /// Streams, greeting or established.
     pub streams: usize,
     /// Alarms that are set.
@@ -48,6 +50,7 @@ impl Engine {
             held_votes: self.writer.backlog.votes(),
             questions: self.tickets.len(),
             requests: self.requests.len(),
+            waiting_votes: self.admission.waiting(),
             streams: self.peers.stream_count(),
             timers: self.timers.len(),
             duplicates: self.duplicates.len(),

@@ -65,7 +65,7 @@ pub(super) struct Local {
     pub(super) own_observation: Option<OwnObservation>,
     /// A report on the ballot has already caused a look at the chain.
     pub(super) prompted: bool,
-    /// Requests that wait for the journal.
+    /// Calls that wait for the journal, or for their turn to open the ballot.
     pub(super) parked: LiteMap<RequestId, Submit>,
     pub(super) waiters: BTreeSet<RequestId>,
     pub(super) decisions: LiteMap<NodeId, Decision>,

@@ -73,13 +73,19 @@ impl Engine {
             }
             Some(Happened::VoteRecorded(recorded)) => {
                 if let Some(tx_id) = &tx_id {
-                    self.vote_recorded(tx_id, recorded);
+                    self.vote_recorded(now, tx_id, recorded);
                 }
             }
             Some(Happened::StateChanged(changed)) => {
                 if let Some(tx_id) = &tx_id {
                     self.state_changed(now, tx_id, changed);
                     self.count_change(now, tx_id, changed);
+                }
+            }
+            // From here on, the ballot waits for a public chain and not for the nodes.
+            Some(Happened::Certified(_)) if !self.state.rules().settlement().is_immediate() => {
+                if let Some(tx_id) = &tx_id {
+                    self.admission.finish(now, tx_id);
                 }
             }
             Some(Happened::RulesChanged(_)) => {
@@ -144,6 +150,9 @@ impl Engine {
             if let Some(local) = self.locals.get_mut(tx_id) {
                 local.end_persisted = true;
             }
+        }
+        if self.is_live() {
+            self.note_progress(now, tx_id, state);
         }
         if tx_id.is_rules() {
             // Aborts may have waited for its end.

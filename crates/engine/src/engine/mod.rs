@@ -3,7 +3,8 @@
 //! - [`start`] catches up with the log and records the boot generation.
 //! - [`writer`] reads and writes the log, and [`log`] reacts to its events.
 //! - [`clients`] accepts votes, [`operator`] handles operators' requests, and [`views`] answers
-//!   queries.
+//!   queries. [`admission`] makes new ballots wait under overload, and [`spreading`] sends votes and
+//!   heads to the peers.
 //! - [`requests`] signs approvals, and votes for the requests that are released. [`funds`] says
 //!   whether the account can pay them, and [`presence`] whether their approvers are at work.
 //! - [`gate`], [`consent`] and [`limits`] apply the trustee's policy to votes, approvals and sums.
@@ -24,6 +25,7 @@
 mod accounts;
 mod accusations;
 mod addresses;
+mod admission;
 mod attempts;
 mod clients;
 mod consent;
@@ -51,6 +53,7 @@ pub mod replacements;
 mod reports;
 mod requests;
 mod revocation;
+mod spreading;
 mod staff;
 mod start;
 mod tickets;
@@ -136,6 +139,8 @@ pub struct Engine {
     /// The protocol versions that this engine speaks: least and greatest.
     speaks: (u32, u32),
     addresses: addresses::Addresses,
+    admission: admission::Admission,
+    unspread: spreading::Unspread,
     state: LogState,
     writer: writer::Writer,
     reports: reports::Reports,
@@ -181,6 +186,8 @@ impl Engine {
             verifier,
             speaks: (PROTOCOL_MIN, PROTOCOL_VERSION),
             addresses: addresses::Addresses::default(),
+            admission: admission::Admission::default(),
+            unspread: spreading::Unspread::default(),
             state,
             writer: writer::Writer::default(),
             reports: reports::Reports::default(),
@@ -245,6 +252,7 @@ impl Engine {
     /// Ends a series of calls to [`Engine::handle_more`].
     pub fn finish(&mut self, now: Now) -> Vec<Effect> {
         self.announce(now);
+        self.relay_heads(now);
         self.write_log(now);
         self.flush_mesh();
         std::mem::take(&mut self.out)
@@ -287,11 +295,13 @@ impl Engine {
             Event::Kept { entries, segments } => self.kept(now, entries, &segments),
             Event::Start => self.start(now),
             Event::Segments { from, segments } => self.segments(now, from, segments),
+            Event::Primary(primary) => self.set_primary(now, primary),
             Event::Written { ticket, result } => self.written(now, ticket, result),
             Event::Head { ticket, result } => self.head(now, ticket, result),
             Event::Found { ticket, entry } => self.found(now, ticket, entry),
             Event::Chain { ticket, answer } => self.chain_answered(now, ticket, answer),
         }
+        self.admit(now);
         while let Some(tx_id) = self.touched.pop_first() {
             self.evaluate(now, &tx_id);
         }

@@ -492,9 +492,9 @@ impl Engine {
         }
     }
 
-    /// Sends a new writer the decisions and aborts that the previous one has not written.
+    /// Sends a new writer what only the previous one has got, and has not written.
     pub(super) fn writer_changed(&mut self, now: Now) {
-        let mut batch = wire::Batch::default();
+        let mut batch = self.unspread.for_writer();
         for (tx_id, local) in &self.locals {
             if self.state.ballot(tx_id).is_some_and(|it| !it.is_proven()) {
                 local.add_own_statements(&mut batch);

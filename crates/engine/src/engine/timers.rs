@@ -20,6 +20,8 @@ pub(super) enum Timer {
     Report,
     Requests,
     Attempts,
+    Admission,
+    Spread,
     Transaction(TxId),
 }
 
@@ -88,14 +90,15 @@ impl Engine {
             match timer {
                 Timer::Start => self.start(now),
                 Timer::Members => self.evaluate_members(now),
-                // The log writer runs after every event anyway.
-                Timer::Log => {}
+                // The log writer and admission control run after every event anyway.
+                Timer::Log | Timer::Admission => {}
                 Timer::Quarantine => self.end_quarantine(now),
                 Timer::Greeting(stream) => self.end_greeting(stream),
                 Timer::Resync(stream) => self.resync(now, stream),
                 Timer::Report => self.sign_reports(now),
                 Timer::Requests => self.pursue_requests(now),
                 Timer::Attempts => self.ask_for_plan(now),
+                Timer::Spread => self.spread_the_rest(now),
                 Timer::Mesh => self.tick_mesh(now),
                 Timer::Transaction(tx_id) => {
                     if let Some(local) = self.locals.get_mut(&tx_id) {

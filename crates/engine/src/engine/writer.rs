@@ -1,12 +1,11 @@
 //! Reads and writes the replicated log.
 //!
-//! There is no elected leader. The node that wrote the last segment writes the next one, and the
-//! next node in turn takes over if the log stalls or skips a message that this node holds. Two
-//! concurrent writers do no harm, because only one gets the segment number and the other reads its
-//! segment.
+//! [`turns`] says which node writes. Two concurrent writers do no harm, because only one gets the
+//! segment number and the other reads its segment.
 
 mod backlog;
 mod heads;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,9 +44,6 @@ const HEADS_MS: (u64, u64) = (250, 1_000);
 /// A writer that has left a message out of so many segments is skipping it, and is not just busy.
 const SKIPS: usize = 4;
 
-/// With a vote timeout up to this length, a busy writer gets no extra time.
-const SHORT_TIMEOUT_MS: u64 = 2_000;
-
 /// How many recent segment digests are kept for comparison with other members' heads.
 const DIGESTS: usize = 4_096;
 
@@ -62,8 +58,13 @@ pub(super) struct Writer {
     heard: u64,
     rests: Option<Rests>,
     writing: Option<Writing>,
+    /// When this node began its last batch.
+    wrote_mono: u64,
     /// Who put the last batch together.
     taker: Option<NodeId>,
+    primary: Option<turns::Primary>,
+    /// When the settle window ends for the votes that this node wrote last.
+    settles_mono: Option<u64>,
     /// See [`Engine::turn`].
     turn: u64,
     /// The member that is first in turn.
@@ -107,6 +108,8 @@ struct Writing {
     /// The log's head that it was made for.
     behind: u64,
     until_mono: u64,
+    /// Whether the store has it. Otherwise it is being signed, or the store has refused it.
+    is_sent: bool,
 }
 
 fn message(said: Said) -> LogMessage {
@@ -202,41 +205,6 @@ impl Engine {
         self.find_turn();
     }
 
-    /// This node's turn to write: 0 for whoever wrote last, then in the members' order,
-    /// banned ones left out.
-    pub(super) fn turn(&self) -> u64 {
-        self.writer.turn
-    }
-
-    fn find_turn(&mut self) {
-        let members = self.state.rules().members().map(|member| &member.node_id);
-        let free = members.filter(|node_id| !self.state.is_banned(node_id));
-        let free: Vec<&NodeId> = free.collect();
-        let place = |node_id: &NodeId| free.iter().position(|other| *other == node_id);
-        let first = self.writer.taker.as_ref().and_then(place).unwrap_or(0);
-        let own = place(&self.config.node_id).unwrap_or(free.len());
-        self.writer.first = free.get(first).copied().cloned();
-        self.writer.turn = ((own + free.len() - first) % free.len().max(1)) as u64;
-    }
-
-    /// How long a message or an alarm must be overdue before this node writes. While the log
-    /// advances, the writer also gets some segments to catch up. Under load the nodes would
-    /// otherwise take the log from each other all the time. That extra wait is limited, so that a
-    /// writer that skips a vote cannot make it miss a short deadline.
-    fn patience(&self, now: Now) -> u64 {
-        let least = self.turn() * self.stagger_ms();
-        let timeout = self.state.rules().vote_timeout_ms();
-        let extra = timeout.saturating_sub(SHORT_TIMEOUT_MS) / 8;
-        let [latest, .., earliest] = self.writer.reads_mono;
-        match now.mono_ms < latest + least {
-            true => now
-                .mono_ms
-                .saturating_sub(earliest)
-                .clamp(least, least + extra),
-            false => least,
-        }
-    }
-
     /// Reads the log on.
     pub(super) fn segments(&mut self, now: Now, from: u64, segments: Vec<Vec<u8>>) {
         let (mut believed, writer) = (Vec::new(), self.writer.first.clone());
@@ -299,7 +267,9 @@ impl Engine {
         writer.tells |= self.state.awaits_holders() && !awaited_holders;
         writer.reads_mono.rotate_right(1);
         writer.reads_mono[0] = now.mono_ms;
-        writer.taker = applied.taker.or(writer.taker.take());
+        if let Some(taker) = applied.taker {
+            writer.taken_by(taker);
+        }
         writer.writing.take_if(|writing| writing.behind < number);
         writer.backlog.read(&applied.messages);
         writer.digests.insert(number, digest);
@@ -339,19 +309,21 @@ impl Engine {
             return;
         }
         self.tell_head(now);
+        let wake = self.writer.told_mono.map(|at| at + HEAD_EVERY_MS);
+        let answer = self.writer.writing.as_ref().map(|it| it.until_mono);
+        let overlap = self.overlap_mono(now);
+        let ready = earlier(answer, overlap).max(Some(self.paced_mono()));
+        if ready > Some(now.mono_ms) {
+            self.writer.rests = None;
+            self.wake_log(now, earlier(wake, ready));
+            return;
+        }
         let patience = self.patience(now);
         let stalls = self.writer.reads_mono[0] + self.turn() * self.stagger_ms();
+        let resend = now.mono_ms + 2 * self.stagger_ms();
         let threshold = self.state.rules().threshold();
         let (state, writer) = (&self.state, &mut self.writer);
-        let wake = writer.told_mono.map(|at| at + HEAD_EVERY_MS);
-        if let Some(writing) = &writer.writing {
-            if writing.until_mono > now.mono_ms {
-                let until = writing.until_mono;
-                self.wake_log(now, earlier(wake, Some(until)));
-                return;
-            }
-            writer.writing = None;
-        }
+        writer.writing = None;
         // A log that continues an older one starts only when t members agree on where that one
         // ended.
         let begins = state.head().number == 0 && state.revision() > 0;
@@ -385,6 +357,8 @@ impl Engine {
         let due = earlier(due, other.then_some(stalls));
         // Each batch processes some of the overdue ballots, even if it has no messages.
         let due = earlier(due, state.has_overdue().then_some(stalls));
+        // The votes on their way may reach a threshold, and their ballot then needs a later segment.
+        let due = earlier(due, overlap.and(writer.settles_mono));
         // New rules wait for heads in the log.
         let awaits_holders = state.awaits_holders();
         let due = earlier(due, state.would_enact(&news).then_some(stalls));
@@ -425,7 +399,15 @@ impl Engine {
             let heads = news.into_iter();
             messages.extend(heads.map(|head| message(Said::Head(head.signed))));
         }
-        messages.extend(writer.backlog.batch(state, now));
+        let resend = writer.primary.is_some().then_some(resend);
+        messages.extend(writer.backlog.batch(state, now, resend));
+        writer.settles_mono.take_if(|at| *at <= now.mono_ms);
+        if messages
+            .iter()
+            .any(|it| matches!(it.said, Some(Said::Vote(_))))
+        {
+            writer.settles_mono = Some(now.mono_ms + state.rules().settle_window_ms() + 1);
+        }
         if messages
             .iter()
             .any(|it| matches!(it.said, Some(Said::Boot(_))))
@@ -437,9 +419,11 @@ impl Engine {
             })));
         }
         let behind = state.head();
+        writer.wrote_mono = now.mono_ms;
         writer.writing = Some(Writing {
             behind: behind.number,
             until_mono: now.mono_ms + ANSWER_MS,
+            is_sent: false,
         });
         let (messages, messages_digest) = pack(messages);
         let body = BatchBody {
@@ -493,6 +477,9 @@ impl Engine {
                     messages,
                     taker: Some(taker),
                 };
+                if let Some(writing) = &mut self.writer.writing {
+                    writing.is_sent = true;
+                }
                 let ticket = self.ask(now, Pending::Write);
                 self.out.push(Effect::Write {
                     ticket,
@@ -502,15 +489,19 @@ impl Engine {
                 });
             }
             // Somebody else has written meanwhile.
-            Ok(_) => self.writer.writing = None,
+            Ok(_) => {
+                self.writer.writing = None;
+                self.writer.backlog.unsend();
+            }
             Err(_) => self.write_again(now),
         }
     }
 
     fn write_again(&mut self, now: Now) {
         if let Some(writing) = &mut self.writer.writing {
-            writing.until_mono = now.mono_ms + RETRY_MS;
+            (writing.until_mono, writing.is_sent) = (now.mono_ms + RETRY_MS, false);
         }
+        self.writer.backlog.unsend();
     }
 
     /// The store's answer to a batch.

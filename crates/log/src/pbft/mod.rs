@@ -222,6 +222,11 @@ impl Pbft {
         })
     }
 
+    /// The primary of the current view, if a replica runs.
+    pub fn primary(&self) -> Option<NodeId> {
+        NodeId::new(&self.instance().ok()?.shown.borrow().status.primary).ok()
+    }
+
     /// Tells the replica which members are banned. A banned member never leads a view.
     pub fn set_banned(&self, banned: &[NodeId]) {
         if let Ok(instance) = self.instance() {

@@ -138,6 +138,11 @@ impl Switch {
         self.pbft.retire();
     }
 
+    /// The primary, while PBFT orders the log.
+    pub(crate) fn primary(&self) -> Option<NodeId> {
+        self.pbft.primary()
+    }
+
     /// The kind of store in charge.
     pub(crate) fn kind(&self) -> StoreKind {
         self.told

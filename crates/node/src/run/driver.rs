@@ -342,6 +342,8 @@ impl Driver {
                 self.traces.entries(arrival);
                 let event = Event::Segments { from, segments };
                 self.handle(now, event, Span::current(), effects);
+                let primary = Event::Primary(self.ports.switch.primary());
+                self.handle(now, primary, Span::none(), effects);
                 self.fed.push(fed);
             }
             Message::Look(look) => look(&self.engine, now),

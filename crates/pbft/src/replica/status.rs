@@ -1,6 +1,7 @@
 //! Reports the status of a replica to its host and to operators.
 
 use prost::bytes::Bytes;
+use quorate_protocol::NodeId;
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{PbftPeer, PbftStatus, SignatureScheme};
 
@@ -15,6 +16,11 @@ impl Replica {
     /// The last delivered segment.
     pub fn head(&self) -> Head {
         self.head
+    }
+
+    /// The primary of the current view.
+    pub fn primary_id(&self) -> &NodeId {
+        &self.committee.members[self.primary()].node_id
     }
 
     /// Whether the replica reaches a quorum and has nearly caught up with it.

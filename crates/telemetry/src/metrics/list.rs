@@ -243,7 +243,8 @@ list! {
         "Calls that were refused because the caller did not have the required role";
     rate_limited: Many<Counter, 1> = ("what")
         "Calls refused by the rate limit (`calls`), frames delayed by the rate limit (`frames`), \
-         and votes refused because the client had too many unstarted ballots (`unstarted`)";
+         votes refused because the client had too many unstarted ballots (`unstarted`), and votes \
+         whose client was told to retry because the cluster was overloaded (`overload`)";
 
     // Streams between nodes.
     peer_connected: Many<Gauge, 1> = ("node_id")
@@ -305,8 +306,8 @@ list! {
         "Items handled in one batch: messages of the driver, records of the journal, entries of \
          the replicated log, or entries written to the audit record";
     queue_depth: Many<Gauge, 1> = ("queue")
-        "Items waiting in a queue: messages for the driver, client requests, held votes, requests \
-         to stores and signing keys, open transactions, or alerts to send";
+        "Items waiting in a queue: messages for the driver, client requests, held votes, votes \
+         that wait to open a ballot, requests to stores and signing keys, open transactions, or alerts to send";
     in_service: Gauge = ()
         "1 if the node has read the replicated log and takes part in the protocol, otherwise 0";
     signing_stopped: Gauge = ()

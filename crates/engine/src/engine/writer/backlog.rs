@@ -1,7 +1,7 @@
 //! Queues the messages that are waiting to be written to the replicated log, and applies back
-//! pressure when the queue is too large or too old.
+//! pressure when the queue is too old.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::segment::{MAX_BATCH_LEN, MAX_MESSAGES};
 use quorate_protocol::state::LogState;
@@ -14,10 +14,8 @@ use super::message;
 use crate::api::Now;
 use crate::engine::outcomes::digest_of;
 
-/// Back pressure starts when this node's own pending votes reach this size, or one of them has
-/// waited this long. Peers' votes do not count, because a faulty peer could otherwise block honest
-/// clients.
-const MOST_OWN_BYTES: usize = 16 << 20;
+/// Back pressure starts when one of this node's own votes has waited this long. Peers' votes do not
+/// count, because a faulty peer could otherwise block honest clients.
 const OVERDUE_MS: u64 = 5_000;
 
 /// The most peer votes that are held for the log. Each trustee has an equal share, so a faulty
@@ -46,6 +44,8 @@ struct Waiting {
     since: u64,
     /// The same for every message.
     arrived_mono: u64,
+    /// When it is written again, if it is in a batch that later batches may overlap.
+    resend_mono: Option<u64>,
 }
 
 /// Whether a vote is held for the log.
@@ -100,9 +100,8 @@ pub(in crate::engine) struct Backlog {
     shares: BTreeMap<NodeId, usize>,
     /// How many of them are peers' reports, by member.
     reports: BTreeMap<NodeId, usize>,
-    /// Which of them are this node's own votes, each with its length; and the sum of those.
-    own: BTreeMap<u64, usize>,
-    own_bytes: usize,
+    /// Which of them are this node's own votes.
+    own: BTreeSet<u64>,
     pub(super) arrived: u64,
     /// The log head and the last message for which `keep_wanted` has run.
     sifted: (u64, u64),
@@ -186,10 +185,8 @@ impl Backlog {
         if let Some(vote) = &vote {
             *self.votes.entry(vote.clone()).or_default() += 1;
             *self.shares.entry(vote.0.clone()).or_default() += 1;
-        } else if let Said::Vote(own) = &said {
-            let len = own.statement.len() + own.signature.len();
-            self.own.insert(self.arrived, len);
-            self.own_bytes += len;
+        } else if matches!(said, Said::Vote(_)) {
+            self.own.insert(self.arrived);
         }
         let waiting = Waiting {
             message: message(said),
@@ -200,6 +197,7 @@ impl Backlog {
             dated_ms,
             since: if alone { 0 } else { now.mono_ms },
             arrived_mono: now.mono_ms,
+            resend_mono: None,
         };
         self.waiting.insert(self.arrived, waiting);
     }
@@ -232,8 +230,9 @@ impl Backlog {
     }
 
     fn forget(&mut self, gone: Waiting) {
-        let place = self.places.remove(&gone.digest);
-        self.own_bytes -= place.and_then(|place| self.own.remove(&place)).unwrap_or(0);
+        if let Some(place) = self.places.remove(&gone.digest) {
+            self.own.remove(&place);
+        }
         if let Some(reporter) = &gone.reporter {
             less(&mut self.reports, reporter);
         }
@@ -300,35 +299,56 @@ impl Backlog {
     }
 
     /// Selects the messages for one batch. Parts of a proof get a higher size limit, so that they
-    /// stay together.
-    pub(super) fn batch(&self, state: &LogState, now: Now) -> Vec<LogMessage> {
-        let mut len = 0;
-        let fits = |message: &&LogMessage| {
-            let Some(said) = &message.said else {
-                return false;
+    /// stay together. With `resend_mono`, further batches leave these messages out until that time.
+    pub(super) fn batch(
+        &mut self,
+        state: &LogState,
+        now: Now,
+        resend_mono: Option<u64>,
+    ) -> Vec<LogMessage> {
+        // Everything is resent together, because the parts of a proof must be in one batch.
+        let is_overdue = |it: &Waiting| it.resend_mono.is_some_and(|at| at <= now.mono_ms);
+        if self.waiting.values().any(is_overdue) {
+            self.unsend();
+        }
+        let (mut messages, mut len) = (Vec::new(), 0);
+        let unsent = self.waiting.values_mut().filter(|waiting| {
+            waiting.resend_mono.is_none() && !state.is_ahead(waiting.dated_ms, now.wall_ms)
+        });
+        for waiting in unsent.take(MAX_MESSAGES - 256) {
+            let Some(said) = &waiting.message.said else {
+                break;
             };
-            let together = matches!(
-                said,
-                Said::Decision(_) | Said::Abort(_) | Said::Observation(_) | Said::Act(_)
-            );
+            let most = match said {
+                Said::Decision(_) | Said::Abort(_) | Said::Observation(_) | Said::Act(_) => {
+                    4 * MAX_BATCH_LEN
+                }
+                _ => MAX_BATCH_LEN,
+            };
             len += said.encoded_len() + 4;
-            len <= if together {
-                4 * MAX_BATCH_LEN
-            } else {
-                MAX_BATCH_LEN
+            if len > most {
+                break;
             }
-        };
-        let messages = self.timely(state, now).take(MAX_MESSAGES - 256);
-        let messages = messages.map(|waiting| &waiting.message);
-        messages.take_while(fits).cloned().collect()
+            waiting.resend_mono = resend_mono;
+            messages.push(waiting.message.clone());
+        }
+        messages
+    }
+
+    /// Lets the next batch take the messages of earlier ones, which may not arrive.
+    pub(super) fn unsend(&mut self) {
+        for waiting in self.waiting.values_mut() {
+            waiting.resend_mono = None;
+        }
     }
 
     /// Since when the oldest waits that can go into the log now.
     pub(super) fn oldest(&self, state: &LogState, now: Now) -> Option<u64> {
         // Fewer than t reports conclude nothing, so they wait a moment for the others.
         let few = self.reports.len() + 1 < state.rules().threshold();
-        let since = |waiting: &Waiting| match waiting.message.said {
-            Some(Said::Report(_)) if few => waiting.since + REPORTS_MS,
+        let since = |waiting: &Waiting| match (waiting.resend_mono, &waiting.message.said) {
+            (Some(at), _) => at,
+            (_, Some(Said::Report(_))) if few => waiting.since + REPORTS_MS,
             _ => waiting.since,
         };
         self.timely(state, now).map(since).min()
@@ -343,10 +363,10 @@ impl Backlog {
     /// Why no further ballot should be opened, if none should. This node writes itself after
     /// `patience_ms`.
     pub(super) fn pressure(&self, state: &LogState, now: Now, patience_ms: u64) -> Option<String> {
-        let mut own = self.own.keys().filter_map(|place| self.waiting.get(place));
+        let mut own = self.own.iter().filter_map(|place| self.waiting.get(place));
         let oldest = own.find(|waiting| !state.is_ahead(waiting.dated_ms, now.wall_ms));
         let waited_ms = oldest.map_or(0, |oldest| now.mono_ms.saturating_sub(oldest.since));
-        (self.own_bytes >= MOST_OWN_BYTES || waited_ms >= OVERDUE_MS + patience_ms).then(|| {
+        (waited_ms >= OVERDUE_MS + patience_ms).then(|| {
             format!(
                 "this node's votes have waited {} s for the replicated log ({} pending), so it \
                  opens no new ballot until the store accepts them",

@@ -36,6 +36,11 @@ impl Engine {
         self.writer.held_by(threshold).unwrap_or(0)
     }
 
+    /// Up to which segment all members hold this node's log.
+    pub(in crate::engine) fn held_by_all(&self) -> u64 {
+        self.writer.held_by(self.state.rules().total()).unwrap_or(0)
+    }
+
     /// The latest head beyond this node's own that N − t + 1 other members, or all of them, have
     /// signed. Fewer members must not be able to lead this node away from an honest store, and that
     /// many could block every ballot anyway.
@@ -196,8 +201,10 @@ impl Engine {
         if now.mono_ms >= self.writer.spread_mono {
             self.writer.spread_mono = now.mono_ms + HEAD_EVERY_MS;
             self.spread_head(now, batch);
-        } else {
+        } else if self.writer.unheld.is_empty() {
             self.broadcast(now, batch);
+        } else {
+            self.spread_awaited_head(now, head.signed.clone());
         }
         // A busy log gets heads anyway. An idle log needs this head to date its last payments.
         let last = self.writer.heads.get(&head.node_id);

@@ -63,6 +63,7 @@ impl Sampler {
         if let Ok(Ok(seen)) = tokio::time::timeout(LOOK, look).await {
             depth("clients", seen.load.requests);
             depth("held_votes", seen.load.held_votes + seen.load.own_votes);
+            depth("waiting_votes", seen.load.waiting_votes);
             depth("questions", seen.load.questions);
             depth("transactions", seen.load.transactions);
             raise_to(

@@ -110,7 +110,7 @@ impl Meter {
         for direction in ["sent", "received"] {
             self.gossip_messages.of([direction]);
         }
-        for what in ["calls", "frames", "unstarted"] {
+        for what in ["calls", "frames", "unstarted", "overload"] {
             self.rate_limited.of([what]);
         }
         self.start_time.set(seconds(self.started_ms));
@@ -203,6 +203,9 @@ impl Meter {
             Err(reject) => {
                 if matches!(reject, Reject::SecondChoice { .. }) {
                     self.sign_guard_refusals.inc();
+                }
+                if matches!(reject, Reject::Unavailable { reason, .. } if *reason == "OVERLOADED") {
+                    self.rate_limited.of(["overload"]).inc();
                 }
                 "refused"
             }

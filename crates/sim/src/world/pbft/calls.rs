@@ -126,6 +126,9 @@ impl World {
             self.places[place].pbft.fed_ms = self.now;
             self.feed(place, Event::Segments { from, segments });
             self.pbft_follow(place);
+            let instance = self.places[place].pbft.instance.as_ref();
+            let primary = instance.map(|it| it.replica.primary_id().clone());
+            self.feed(place, Event::Primary(primary));
             from = self.places[place]
                 .engine()
                 .map_or(u64::MAX, |it| it.position() + 1);

@@ -46,6 +46,7 @@ public enum Reason {
   NODE_UNREACHABLE,
   TLS_REFUSED,
   NO_PROOF,
+  OVERLOADED,
   /** Any other reason. {@link NodeException#getReasonName} has its name. */
   OTHER
 }

@@ -1,0 +1,126 @@
+//! Decides which node writes the next segment, and when.
+//!
+//! With PBFT the primary writes, because any other node's batch must first travel to the primary.
+//! With another store, or if the primary does not write, the node that wrote the last segment writes
+//! the next one. The next node in turn takes over if the log stalls or skips a message that this
+//! node holds.
+
+use quorate_protocol::NodeId;
+
+use super::Writer;
+use crate::api::Now;
+use crate::engine::Engine;
+
+/// With a vote timeout up to this length, a busy writer gets no extra time.
+const SHORT_TIMEOUT_MS: u64 = 2_000;
+
+/// A segment costs every node more than a ballot does, so ballots that overlap share their segments.
+/// The pause between two batches grows by this for each further ballot in progress.
+const PACE_STEP_MS: u64 = 35;
+
+/// The pause stops growing at the default settle window, so that this window takes one pause.
+const PACE_MS: u64 = 100;
+
+/// Hundreds of ballots lengthen the pause again. It stays well below the time after which another
+/// node takes over.
+const LONGEST_PACE_MS: u64 = 150;
+
+/// A batch that is on its way for this long may be overlapped by the next one.
+const OVERLAP_MS: u64 = 50;
+
+/// A primary is passed over once others have written so many segments in a row.
+const PASSED_OVER: u32 = 8;
+
+/// The primary of PBFT.
+pub(super) struct Primary {
+    node_id: NodeId,
+    /// How many of the latest segments others have written.
+    missed: u32,
+}
+
+impl Writer {
+    /// Notes who wrote the segment that was just read.
+    pub(super) fn taken_by(&mut self, taker: NodeId) {
+        if let Some(primary) = &mut self.primary {
+            primary.missed = match primary.node_id == taker {
+                true => 0,
+                false => primary.missed.saturating_add(1),
+            };
+        }
+        self.taker = Some(taker);
+    }
+}
+
+impl Engine {
+    /// This node's turn to write: 0 for the writer, then in the members' order, banned ones left
+    /// out.
+    pub(in crate::engine) fn turn(&self) -> u64 {
+        self.writer.turn
+    }
+
+    pub(in crate::engine) fn set_primary(&mut self, now: Now, primary: Option<NodeId>) {
+        if self.writer.primary.as_ref().map(|it| &it.node_id) == primary.as_ref() {
+            return;
+        }
+        self.writer.primary = primary.map(|node_id| Primary { node_id, missed: 0 });
+        self.writer.rests = None;
+        let writer = self.writer.first.clone();
+        self.find_turn();
+        if self.writer.first != writer {
+            self.writer_changed(now);
+        }
+    }
+
+    pub(super) fn find_turn(&mut self) {
+        let members = self.state.rules().members().map(|member| &member.node_id);
+        let free = members.filter(|node_id| !self.state.is_banned(node_id));
+        let free: Vec<&NodeId> = free.collect();
+        let place = |node_id: &NodeId| free.iter().position(|other| *other == node_id);
+        let primary = self.writer.primary.as_ref();
+        let primary = primary.filter(|it| it.missed < PASSED_OVER);
+        let primary = primary.and_then(|it| place(&it.node_id));
+        let first = primary.or_else(|| place(self.writer.taker.as_ref()?));
+        let first = first.unwrap_or(0);
+        let own = place(&self.config.node_id).unwrap_or(free.len());
+        self.writer.first = free.get(first).copied().cloned();
+        self.writer.turn = ((own + free.len() - first) % free.len().max(1)) as u64;
+    }
+
+    /// How long a message or an alarm must be overdue before this node writes. While the log
+    /// advances, the writer also gets some segments to catch up. Under load the nodes would
+    /// otherwise take the log from each other all the time. That extra wait is limited, so that a
+    /// writer that skips a vote cannot make it miss a short deadline.
+    pub(super) fn patience(&self, now: Now) -> u64 {
+        let least = self.turn() * self.stagger_ms();
+        let timeout = self.state.rules().vote_timeout_ms();
+        let extra = timeout.saturating_sub(SHORT_TIMEOUT_MS) / 8;
+        let [latest, .., earliest] = self.writer.reads_mono;
+        match now.mono_ms < latest + least {
+            true => now
+                .mono_ms
+                .saturating_sub(earliest)
+                .clamp(least, least + extra),
+            false => least,
+        }
+    }
+
+    /// The earliest time for this node's next batch. A ballot that is alone never waits.
+    pub(super) fn paced_mono(&self) -> u64 {
+        let others = self.admission.in_progress().saturating_sub(1) as u64;
+        let pause_ms = (others * PACE_STEP_MS).min(PACE_MS).max(others / 2);
+        self.writer.wrote_mono + pause_ms.min(LONGEST_PACE_MS)
+    }
+
+    /// When the next batch may follow the one that is on its way. Only PBFT takes a batch without
+    /// the segment before it. Between distant nodes this saves the wait for three message delays.
+    pub(super) fn overlap_mono(&self, now: Now) -> Option<u64> {
+        let writer = &self.writer;
+        let is_sent = writer.writing.as_ref().is_some_and(|it| it.is_sent);
+        if !is_sent || writer.primary.is_none() || !self.writes() {
+            return None;
+        }
+        let due = writer.backlog.oldest(&self.state, now).into_iter();
+        let due = due.chain(writer.settles_mono).min()?;
+        Some(due.max(writer.wrote_mono + OVERLAP_MS))
+    }
+}

@@ -1,0 +1,197 @@
+//! Tests how the engines behave under load: admission control, the pacing of segments, and the
+//! spreading of votes.
+
+use std::cell::Cell;
+use std::ops::Range;
+use std::rc::Rc;
+
+use quorate_engine::{Effect, OperatorAct, Reject, Wait};
+use quorate_protocol::TxId;
+use quorate_protocol::wire::{BallotState, Paused, frame};
+use quorate_sim::world::hand::{ByHand, Fate};
+use quorate_testkit::{Cluster, Options, number, tx};
+
+const WINDOW: u32 = 256;
+
+fn world() -> ByHand {
+    let options = Options {
+        settle_window_ms: 100,
+        ..Options::default()
+    };
+    ByHand::new(Cluster::with(4, 3, options))
+}
+
+fn id(n: u32) -> TxId {
+    tx(&format!("tx_{n:04}"))
+}
+
+fn vote(world: &mut ByHand, at: Range<usize>, tx_id: &TxId) -> Vec<u64> {
+    at.map(|i| world.submit(i, tx_id, number(1), Wait::Confirmed))
+        .collect()
+}
+
+fn has_signed(world: &ByHand, i: usize, tx_id: &TxId) -> bool {
+    let entry = world.places()[i].journal().entries.get(tx_id);
+    entry.is_some_and(|it| it.guard.is_some())
+}
+
+/// Fills node 3's window with votes that its key takes 4 s to sign.
+fn fill_window(world: &mut ByHand) {
+    world.meddle(|i, effect| {
+        Fate::Late(4_000).when(i == 3 && matches!(effect, Effect::Sign { .. }))
+    });
+    for n in 0..WINDOW {
+        vote(world, 3..4, &id(n));
+    }
+    world.run(50);
+    world.meddle(|_, _| Fate::Done);
+}
+
+/// Has node 3 turn a vote away.
+fn turn_away(world: &mut ByHand, tx_id: &TxId, choice: u64) {
+    let request = world.submit(3, tx_id, number(choice), Wait::Recorded);
+    world.run(1_900);
+    assert_eq!(world.engine(3).load().waiting_votes, 1);
+    world.run(200);
+    match world.answer(request) {
+        Err(Reject::Unavailable {
+            reason, retry_ms, ..
+        }) => assert_eq!((*reason, *retry_ms), ("OVERLOADED", 1_000)),
+        other => panic!("{other:?}"),
+    }
+    assert!(!has_signed(world, 3, tx_id));
+}
+
+#[test]
+fn a_burst_waits_in_order_and_every_ballot_is_paid() {
+    let mut world = world();
+    let calls: Vec<_> = (0..600)
+        .flat_map(|n| vote(&mut world, 0..4, &id(n)))
+        .collect();
+    world.until(|w| has_signed(w, 0, &id(WINDOW - 1)));
+    assert!(!has_signed(&world, 0, &id(599)));
+    world.until(|w| calls.iter().all(|it| w.seen().answers.contains_key(it)));
+    for call in calls {
+        let state = world.answer(call).as_ref().map(|it| it.ballot.state());
+        assert_eq!(state, Ok(BallotState::Confirmed));
+    }
+}
+
+#[test]
+fn a_waiting_vote_is_cast_as_soon_as_another_trustee_opens_its_ballot() {
+    let mut world = world();
+    fill_window(&mut world);
+    vote(&mut world, 3..4, &tx("late"));
+    world.run(500);
+    assert!(!has_signed(&world, 3, &tx("late")));
+    vote(&mut world, 0..2, &tx("late"));
+    world.run(500);
+    assert!(has_signed(&world, 3, &tx("late")));
+}
+
+#[test]
+fn a_trustee_whose_client_never_retries_is_not_marked_silent() {
+    let mut world = world();
+    fill_window(&mut world);
+    turn_away(&mut world, &tx("late"), 1);
+    world.run(20_000);
+    assert!(!has_signed(&world, 3, &tx("late")), "it opens no ballot");
+    vote(&mut world, 0..3, &tx("late"));
+    world.until(|w| w.log().ballot(&tx("late")).is_some_and(|it| it.roll_called));
+    let ballot = world.log().ballot(&tx("late")).unwrap();
+    assert_eq!((ballot.votes.len(), ballot.silent.len()), (4, 0));
+}
+
+#[test]
+fn a_kept_vote_is_not_cast_after_a_pause_or_after_its_time() {
+    let pause = |world: &mut ByHand| {
+        world.operate(3, OperatorAct::Pause(Some(Paused::default())));
+    };
+    let wait = |world: &mut ByHand| world.run(30_000);
+    for prevent in [&pause as &dyn Fn(&mut ByHand), &wait] {
+        let mut world = world();
+        fill_window(&mut world);
+        turn_away(&mut world, &tx("late"), 1);
+        prevent(&mut world);
+        vote(&mut world, 0..3, &tx("late"));
+        world.until(|w| w.state(&tx("late")) == Some(BallotState::Confirmed));
+        let ballot = world.log().ballot(&tx("late")).unwrap();
+        let values = ballot
+            .counted_votes()
+            .filter_map(|it| it.body.choice.value());
+        assert_eq!(values.count(), 3);
+    }
+}
+
+#[test]
+fn a_later_call_replaces_the_kept_vote() {
+    let mut world = world();
+    fill_window(&mut world);
+    turn_away(&mut world, &tx("late"), 2);
+    let again = vote(&mut world, 0..4, &tx("late"))[3];
+    world.until(|w| w.seen().answers.contains_key(&again));
+    assert!(world.answer(again).is_ok());
+    assert_eq!(world.state(&tx("late")), Some(BallotState::Confirmed));
+}
+
+#[test]
+fn ballots_that_wait_for_trustees_or_for_a_stalled_chain_block_nothing() {
+    let mut world = world();
+    world.chain_away(true);
+    for n in 0..2 * WINDOW {
+        vote(&mut world, 0..1 + 2 * (n % 2) as usize, &id(n));
+    }
+    world.run(8_000);
+    vote(&mut world, 0..1, &tx("next"));
+    world.run(20);
+    assert!(has_signed(&world, 0, &tx("next")));
+}
+
+/// Runs ballots at an interval. Returns the segments and the copies of votes that they took.
+fn cost(ballots: u32, interval_ms: u64) -> (usize, usize) {
+    let mut world = world();
+    let copies = Rc::new(Cell::new(0));
+    let counted = copies.clone();
+    world.meddle(move |_, effect| {
+        if let Effect::Send { frame, .. } = effect
+            && let Some(frame::Body::Batch(batch)) = &frame.body
+        {
+            counted.set(counted.get() + batch.votes.len());
+        }
+        Fate::Done
+    });
+    let before = world.segments().len();
+    for n in 0..ballots {
+        vote(&mut world, 0..4, &id(n));
+        world.run(interval_ms);
+    }
+    world.until(|w| w.state(&id(ballots - 1)) == Some(BallotState::Confirmed));
+    world.run(2_000);
+    (world.segments().len() - before, copies.get())
+}
+
+#[test]
+fn ballots_that_overlap_share_segments_and_send_each_vote_once() {
+    let (segments, copies) = cost(100, 37);
+    assert!(segments <= 60, "{segments} segments");
+    assert!(copies <= 100 * 4, "{copies} copies");
+    let (segments, copies) = cost(10, 1_000);
+    assert!(segments >= 40, "{segments} segments");
+    assert_eq!(copies, 10 * 4 * 3);
+}
+
+#[test]
+fn a_busy_node_that_cannot_write_gets_its_votes_past_a_writer_that_skips_them() {
+    let mut world = world();
+    let writer = (0..4).find(|i| world.engine(*i).writes()).unwrap();
+    let voter = (writer + 1) % 4;
+    world.meddle(move |i, effect| {
+        let writes = matches!(effect, Effect::Write { .. });
+        Fate::Fails(3_600_000).when(writes && [writer, voter].contains(&i))
+    });
+    let calls: Vec<_> = (0..10)
+        .map(|n| world.submit(voter, &id(n), number(1), Wait::Recorded))
+        .collect();
+    world.run(2_500);
+    assert!(calls.into_iter().all(|it| world.answer(it).is_ok()));
+}

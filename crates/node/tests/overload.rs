@@ -1,0 +1,65 @@
+//! Tests that an overloaded node tells its clients when to retry, still answers its operator, and
+//! loses no vote that it has accepted.
+
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
+use quorate_node::{Faults, Freezer, Loop};
+use quorate_protocol::wire::{BallotState, PauseRequest, ResumeRequest, StatusRequest};
+use tonic::Code;
+use tonic_types::StatusExt as _;
+
+use crate::common::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_are_told_when_to_retry_and_the_operator_is_answered() {
+    let mut cluster = Cluster::new(1, 1);
+    let freezer = Freezer::default();
+    let faults = Faults {
+        freezer: Some(freezer.clone()),
+        ..Faults::default()
+    };
+    let node = cluster.start_faulty(0, faults).await;
+    vote_at(&cluster, [0], "before", 1).await;
+    ballot_in(&node, "before", &[BallotState::Confirmed]).await;
+
+    // The node reads no more segments, so its ballots stay in progress.
+    freezer.freeze(Loop::Follower);
+    let mut client = cluster.client(0);
+    let submit = |n| {
+        let (mut client, tx_id) = (client.clone(), format!("tx-{n}"));
+        async move { (client.submit(number(&tx_id, 1)).await, tx_id) }
+    };
+    let mut calls: FuturesUnordered<_> = (0..600).map(submit).collect();
+    let (mut accepted, mut turned_away) = (Vec::new(), Vec::new());
+    while turned_away.is_empty() {
+        match calls.next().await.expect("some vote is turned away") {
+            (Ok(_), tx_id) => accepted.push(tx_id),
+            (refusal, tx_id) => {
+                let status = refused(refusal, Code::Unavailable, "OVERLOADED");
+                let delay = status.get_details_retry_info().unwrap().retry_delay;
+                assert_eq!(delay, Some(Duration::from_secs(1)));
+                turned_away.push(tx_id);
+            }
+        }
+    }
+    let tx_id = "before".to_owned();
+    client.status(StatusRequest { tx_id }).await.unwrap();
+    let operator = cluster.channel(0, &cluster.person(0, "operator"));
+    let mut operator = PolicyServiceClient::new(operator);
+    operator.pause(PauseRequest::default()).await.unwrap();
+    operator.resume(ResumeRequest {}).await.unwrap();
+    let metrics = scrape::Samples::of(&node).await;
+    assert!(metrics.value("rate_limited_total{what=\"overload\"}") >= 1.0);
+
+    freezer.thaw(Loop::Follower);
+    let rest: Vec<_> = calls.collect().await;
+    accepted.extend(rest.into_iter().filter(|it| it.0.is_ok()).map(|it| it.1));
+    assert!(accepted.len() >= 255, "{}", accepted.len());
+    vote_at(&cluster, [0], &turned_away[0], 1).await;
+    for tx_id in accepted.iter().chain(&turned_away) {
+        ballot_in(&node, tx_id, &[BallotState::Confirmed]).await;
+    }
+}
