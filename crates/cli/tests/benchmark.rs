@@ -34,6 +34,14 @@ fn ballots_are_confirmed_and_counted() {
     let told = home.run(&open).expect(0).json();
     assert!(told["seconds"].as_f64().unwrap() >= 1.0, "{told}");
 
+    let timed = ["benchmark", "--seconds", "1", "--rate", "8", "--json"];
+    let told = home.run(&timed).expect(0).json();
+    assert!(
+        (1..=8).contains(&told["ballots"].as_u64().unwrap()),
+        "{told}"
+    );
+    assert_eq!(told["retries"], 0);
+
     let few = home.run(&["benchmark", "--node", "node1"]).expect(2);
     assert!(
         few.stderr.contains("votes from 2 trustees"),

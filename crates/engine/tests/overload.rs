@@ -78,6 +78,21 @@ fn a_burst_waits_in_order_and_every_ballot_is_paid() {
 }
 
 #[test]
+fn the_window_grows_while_the_nodes_keep_up() {
+    let mut world = world();
+    world.noise().store_ms = (5, 5);
+    // A window of 256 would let fewer than 600 ballots a second through.
+    for n in 0..2_400 {
+        vote(&mut world, 0..4, &id(n));
+        if n % 8 == 7 {
+            world.run(10);
+        }
+    }
+    assert_eq!(world.engine(0).load().waiting_votes, 0);
+    assert!(world.seen().answers.values().all(Result::is_ok));
+}
+
+#[test]
 fn a_waiting_vote_is_cast_as_soon_as_another_trustee_opens_its_ballot() {
     let mut world = world();
     fill_window(&mut world);
@@ -150,6 +165,7 @@ fn ballots_that_wait_for_trustees_or_for_a_stalled_chain_block_nothing() {
 /// Runs ballots at an interval. Returns the segments and the copies of votes that they took.
 fn cost(ballots: u32, interval_ms: u64) -> (usize, usize) {
     let mut world = world();
+    world.noise().store_ms = (4, 4);
     let copies = Rc::new(Cell::new(0));
     let counted = copies.clone();
     world.meddle(move |_, effect| {

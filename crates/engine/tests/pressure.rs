@@ -3,7 +3,7 @@
 use quorate_engine::{Effect, Reject, Wait};
 use quorate_protocol::wire::BallotState;
 use quorate_sim::world::hand::{ByHand, Fate};
-use quorate_testkit::{Cluster, data, number, tx};
+use quorate_testkit::{Cluster, number, tx};
 
 /// The store hangs: no write is answered, so nobody hears that it is unavailable.
 fn hang(world: &mut ByHand) {

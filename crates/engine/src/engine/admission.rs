@@ -23,8 +23,9 @@ use crate::api::{Handed, Now, RequestId, Submit};
 /// So many ballots may always be in progress.
 const LEAST_WINDOW: usize = 256;
 
-/// The queueing delay that a larger window may add to a ballot.
-const TARGET_MS: u64 = 500;
+/// The delay that a larger window may add to a ballot. It must exceed the writer's pauses on a
+/// ballot's way, or the window could never grow.
+const TARGET_MS: u64 = 1_000;
 
 /// A ballot passes through so many segments, each of which takes as long as a vote.
 const SEGMENTS: u64 = 4;
@@ -157,7 +158,7 @@ impl Admission {
             }
         }
         if now.mono_ms >= self.sweep_mono {
-            self.sweep_mono = now.mono_ms + TARGET_MS;
+            self.sweep_mono = now.mono_ms + STUCK_MS / 10;
             self.voting.retain(|_, at| !is_older(*at, STUCK_MS));
             self.deciding.retain(|_, at| !is_older(*at, STUCK_MS));
         }

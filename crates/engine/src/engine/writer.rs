@@ -60,6 +60,8 @@ pub(super) struct Writer {
     writing: Option<Writing>,
     /// When this node began its last batch.
     wrote_mono: u64,
+    /// How long its recent writes have taken. Unlike the estimate for the stagger, it is rounded up.
+    write_ms: u64,
     /// Who put the last batch together.
     taker: Option<NodeId>,
     primary: Option<turns::Primary>,
@@ -511,7 +513,11 @@ impl Engine {
         };
         match result {
             // What counts is what is read back.
-            Ok(Written::Here) => self.took(now, asked.mono_ms),
+            Ok(Written::Here) => {
+                self.took(now, asked.mono_ms);
+                let took_ms = now.mono_ms.saturating_sub(asked.mono_ms);
+                self.writer.write_took(took_ms);
+            }
             Ok(Written::Taken) => {}
             Ok(Written::Short { last }) => {
                 self.is_short(last, asked.position);

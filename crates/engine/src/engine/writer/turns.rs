@@ -25,6 +25,9 @@ const PACE_MS: u64 = 100;
 /// node takes over.
 const LONGEST_PACE_MS: u64 = 150;
 
+/// A pause is never longer than so many writes take, because a fast machine has less to save.
+const WRITES_IN_A_PAUSE: u64 = 16;
+
 /// A batch that is on its way for this long may be overlapped by the next one.
 const OVERLAP_MS: u64 = 50;
 
@@ -39,6 +42,11 @@ pub(super) struct Primary {
 }
 
 impl Writer {
+    /// Notes how long the store took to append a batch.
+    pub(super) fn write_took(&mut self, took_ms: u64) {
+        self.write_ms = (3 * self.write_ms + took_ms.min(LONGEST_PACE_MS)).div_ceil(4);
+    }
+
     /// Notes who wrote the segment that was just read.
     pub(super) fn taken_by(&mut self, taker: NodeId) {
         if let Some(primary) = &mut self.primary {
@@ -108,7 +116,8 @@ impl Engine {
     pub(super) fn paced_mono(&self) -> u64 {
         let others = self.admission.in_progress().saturating_sub(1) as u64;
         let pause_ms = (others * PACE_STEP_MS).min(PACE_MS).max(others / 2);
-        self.writer.wrote_mono + pause_ms.min(LONGEST_PACE_MS)
+        let longest_ms = LONGEST_PACE_MS.min(WRITES_IN_A_PAUSE * self.writer.write_ms);
+        self.writer.wrote_mono + pause_ms.min(longest_ms)
     }
 
     /// When the next batch may follow the one that is on its way. Only PBFT takes a batch without
