@@ -211,3 +211,22 @@ fn a_busy_node_that_cannot_write_gets_its_votes_past_a_writer_that_skips_them() 
     world.run(2_500);
     assert!(calls.into_iter().all(|it| world.answer(it).is_ok()));
 }
+
+#[test]
+fn a_writer_that_passes_no_heads_on_delays_decisions_by_a_second() {
+    let mut world = world();
+    world.until(|w| w.log().protocol() >= 9);
+    let writer = (0..4).find(|i| world.engine(*i).writes()).unwrap();
+    world.meddle(move |i, effect| {
+        let relays = matches!(effect, Effect::Send { frame, .. }
+            if matches!(&frame.body, Some(frame::Body::Batch(it)) if it.heads.len() > 1));
+        Fate::Fails(0).when(i == writer && relays)
+    });
+    for n in 0..10 {
+        vote(&mut world, 0..4, &id(n));
+    }
+    world.run(500);
+    assert_eq!(world.state(&id(9)), Some(BallotState::Submitted));
+    world.run(1_500);
+    assert_eq!(world.state(&id(9)), Some(BallotState::Confirmed));
+}

@@ -65,6 +65,7 @@ fn a_script_with_pbft_has_no_store_that_could_lie() {
 /// Earlier ballots let the nodes learn the latency of the log.
 fn time_to_certificate(settle_ms: u64) -> u64 {
     let mut script = format!("nodes 4\npbft 2000\nsettle {settle_ms}\nnoise frame 150..150\n");
+    script += "timeout 300000\nskew 30000\n";
     for (ballot, at_ms) in [(1, 5_000), (2, 10_000), (3, 15_000)] {
         for node in 1..=4 {
             script += &format!("at {at_ms} vote node{node} tx-{ballot} 42\n");

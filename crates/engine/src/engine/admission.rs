@@ -51,7 +51,8 @@ const MOST_KEPT_BYTES: usize = 16 << 20;
 /// The ballots in progress, and the votes that wait for them.
 #[derive(Default)]
 pub(super) struct Admission {
-    /// Since when each of this trustee's votes is on its way to the log.
+    /// Since when each of this trustee's votes is on its way to the log, unless its ballot is in
+    /// `deciding`.
     voting: BTreeMap<TxId, u64>,
     /// Since when the nodes work on each ballot that has reached its threshold.
     deciding: BTreeMap<TxId, u64>,
@@ -101,7 +102,9 @@ impl Admission {
     }
 
     pub(super) fn vote_began(&mut self, now: Now, tx_id: &TxId) {
-        self.voting.insert(tx_id.clone(), now.mono_ms);
+        if !self.deciding.contains_key(tx_id) {
+            self.voting.insert(tx_id.clone(), now.mono_ms);
+        }
     }
 
     pub(super) fn vote_recorded(&mut self, now: Now, tx_id: &TxId) {
@@ -174,6 +177,7 @@ impl Engine {
         } else if state == BallotState::Submitted
             || state == BallotState::ThresholdReached && is_short
         {
+            self.admission.voting.remove(tx_id);
             self.admission.deciding.insert(tx_id.clone(), now.mono_ms);
         }
     }

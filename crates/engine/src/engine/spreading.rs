@@ -72,6 +72,13 @@ fn batch_of(votes: impl IntoIterator<Item = SignedStatement>) -> Batch {
     }
 }
 
+fn batch_of_heads(heads: impl IntoIterator<Item = SignedStatement>) -> Batch {
+    Batch {
+        heads: heads.into_iter().collect(),
+        ..Batch::default()
+    }
+}
+
 impl Engine {
     pub(super) fn spread_vote(&mut self, now: Now, tx_id: &TxId, vote: SignedStatement) {
         // In a longer settle window, a peer could still write a dissent that the writer skips.
@@ -92,10 +99,7 @@ impl Engine {
 
     /// Sends a head that decisions wait for.
     pub(super) fn spread_awaited_head(&mut self, now: Now, head: SignedStatement) {
-        let batch = Batch {
-            heads: vec![head.clone()],
-            ..Batch::default()
-        };
+        let batch = batch_of_heads([head.clone()]);
         let is_busy = self.admission.deciding() >= BUSY && self.state.protocol() >= WITH_RELAYS;
         if is_busy {
             self.unspread.relays_mono = now.mono_ms + LATER_MS;
@@ -119,10 +123,7 @@ impl Engine {
         if held > std::mem::replace(&mut self.unspread.relayed, held) {
             let members = self.state.rules().members();
             let heads = members.filter_map(|it| self.head_of(&it.node_id));
-            self.send_to_all(Batch {
-                heads: heads.collect(),
-                ..Batch::default()
-            });
+            self.send_to_all(batch_of_heads(heads));
         }
     }
 
@@ -136,16 +137,17 @@ impl Engine {
         let (held, after_ms) = (self.held_by_all(), self.spread_after_ms());
         let unspread = &mut self.unspread.votes;
         unspread.retain(|_, it| it.segment.is_none_or(|number| number > held));
-        // Votes that are nearly due go too, so that one frame takes many.
+        // Votes that are nearly due go too, so that the streams can send many together.
         let due = unspread.extract_if(.., |_, it| {
             it.since_mono + after_ms <= now.mono_ms + after_ms / 4
         });
-        let mut batch = batch_of(due.map(|(_, it)| it.vote));
-        batch.heads.extend(self.unspread.head.take());
+        // A peer's queue is limited in frames, so a frame must stay small.
+        let mut batches: Vec<_> = due.map(|(_, it)| batch_of([it.vote])).collect();
         if let Some(oldest) = unspread.values().map(|it| it.since_mono).min() {
             self.timers.wake_at(Timer::Spread, oldest + after_ms);
         }
-        if batch != Batch::default() {
+        batches.extend(self.unspread.head.take().map(|it| batch_of_heads([it])));
+        for batch in batches {
             self.broadcast(now, batch);
         }
     }

@@ -18,7 +18,7 @@ pub enum Fate {
     /// So it is, and the answer of key, journal, chain or a look at the store's end takes so
     /// many milliseconds longer.
     Late(u64),
-    /// Key, store or chain does not do it, and says so after so many milliseconds.
+    /// Key, store or chain does not do it, and says so after so many milliseconds. A frame is lost.
     Fails(u64),
     /// The process is killed before it.
     Dies,
@@ -153,6 +153,7 @@ impl World {
                 let answer = ChainAnswer::Unavailable(away());
                 (in_ms, Event::Chain { ticket, answer })
             }
+            (Fate::Fails(_), Effect::Send { .. }) => return,
             (Fate::Fails(_), _) => panic!("{effect:?} cannot fail"),
             _ => {
                 let late_ms = if let Fate::Late(ms) = fate { ms } else { 0 };
