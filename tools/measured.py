@@ -5,6 +5,7 @@ import json
 import os
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,6 +26,18 @@ class Cluster:
     def run(self, *words: object) -> str:
         command = [str(word) for word in words]
         return subprocess.run(command, env=self.env, check=True, stdout=subprocess.PIPE, text=True, timeout=900).stdout
+
+    def move_to_pbft(self, build: Path) -> None:
+        """The nodes refuse the move until their streams are up, which takes a while over long links."""
+        deadline = time.monotonic() + 60
+        while True:
+            try:
+                self.run(build, "cluster", "move", "--to", "pbft", "--all")
+                return
+            except subprocess.CalledProcessError as error:
+                if "PEER_AWAY" not in error.stdout or time.monotonic() > deadline:
+                    raise
+                time.sleep(1)
 
     def load(self, *flags: object) -> dict[str, Any]:
         """Runs `quorate benchmark`. It adds the CPU milliseconds that each part has used for a ballot."""
@@ -49,7 +62,7 @@ def running(build: Path, client: Path, pbft: bool, **settings: object) -> Iterat
         try:
             cluster.run(CLUSTER, "up")
             if pbft:
-                cluster.run(build, "cluster", "move", "--to", "pbft", "--all")
+                cluster.move_to_pbft(build)
             yield cluster
         finally:
             cluster.run(CLUSTER, "wipe")
