@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use quorate_protocol::chain_key::ChainAddress;
 use quorate_protocol::{Domain, PublicKey, Verifier};
 
+use crate::key::SigningKey;
 use crate::verify::{Ed25519Verifier, VerifyItem, verify_refs};
 
 /// How many good signatures are remembered unless told otherwise.
@@ -93,6 +94,15 @@ impl CachedVerifier {
             }
         }
         answers
+    }
+
+    /// Signs a statement, and remembers the signature as valid. Returns `None` if faulty memory has
+    /// damaged the key or the signature.
+    pub fn sign(&self, key: &SigningKey, domain: Domain, statement: &[u8]) -> Option<Vec<u8>> {
+        let signature = key.sign_checked(domain, statement)?;
+        self.remember(digest(&key.public_key(), domain, statement, &signature));
+        self.note_seen(&signature);
+        Some(signature)
     }
 
     /// How many signatures are remembered now.

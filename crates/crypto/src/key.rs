@@ -13,6 +13,7 @@ use zeroize::{Zeroize, Zeroizing};
 
 use crate::file::{self, FileError};
 use crate::ml_dsa;
+use crate::twice::Twice;
 
 /// Why a key could not be made, read or written.
 #[derive(Debug, thiserror::Error)]
@@ -40,9 +41,18 @@ pub enum KeyError {
 pub struct SigningKey {
     first: ed25519_dalek::SigningKey,
     second: Option<ml_dsa::Key>,
+    copies: Option<Twice>,
 }
 
 impl SigningKey {
+    fn new(first: ed25519_dalek::SigningKey, second: Option<ml_dsa::Key>) -> Self {
+        Self {
+            copies: Twice::of(&first),
+            first,
+            second,
+        }
+    }
+
     /// A new key from the operating system's randomness.
     ///
     /// # Errors
@@ -56,10 +66,7 @@ impl SigningKey {
     /// The key of a seed: for tests and reproducible development clusters. Whoever
     /// knows the seed has the key.
     pub fn from_seed(mut seed: [u8; 32]) -> Self {
-        let key = Self {
-            first: ed25519_dalek::SigningKey::from_bytes(&seed),
-            second: None,
-        };
+        let key = Self::new(ed25519_dalek::SigningKey::from_bytes(&seed), None);
         seed.zeroize();
         key
     }
@@ -113,6 +120,18 @@ impl SigningKey {
         signature
     }
 
+    /// Like [`Self::sign`], but returns `None` instead of a signature that faulty memory has damaged.
+    pub(crate) fn sign_checked(&self, domain: Domain, statement: &[u8]) -> Option<Vec<u8>> {
+        let message = [domain.tag(), statement].concat();
+        let mut signature = self.copies.as_ref()?.sign(&message)?;
+        if let Some(key) = &self.second {
+            // ML-DSA is randomised, so its half has to be verified.
+            let half = key.sign(&message);
+            ml_dsa::verify(key.public_key(), &message, &half).then(|| signature.extend(half))?;
+        }
+        Some(signature)
+    }
+
     /// Reads a key file.
     ///
     /// # Errors
@@ -130,10 +149,7 @@ impl SigningKey {
         let bytes = Zeroizing::new(serde_json::from_str::<Vec<u8>>(text).ok()?);
         let first =
             ed25519_dalek::SigningKey::from_keypair_bytes(bytes[..].try_into().ok()?).ok()?;
-        Some(Self {
-            first,
-            second: None,
-        })
+        Some(Self::new(first, None))
     }
 
     /// Like [`Self::write_new`], in the format of Solana's tools.
@@ -155,7 +171,7 @@ impl SigningKey {
             ),
         };
         let first = ed25519_dalek::SigningKey::from_pkcs8_pem(first).ok()?;
-        Some(Self { first, second })
+        Some(Self::new(first, second))
     }
 
     /// Writes a new key file, for its owner only; never over an old one.

@@ -16,6 +16,7 @@ pub mod key;
 pub mod member;
 mod ml_dsa;
 pub mod pem;
+mod twice;
 pub mod verify;
 
 pub use cache::CachedVerifier;

@@ -121,3 +121,17 @@ fn no_part_can_pass_for_another() {
         assert!(seen.insert(digest_of(&item)), "{item:?}");
     }
 }
+
+#[test]
+fn an_own_signature_is_valid_for_others_and_needs_no_verification_here() {
+    let plain = SigningKey::from_seed([1; 32]);
+    let hybrid = SigningKey::from_seed([2; 32]).hybrid().unwrap();
+    for key in [plain, hybrid] {
+        let (cache, public) = (CachedVerifier::default(), key.public_key());
+        let signature = cache.sign(&key, Domain::Vote, b"a").unwrap();
+        assert!(Ed25519Verifier.verify(&public, Domain::Vote, b"a", &signature));
+        assert!(cache.knows(&digest(&public, Domain::Vote, b"a", &signature)));
+        assert!(!cache.verify(&public, Domain::Vote, b"b", &signature));
+        assert!(!cache.verify(&public, Domain::Decision, b"a", &signature));
+    }
+}

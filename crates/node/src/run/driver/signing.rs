@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use quorate_chain::Chain;
-use quorate_crypto::VerifyItem;
 use quorate_engine::{Event, Ticket};
 use quorate_protocol::Domain;
 use quorate_protocol::statement::KeyRole;
@@ -15,6 +14,8 @@ use super::{Driver, asked};
 use crate::watch::payments::Payments;
 
 type Signed = Result<SignedStatement, String>;
+
+const DAMAGED: &str = "the key made an invalid signature: check this machine's memory";
 
 /// A statement that is durable and waits for its signature.
 pub(super) struct Unsigned {
@@ -58,7 +59,6 @@ impl Unsigned {
 impl Driver {
     /// Signs the statements of one batch of effects.
     pub(super) fn sign_all(&mut self) {
-        let (mut made, mut items) = (Vec::new(), Vec::new());
         for mut it in std::mem::take(&mut self.unsigned) {
             let key = match it.key {
                 KeyRole::Vote => self.ports.keys.vote.as_ref(),
@@ -69,14 +69,9 @@ impl Driver {
                 continue;
             };
             if let Some(private) = key.in_memory() {
-                let signature = private.sign(it.domain, &it.statement);
-                items.push(VerifyItem {
-                    key: key.public_key().clone(),
-                    domain: it.domain,
-                    statement: it.statement.clone(),
-                    signature: signature.clone(),
-                });
-                made.push((it, signature));
+                let signature = self.ports.verifier.sign(private, it.domain, &it.statement);
+                let result = signature.map(|signature| it.with(signature));
+                self.signed(it, result.ok_or_else(|| DAMAGED.to_owned()));
                 continue;
             }
             let (key, verifier) = (key.clone(), self.ports.verifier.clone());
@@ -87,19 +82,6 @@ impl Driver {
                 it.approve(result.map_err(|e| e.to_string()), chain, payments)
                     .await
             });
-        }
-        // A signature that faulty memory has damaged could reveal the key, and would get this
-        // trustee accused.
-        for ((mut it, signature), is_valid) in
-            made.into_iter().zip(self.ports.verifier.prewarm(items))
-        {
-            let result = match is_valid {
-                true => Ok(it.with(signature)),
-                false => {
-                    Err("the key made an invalid signature: check this machine's memory".into())
-                }
-            };
-            self.signed(it, result);
         }
     }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use quorate_log::pbft::{Options, Pbft, Signer};
 use quorate_pbft::Past;
-use quorate_protocol::Verifier as _;
 use tokio::runtime::Handle;
 
 use crate::config::PeerAddress;
@@ -63,8 +62,7 @@ fn blocking_signer(parts: &Parts) -> Signer {
     );
     Arc::new(move |domain, statement| {
         if let Some(private) = key.in_memory() {
-            let signature = Some(private.sign(domain, statement));
-            return signature.filter(|it| verifier.verify(key.public_key(), domain, statement, it));
+            return verifier.sign(private, domain, statement);
         }
         let (key, verifier, statement) = (key.clone(), verifier.clone(), statement.to_vec());
         let (answer, answered) = mpsc::channel();
