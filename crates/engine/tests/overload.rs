@@ -163,9 +163,9 @@ fn ballots_that_wait_for_trustees_or_for_a_stalled_chain_block_nothing() {
 }
 
 /// Runs ballots at an interval. Returns the segments and the copies of votes that they took.
-fn cost(ballots: u32, interval_ms: u64) -> (usize, usize) {
+fn cost(ballots: u32, interval_ms: u64, store_ms: u64) -> (usize, usize) {
     let mut world = world();
-    world.noise().store_ms = (4, 4);
+    world.noise().store_ms = (store_ms, store_ms);
     let copies = Rc::new(Cell::new(0));
     let counted = copies.clone();
     world.meddle(move |_, effect| {
@@ -188,12 +188,19 @@ fn cost(ballots: u32, interval_ms: u64) -> (usize, usize) {
 
 #[test]
 fn ballots_that_overlap_share_segments_and_send_each_vote_once() {
-    let (segments, copies) = cost(100, 37);
+    let (segments, copies) = cost(100, 37, 10);
     assert!(segments <= 60, "{segments} segments");
     assert!(copies <= 100 * 4, "{copies} copies");
-    let (segments, copies) = cost(10, 1_000);
+    let (segments, copies) = cost(10, 1_000, 10);
     assert!(segments >= 40, "{segments} segments");
     assert_eq!(copies, 10 * 4 * 3);
+}
+
+#[test]
+fn the_writer_pauses_less_on_a_faster_store() {
+    // A write takes 8 ms there and back, so the pause is a third of the settle window.
+    let (segments, _) = cost(100, 37, 4);
+    assert!((100..=125).contains(&segments), "{segments} segments");
 }
 
 #[test]

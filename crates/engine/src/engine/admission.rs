@@ -15,7 +15,7 @@ use quorate_protocol::TxId;
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::wire::BallotState;
 
-use super::clients::{Turn, unavailable};
+use super::clients::{Call, unavailable};
 use super::local::Journal;
 use super::{Engine, Timer};
 use crate::api::{Handed, Now, RequestId, Submit};
@@ -210,7 +210,7 @@ impl Engine {
             self.requests.remove(&request);
             self.touch(&tx_id);
             if has_room {
-                self.submit_in(now, request, submit, Turn::Granted);
+                self.submit(now, Call::Admitted(request), submit);
                 continue;
             }
             let why = format!(
@@ -237,11 +237,10 @@ impl Engine {
         };
         for (request, submit) in std::mem::take(&mut local.parked) {
             self.requests.remove(&request);
-            self.submit_in(now, request, submit, Turn::Granted);
+            self.submit(now, Call::Admitted(request), submit);
         }
         if let Some(submit) = self.admission.take_kept(tx_id) {
-            // No client waits. If the vote is refused, its client learns why when it retries.
-            let _ = self.try_submit(now, None, submit, Turn::Granted);
+            self.submit(now, Call::Kept, submit);
         }
     }
 }

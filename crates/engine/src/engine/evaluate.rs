@@ -15,9 +15,6 @@ use crate::api::Now;
 /// First and longest pause between two sendings of this node's own statements.
 const RESEND_MS: (u64, u64) = (1_000, 30_000);
 
-/// Answers of the store that take longer count as this long, in milliseconds.
-const SLOWEST_MS: u64 = 2_500;
-
 /// A proof that t members' statements form together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Proof {
@@ -202,13 +199,6 @@ impl Engine {
             Some(_) => {}
         }
         local.resend_mono
-    }
-
-    /// Updates the estimate of the store's latency.
-    pub(super) fn took(&mut self, now: Now, asked_mono: u64) {
-        let took_ms = now.mono_ms.saturating_sub(asked_mono);
-        // One answer that came after an outage must not slow every turn down for minutes.
-        self.latency_ms = (7 * self.latency_ms + took_ms.min(SLOWEST_MS)) / 8;
     }
 
     /// Queues the accusations that the log lacks, and the unbans that have t acts.

@@ -2,9 +2,9 @@
 //!
 //! - [`start`] catches up with the log and records the boot generation.
 //! - [`writer`] reads and writes the log, and [`log`] reacts to its events.
-//! - [`clients`] accepts votes, [`operator`] handles operators' requests, and [`views`] answers
-//!   queries. [`admission`] makes new ballots wait under overload, and [`spreading`] sends votes and
-//!   heads to the peers.
+//! - [`clients`] accepts votes, and [`own_vote`] follows them into the log. [`admission`] makes new
+//!   ballots wait under overload, and [`spreading`] sends votes and heads to the peers.
+//! - [`operator`] handles operators' requests, and [`views`] answers queries.
 //! - [`requests`] signs approvals, and votes for the requests that are released. [`funds`] says
 //!   whether the account can pay them, and [`presence`] whether their approvers are at work.
 //! - [`gate`], [`consent`] and [`limits`] apply the trustee's policy to votes, approvals and sums.
@@ -47,6 +47,7 @@ mod messages;
 mod observer;
 mod operator;
 mod outcomes;
+mod own_vote;
 mod peers;
 mod presence;
 pub mod replacements;
@@ -72,6 +73,7 @@ use quorate_protocol::{Choice, NodeId, Rules, TxId, Verifier};
 
 use crate::api::{Alert, Answer, Durable, Effect, Event, Now, Record, Reject, RequestId, Ticket};
 pub use accounts::{ClaimedIds, Holder};
+use clients::Call;
 use duplicates::Duplicates;
 pub use funds::Claims;
 pub use load::Load;
@@ -153,7 +155,6 @@ pub struct Engine {
     tickets: tickets::Tickets,
     /// The boot statements that this process signed.
     boots: Vec<Vec<u8>>,
-    latency_ms: u64,
     peers: peers::Peers,
     /// To whom statements go; none in a cluster where everybody tells everybody.
     mesh: Option<mesh::Statements>,
@@ -198,7 +199,6 @@ impl Engine {
             signing: Signing::Open,
             tickets: tickets::Tickets::default(),
             boots: Vec::new(),
-            latency_ms: 0,
             peers: peers::Peers::default(),
             presence: BTreeMap::new(),
             accusations: accusations::Accusations::default(),
@@ -261,7 +261,7 @@ impl Engine {
     fn take(&mut self, now: Now, event: Event) {
         match event {
             Event::Tick => self.tick(now),
-            Event::Submit { request, submit } => self.submit(now, request, submit),
+            Event::Submit { request, submit } => self.submit(now, Call::New(request), submit),
             Event::Abandon { request } => {
                 self.abandon(request);
                 self.messages.abandon(request);
@@ -455,7 +455,7 @@ impl Engine {
     /// The delay between two nodes' turns, in milliseconds. It is at least four times the store's
     /// latency, so that a slow store is not flooded with competing writes.
     fn stagger_ms(&self) -> u64 {
-        LEAST_STAGGER_MS.max(4 * self.latency_ms)
+        LEAST_STAGGER_MS.max(self.writer.latency.times(4))
     }
 
     /// Forgets what this node alone knows about a ballot that needs nothing more.

@@ -20,6 +20,9 @@ const LOOK_MS: (u64, u64) = (50, 2_000);
 /// Between two looks at a transaction that is concluded.
 const LOOK_AFTERWARDS_MS: u64 = 15_000;
 
+/// The results of so many milliseconds are checked again together, which saves waking up for each.
+const TOGETHER_MS: u64 = 500;
+
 /// How many payments on each side of an undone ballot are checked next.
 const NEIGHBOURS: usize = 8;
 
@@ -217,7 +220,8 @@ impl Engine {
         };
         let is_last = ballot.has_last_nonce && body.outcome == ChainOutcome::NonceTaken;
         // Only a reorganisation changes what it is about to say.
-        local.look_mono = local.look_mono.max(Some(now.mono_ms + LOOK_MS.1));
+        let again = (now.mono_ms + LOOK_MS.1) / TOGETHER_MS * TOGETHER_MS;
+        local.look_mono = local.look_mono.max(Some(again));
         if body.outcome == ChainOutcome::NonceTaken {
             let nonce = body.nonce;
             let news = local

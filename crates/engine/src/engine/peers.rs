@@ -494,7 +494,10 @@ impl Engine {
 
     /// Sends a new writer what only the previous one has got, and has not written.
     pub(super) fn writer_changed(&mut self, now: Now) {
-        let mut batch = self.unspread.for_writer();
+        for batch in self.unspread.for_writer() {
+            self.tell_writer(now, batch);
+        }
+        let mut batch = wire::Batch::default();
         for (tx_id, local) in &self.locals {
             if self.state.ballot(tx_id).is_some_and(|it| !it.is_proven()) {
                 local.add_own_statements(&mut batch);

@@ -15,7 +15,7 @@ use super::{Engine, LEAST_STAGGER_MS, Timer};
 use crate::api::Now;
 
 /// A node is busy from so many ballots in progress.
-const BUSY: usize = 3;
+const BUSY: usize = 2;
 
 /// The longest that the other peers wait for a vote.
 const LATER_MS: u64 = 1_000;
@@ -52,27 +52,27 @@ impl Unspread {
     }
 
     /// What a new writer needs.
-    pub(super) fn for_writer(&self) -> Batch {
+    pub(super) fn for_writer(&self) -> Vec<Batch> {
         let unrecorded = self.votes.values().filter(|it| it.segment.is_none());
-        Batch {
-            heads: self.head.iter().cloned().collect(),
-            ..batch_of(unrecorded.map(|it| it.vote.clone()))
-        }
+        let votes = unrecorded.map(|it| batch_of(it.vote.clone()));
+        let head = self.head.iter().map(|it| batch_of_heads([it.clone()]));
+        votes.chain(head).collect()
     }
 }
 
-fn batch_of(votes: impl IntoIterator<Item = SignedStatement>) -> Batch {
-    let traced = |vote| TracedVote {
+/// Each vote gets its own batch. A peer's queue is limited in frames, so a frame must stay small.
+fn batch_of(vote: SignedStatement) -> Batch {
+    let traced = TracedVote {
         vote: Some(vote),
         traceparent: String::new(),
     };
     Batch {
-        votes: votes.into_iter().map(traced).collect(),
+        votes: vec![traced],
         ..Batch::default()
     }
 }
 
-fn batch_of_heads(heads: impl IntoIterator<Item = SignedStatement>) -> Batch {
+pub(super) fn batch_of_heads(heads: impl IntoIterator<Item = SignedStatement>) -> Batch {
     Batch {
         heads: heads.into_iter().collect(),
         ..Batch::default()
@@ -84,9 +84,9 @@ impl Engine {
         // In a longer settle window, a peer could still write a dissent that the writer skips.
         let is_urgent = self.state.rules().settle_window_ms() > LEAST_STAGGER_MS;
         if is_urgent || self.admission.in_progress() < BUSY {
-            return self.broadcast(now, batch_of([vote]));
+            return self.broadcast(now, batch_of(vote));
         }
-        self.tell_writer(now, batch_of([vote.clone()]));
+        self.tell_writer(now, batch_of(vote.clone()));
         let sent = Sent {
             vote,
             since_mono: now.mono_ms,
@@ -141,8 +141,7 @@ impl Engine {
         let due = unspread.extract_if(.., |_, it| {
             it.since_mono + after_ms <= now.mono_ms + after_ms / 4
         });
-        // A peer's queue is limited in frames, so a frame must stay small.
-        let mut batches: Vec<_> = due.map(|(_, it)| batch_of([it.vote])).collect();
+        let mut batches: Vec<_> = due.map(|(_, it)| batch_of(it.vote)).collect();
         if let Some(oldest) = unspread.values().map(|it| it.since_mono).min() {
             self.timers.wake_at(Timer::Spread, oldest + after_ms);
         }

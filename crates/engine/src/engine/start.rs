@@ -15,6 +15,7 @@ use quorate_protocol::statement::{BootBody, parse};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::{Domain, Rules, TxId, wire};
 
+use super::clients::Call;
 use super::local::Journal;
 use super::{Engine, Pending, Signing, Timer, WATCHED_AFTERWARDS};
 use crate::api::{Alert, ChainAsk, Effect, JournalEntry, Now, Record, Ticket};
@@ -362,7 +363,7 @@ impl Engine {
         }
         self.doubt_the_guard(now, &tx_id, guarded);
         for (request, submit) in parked {
-            self.submit(now, request, submit);
+            self.submit(now, Call::New(request), submit);
         }
         self.touch(&tx_id);
     }

@@ -60,8 +60,7 @@ pub(super) struct Writer {
     writing: Option<Writing>,
     /// When this node began its last batch.
     wrote_mono: u64,
-    /// How long its recent writes have taken. Unlike the estimate for the stagger, it is rounded up.
-    write_ms: u64,
+    pub(super) latency: turns::Latency,
     /// Who put the last batch together.
     taker: Option<NodeId>,
     primary: Option<turns::Primary>,
@@ -324,6 +323,7 @@ impl Engine {
         let stalls = self.writer.reads_mono[0] + self.turn() * self.stagger_ms();
         let resend = now.mono_ms + 2 * self.stagger_ms();
         let threshold = self.state.rules().threshold();
+        let head_alarm = self.head_alarm_ms().filter(|at_ms| *at_ms > now.wall_ms);
         let (state, writer) = (&self.state, &mut self.writer);
         writer.writing = None;
         // A log that continues an older one starts only when t members agree on where that one
@@ -367,12 +367,13 @@ impl Engine {
         if !rings && due.is_none_or(|at| at > now.mono_ms) {
             let passed = state.time_ms().min(now.wall_ms.saturating_sub(patience));
             let next = state.next_alarm_ms(passed);
-            // When the alarm is due, each node signs a head with its clock and then writes in its
-            // turn.
+            // When the alarm is due, each node signs a head with its clock if that is needed, and
+            // then writes in its turn.
             let next = next.map(|at_ms| match at_ms > now.wall_ms {
-                true => at_ms - now.wall_ms,
+                true => (at_ms - now.wall_ms).saturating_add(patience),
                 false => (at_ms + patience).saturating_sub(now.wall_ms).max(50),
             });
+            let next = earlier(next, head_alarm.map(|at_ms| at_ms - now.wall_ms));
             let next = next.map(|in_ms| now.mono_ms.saturating_add(in_ms));
             let next = earlier(due, next);
             // The patience is shorter once the log has stalled.
@@ -514,9 +515,8 @@ impl Engine {
         match result {
             // What counts is what is read back.
             Ok(Written::Here) => {
-                self.took(now, asked.mono_ms);
                 let took_ms = now.mono_ms.saturating_sub(asked.mono_ms);
-                self.writer.write_took(took_ms);
+                self.writer.latency.note(took_ms);
             }
             Ok(Written::Taken) => {}
             Ok(Written::Short { last }) => {

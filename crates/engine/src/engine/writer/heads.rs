@@ -11,6 +11,7 @@ use quorate_protocol::{NodeId, TxId};
 
 use crate::api::{Alert, Effect, Now};
 use crate::engine::mesh::Worth;
+use crate::engine::spreading::batch_of_heads;
 use crate::engine::writer::{HEAD_EVERY_MS, RETRY_MS};
 use crate::engine::{Engine, Pending, Signing, Timer};
 
@@ -132,6 +133,20 @@ impl Engine {
         }
     }
 
+    /// The time in this node's latest head.
+    fn said_ms(&self) -> u64 {
+        let own = self.writer.heads.get(&self.config.node_id);
+        own.map_or(0, |head| head.body.time_ms)
+    }
+
+    /// The first alarm that needs a new head from this node. Its latest head lets the log's time go
+    /// on by the skew.
+    pub(super) fn head_alarm_ms(&self) -> Option<u64> {
+        let skew_ms = self.state.rules().clock_skew_ms();
+        self.state
+            .next_alarm_ms(self.said_ms().saturating_add(skew_ms))
+    }
+
     /// Says how far this node holds the log, where that is news to others.
     pub(in crate::engine) fn tell_head(&mut self, now: Now) {
         // A node that lost its journal may hold less than its earlier heads claim.
@@ -145,11 +160,7 @@ impl Engine {
             number,
             segment_digest: digest,
         };
-        let own = self.writer.heads.get(&self.config.node_id);
-        let said_ms = own.map_or(0, |head| head.body.time_ms);
-        // What it said last lets the log's time go on by the skew.
-        let skew_ms = self.state.rules().clock_skew_ms();
-        let alarm = self.state.next_alarm_ms(said_ms.saturating_add(skew_ms));
+        let (said_ms, alarm) = (self.said_ms(), self.head_alarm_ms());
         let rested = |for_ms: u64| {
             let told = self.writer.told_mono;
             told.is_none_or(|at| now.mono_ms >= at + for_ms)
@@ -193,16 +204,13 @@ impl Engine {
             return;
         };
         self.writer.next_head_mono = 0;
-        let batch = wire::Batch {
-            heads: vec![head.signed.clone()],
-            ..wire::Batch::default()
-        };
+        let batch = || batch_of_heads([head.signed.clone()]);
         // Nodes with few streams need heads too, so one head in each interval goes through the mesh.
         if now.mono_ms >= self.writer.spread_mono {
             self.writer.spread_mono = now.mono_ms + HEAD_EVERY_MS;
-            self.spread_head(now, batch);
+            self.spread_head(now, batch());
         } else if self.writer.unheld.is_empty() {
-            self.broadcast(now, batch);
+            self.broadcast(now, batch());
         } else {
             self.spread_awaited_head(now, head.signed.clone());
         }

@@ -15,18 +15,18 @@ use crate::engine::Engine;
 const SHORT_TIMEOUT_MS: u64 = 2_000;
 
 /// A segment costs every node more than a ballot does, so ballots that overlap share their segments.
-/// The pause between two batches grows by this for each further ballot in progress.
-const PACE_STEP_MS: u64 = 35;
+/// Two pauses between batches are as long as this many writes. Slow or busy machines therefore share
+/// more, and fast ones add less latency.
+const WRITES_IN_TWO_PAUSES: u64 = 7;
 
-/// The pause stops growing at the default settle window, so that this window takes one pause.
-const PACE_MS: u64 = 100;
+/// Each further ballot in progress allows so much of a pause, until the default settle window takes
+/// only one.
+const PACE_STEP_MS: u64 = 33;
+const PACE_MS: u64 = 101;
 
-/// Hundreds of ballots lengthen the pause again. It stays well below the time after which another
-/// node takes over.
+/// Hundreds of ballots allow a longer pause. It stays well below the time after which another node
+/// takes over.
 const LONGEST_PACE_MS: u64 = 150;
-
-/// A pause is never longer than so many writes take, because a fast machine has less to save.
-const WRITES_IN_A_PAUSE: u64 = 16;
 
 /// A batch that is on its way for this long may be overlapped by the next one.
 const OVERLAP_MS: u64 = 50;
@@ -41,12 +41,24 @@ pub(super) struct Primary {
     missed: u32,
 }
 
-impl Writer {
-    /// Notes how long the store took to append a batch.
-    pub(super) fn write_took(&mut self, took_ms: u64) {
-        self.write_ms = (3 * self.write_ms + took_ms.min(LONGEST_PACE_MS)).div_ceil(4);
+/// A moving average of the time that the store takes to append a batch, in eighths of a millisecond.
+#[derive(Default)]
+pub(in crate::engine) struct Latency(u64);
+
+impl Latency {
+    pub(super) fn note(&mut self, took_ms: u64) {
+        // One answer that came after an outage must not slow every turn down for minutes.
+        const SLOWEST_MS: u64 = 2_500;
+        self.0 = self.0 - (self.0 + 4) / 8 + took_ms.min(SLOWEST_MS);
     }
 
+    /// How many milliseconds so many writes take.
+    pub(in crate::engine) fn times(&self, writes: u64) -> u64 {
+        writes * self.0 / 8
+    }
+}
+
+impl Writer {
     /// Notes who wrote the segment that was just read.
     pub(super) fn taken_by(&mut self, taker: NodeId) {
         if let Some(primary) = &mut self.primary {
@@ -115,9 +127,15 @@ impl Engine {
     /// The earliest time for this node's next batch. A ballot that is alone never waits.
     pub(super) fn paced_mono(&self) -> u64 {
         let others = self.admission.in_progress().saturating_sub(1) as u64;
-        let pause_ms = (others * PACE_STEP_MS).min(PACE_MS).max(others / 2);
-        let longest_ms = LONGEST_PACE_MS.min(WRITES_IN_A_PAUSE * self.writer.write_ms);
-        self.writer.wrote_mono + pause_ms.min(longest_ms)
+        let allowed_ms = (others * PACE_STEP_MS).min(PACE_MS).max(others);
+        let least_ms = allowed_ms.min(self.writer.latency.times(WRITES_IN_TWO_PAUSES) / 2);
+        // Round up to a whole fraction of the settle window, which would otherwise end late.
+        let window_ms = self.state.rules().settle_window_ms() + 1;
+        let pause_ms = match window_ms.checked_div(least_ms) {
+            None | Some(0) => least_ms,
+            Some(pauses) => window_ms.div_ceil(pauses),
+        };
+        self.writer.wrote_mono + pause_ms.min(LONGEST_PACE_MS)
     }
 
     /// When the next batch may follow the one that is on its way. Only PBFT takes a batch without
