@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_audit::mark::{self, Mark};
 use quorate_log::StoreError;
-use quorate_protocol::wire::BoardEntry;
+use quorate_protocol::wire::board_event::Event;
+use quorate_protocol::wire::{BoardEntry, BoardEvent};
 use quorate_protocol::{ClusterId, TxId};
 use tokio::sync::watch;
 
@@ -37,6 +38,8 @@ pub(crate) struct Feed {
     kept: Arc<Replica>,
     known: Mutex<Known>,
     head: watch::Sender<u64>,
+    /// The last revision that has reserved a nonce.
+    reserved: watch::Sender<u64>,
     /// The digest before the first entry.
     first: [u8; 32],
     recent: usize,
@@ -76,6 +79,7 @@ impl Feed {
             kept,
             known: Mutex::new(known),
             head: watch::Sender::new(before),
+            reserved: watch::Sender::new(0),
             recent: RECENT,
         }
     }
@@ -88,6 +92,9 @@ impl Feed {
 
     /// Appends entries that the engine has applied, in order.
     pub(crate) fn push(&self, entries: Vec<BoardEntry>) {
+        let reserves = |it: &&BoardEvent| matches!(it.event, Some(Event::Reserved(_)));
+        let mut events = entries.iter().flat_map(|entry| &entry.events);
+        let reserved = events.rfind(reserves).map(|event| event.revision);
         let mut known = self.known();
         for entry in entries {
             if entry.revision != known.last() + 1 {
@@ -110,6 +117,17 @@ impl Feed {
         let head = known.last();
         drop(known);
         self.head.send_replace(head);
+        reserved.map(|revision| self.reserved.send_replace(revision));
+    }
+
+    /// Waits until an entry after a revision has reserved a nonce.
+    pub(crate) async fn reserves_after(&self, revision: u64) {
+        // The sender is this feed's own.
+        let _ = self
+            .reserved
+            .subscribe()
+            .wait_for(|at| *at > revision)
+            .await;
     }
 
     /// Watches the last applied revision.
@@ -178,7 +196,7 @@ impl Feed {
 
 #[cfg(test)]
 mod tests {
-    use quorate_protocol::wire::{BoardEvent, BoardOp, StateChanged, board_event::Event};
+    use quorate_protocol::wire::{BoardOp, StateChanged};
 
     use super::*;
 

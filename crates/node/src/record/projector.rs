@@ -36,11 +36,6 @@ const CHUNK: usize = 1024;
 /// What comes within this time is projected together. A ballot's rows are then written less often.
 const TOGETHER: Duration = Duration::from_millis(250);
 
-/// The same while payments wait for their rows. It applies only after a projection of more than
-/// [`FEW`] entries, so that a single payment is not delayed.
-const AWAITED: Duration = Duration::from_millis(40);
-const FEW: usize = 8;
-
 /// Stretches the timeouts in tests, which advance time themselves, so that a slow machine
 /// cannot trigger them.
 const STRETCH: u64 = if cfg!(test) { 60 } else { 1 };
@@ -118,11 +113,7 @@ pub(crate) async fn project(
                     }
                 }
                 if !more {
-                    match (projector.own.is_awaited, projector.is_busy) {
-                        (false, _) => tokio::time::sleep(TOGETHER).await,
-                        (true, true) => tokio::time::sleep(AWAITED).await,
-                        (true, false) => {}
-                    }
+                    projector.gather().await;
                 }
             }
             Ok(Progress::Others) => {
@@ -239,8 +230,6 @@ struct Projector {
     apart: bool,
     /// A head of the log that this node has not reached yet, and since when.
     trails: Option<(u64, Instant)>,
-    /// Whether the last step found more than [`FEW`] entries.
-    is_busy: bool,
     /// When this node last tried to exclude earlier versions from the store.
     excluded: Option<Instant>,
     /// When this node last began to archive.
@@ -270,10 +259,18 @@ impl Projector {
             prolonged: None,
             apart: false,
             trails: None,
-            is_busy: false,
             excluded: None,
             archived: None,
             round: None,
+        }
+    }
+
+    /// Waits for more entries to project together, but not while a payment waits for its row.
+    async fn gather(&self) {
+        let projected = self.cursor.map_or(0, |it| it.revision);
+        match self.own.is_awaited {
+            true => drop(timeout(TOGETHER, self.feed.reserves_after(projected)).await),
+            false => tokio::time::sleep(TOGETHER).await,
         }
     }
 
@@ -294,7 +291,6 @@ impl Projector {
         self.agreed |= believed.is_some();
         // Read first, so that a node that cannot read the entries does not renew the lease.
         let entries = self.feed.read(from.revision, CHUNK).await?;
-        self.is_busy = entries.len() > FEW;
         if !self.leads(entries.is_empty()).await? {
             return Ok(Progress::Others);
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use quorate_audit::SqliteAudit;
 use quorate_engine::Written;
 use quorate_log::{Derived, LogStore, StoreError};
-use quorate_protocol::wire::BoardEntry;
+use quorate_protocol::wire::{BoardEntry, BoardEvent, board_event};
 use quorate_testkit::Cluster;
 use tokio::sync::watch;
 
@@ -285,4 +285,28 @@ async fn what_is_old_is_put_away_a_little_at_a_time() {
     assert!(!a.projector.archive().await, "there is nothing");
     assert!(a.projector.archived.is_some());
     assert!(!a.projector.archive().await, "it begins once an hour");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_reservation_that_a_payment_waits_for_is_projected_at_once() {
+    let ([mut node, _], _home) = two();
+    let waited = async |node: &Node| {
+        let began = tokio::time::Instant::now();
+        node.projector.gather().await;
+        began.elapsed()
+    };
+    assert_eq!(waited(&node).await, TOGETHER);
+    let mut reserves = entry(2);
+    reserves.events.push(BoardEvent {
+        revision: 2,
+        event: Some(board_event::Event::Reserved(Default::default())),
+        ..BoardEvent::default()
+    });
+    node.projector.feed.push(vec![reserves]);
+    assert_eq!(waited(&node).await, Duration::ZERO);
+    node.projector.own.is_awaited = false;
+    assert_eq!(waited(&node).await, TOGETHER);
+    node.projector.own.is_awaited = true;
+    node.projector.cursor = node.projector.feed.mark(2);
+    assert_eq!(waited(&node).await, TOGETHER);
 }
