@@ -188,17 +188,13 @@ async fn a_deadline_ends_the_wait_and_not_the_vote() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_not_serving_before_it_is_in_service() {
     let mut cluster = Cluster::new(1, 1);
-    let parts = cluster.parts(0);
+    let mut parts = cluster.parts(0);
     // Its view of the log stands still: it cannot see its own boot.
     let faulty = quorate_log::testing::Faulty::new(parts.store.clone());
     faulty.set_away(true);
     let held = faulty.clone();
-    let node = quorate_node::Node::start(quorate_node::Parts {
-        store: std::sync::Arc::new(faulty),
-        ..parts
-    })
-    .await
-    .unwrap();
+    parts.store = std::sync::Arc::new(faulty);
+    let node = quorate_node::Node::start(parts).await.unwrap();
     let channel = cluster.channel(0, &cluster.person(0, "client"));
     let mut health = HealthClient::new(channel);
     let request = HealthCheckRequest::default;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::future::{self, Either};
-use quorate_node::{Config, Network, Node, Parts, StartError, Stopped};
+use quorate_node::{Config, Network, Node, StartError, Stopped};
 use quorate_signer::OpenError;
 use quorate_telemetry::LogHandle;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines, Stdin};
@@ -86,10 +86,7 @@ pub(crate) async fn run(args: RunArgs, out: Out) -> Outcome {
     let handle = log.clone();
     let reread = move || reread(&log, args.config.as_deref(), &flags);
     let node_id = config.node.node_id.clone();
-    let opened = tokio::task::spawn_blocking(move || Parts::open(&config)).await;
-    let mut parts = opened
-        .map_err(Failure::failed)?
-        .map_err(|e| not_started(&e))?;
+    let mut parts = Node::open(config).await.map_err(|e| not_started(&e))?;
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     if args.network_from_stdin {
         let network = Network::default();

@@ -388,6 +388,11 @@ impl LogStore for Pbft {
         match from {
             _ if from < first => Err(StoreError::Compacted { first }),
             _ if from > last => Ok(Vec::new()),
+            // This segment has just been written, so reading it does not wait for the disk.
+            _ if from == last => {
+                let reader = &instance.reader;
+                reader.segments(from).map_err(|it| failed(&reader.dir, &it))
+            }
             _ => blocking(instance.reader.clone(), move |reader| reader.segments(from)).await,
         }
     }

@@ -34,7 +34,7 @@ use crate::shared::status::ApiError;
 const EVERY: Duration = Duration::from_millis(500);
 
 /// How often the node checks which peers it has to dial.
-const LOOK: Duration = Duration::from_millis(50);
+const LOOK: Duration = Duration::from_millis(250);
 
 /// How long a peer may take to show its key.
 const GREETING: Duration = Duration::from_secs(10);

@@ -4,6 +4,9 @@
 //! 2. It lets the engine handle each event.
 //! 3. It makes all records of the batch durable in one commit.
 //! 4. Only then does it carry out the other effects, in order.
+//!
+//! The driver shares one thread with the node's other tasks, because waking a second thread costs
+//! more than a short iteration does. For a long iteration, those tasks move to another thread.
 
 mod asked;
 mod effects;
@@ -16,7 +19,7 @@ mod snapshot;
 use std::collections::{HashMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorate_chain::{Chain, Ownership};
 use quorate_crypto::CachedVerifier;
@@ -25,6 +28,7 @@ use quorate_log::LogStore;
 use quorate_protocol::wire::{Goodbye, GoodbyeReason, MessageReceived};
 use quorate_telemetry::Exporter;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::task::block_in_place;
 use tracing::Span;
 
 use crate::peers::exchange::{Admission, Roster};
@@ -50,9 +54,14 @@ use crate::watch::payments::Payments;
 use crate::watch::traces::Traces;
 use log::PuttingBack;
 use questions::Questions;
+use room::SLOW_COMMIT;
 
 /// The most messages in one batch.
 const MOST_IN_A_BATCH: usize = 256;
+
+/// An iteration is long from so many events. A segment counts as the statements that fit into it.
+const MANY_EVENTS: usize = 2_048;
+const STATEMENT_LEN: usize = 256;
 
 /// The components that the driver uses to carry out effects.
 pub(crate) struct Ports {
@@ -118,6 +127,8 @@ pub(crate) struct Driver {
     unsigned: Vec<signing::Unsigned>,
     /// The number of entries plus segments at which the next snapshot is due.
     snapshot_due: Option<u64>,
+    /// How long the journal's recent commits have taken.
+    commit_time: Duration,
     putting_back: PuttingBack,
     pulse: watch::Sender<Pulse>,
     warned: Option<String>,
@@ -153,6 +164,7 @@ impl Driver {
             questions: Questions::default(),
             unsigned: Vec::new(),
             snapshot_due: None,
+            commit_time: SLOW_COMMIT,
             putting_back: PuttingBack::default(),
             pulse,
             warned: None,
@@ -168,25 +180,10 @@ impl Driver {
             self.take_snapshot().await;
             self.engine.tidy();
             self.gather(&mut batch).await;
-            self.verify_small_frames(&mut batch);
-            let size = number(batch.len() + self.own.len());
-            self.ports.meter.batch_size.of(["driver"]).observe(size);
-            let now = self.clock.now();
-            let mut effects = Vec::new();
-            while let Some((event, span)) = self.own.pop_front() {
-                self.handle(now, event, span, &mut effects);
-            }
-            let mut stop = None;
-            for message in batch.drain(..) {
-                if let Some(stopped) = self.take(now, message, &mut effects) {
-                    stop.get_or_insert(stopped);
-                }
-            }
-            if self.engine.next_wake().is_some_and(|at| at <= now.mono_ms) {
-                self.handle(now, Event::Tick, Span::current(), &mut effects);
-            }
-            let finished = self.engine.finish(now).into_iter();
-            effects.extend(finished.map(|effect| (effect, Span::none())));
+            let (now, effects, stop) = match self.takes_long(&batch) {
+                true => block_in_place(|| self.take_all(&mut batch)),
+                false => self.take_all(&mut batch),
+            };
             if let Err(stopped) = self.carry_out(effects).await {
                 return self.end(stopped);
             }
@@ -204,6 +201,45 @@ impl Driver {
         }
     }
 
+    /// Whether the engine probably needs more than about 50 ms for a batch.
+    fn takes_long(&self, batch: &[Message]) -> bool {
+        let events = |message: &Message| match message {
+            Message::Segments(_, segments, ..) => {
+                segments.iter().map(Vec::len).sum::<usize>() / STATEMENT_LEN
+            }
+            Message::Event(event, _) if matches!(**event, Event::Kept { .. }) => MANY_EVENTS,
+            _ => 1,
+        };
+        self.own.len() + batch.iter().map(events).sum::<usize>() >= MANY_EVENTS
+    }
+
+    /// Lets the engine handle a batch. Returns the time, the effects, and whether to stop after them.
+    fn take_all(
+        &mut self,
+        batch: &mut Vec<Message>,
+    ) -> (Now, Vec<(Effect, Span)>, Option<Stopped>) {
+        self.verify_small_frames(batch);
+        let size = number(batch.len() + self.own.len());
+        self.ports.meter.batch_size.of(["driver"]).observe(size);
+        let now = self.clock.now();
+        let mut effects = Vec::new();
+        while let Some((event, span)) = self.own.pop_front() {
+            self.handle(now, event, span, &mut effects);
+        }
+        let mut stop = None;
+        for message in batch.drain(..) {
+            if let Some(stopped) = self.take(now, message, &mut effects) {
+                stop.get_or_insert(stopped);
+            }
+        }
+        if self.engine.next_wake().is_some_and(|at| at <= now.mono_ms) {
+            self.handle(now, Event::Tick, Span::current(), &mut effects);
+        }
+        let finished = self.engine.finish(now).into_iter();
+        effects.extend(finished.map(|effect| (effect, Span::none())));
+        (now, effects, stop)
+    }
+
     /// Waits for a message, the engine's timer or an internal event, and then takes all other
     /// waiting messages, up to the batch size.
     async fn gather(&mut self, batch: &mut Vec<Message>) {
@@ -211,6 +247,8 @@ impl Driver {
             return;
         }
         if !self.own.is_empty() {
+            // The other tasks get their turn while one internal event keeps causing the next.
+            tokio::task::consume_budget().await;
             while batch.len() < MOST_IN_A_BATCH
                 && let Ok(message) = self.inbox.try_recv()
             {
@@ -338,12 +376,11 @@ impl Driver {
                 };
                 self.handle(now, event, Span::current(), effects);
             }
-            Message::Segments(from, segments, arrival, fed) => {
+            Message::Segments(from, segments, primary, arrival, fed) => {
                 self.traces.entries(arrival);
                 let event = Event::Segments { from, segments };
                 self.handle(now, event, Span::current(), effects);
-                let primary = Event::Primary(self.ports.switch.primary());
-                self.handle(now, primary, Span::none(), effects);
+                self.handle(now, Event::Primary(primary), Span::none(), effects);
                 self.fed.push(fed);
             }
             Message::Look(look) => look(&self.engine, now),
@@ -385,6 +422,7 @@ impl Driver {
             revision: self.engine.state().revision(),
             position: self.engine.position(),
             protocol: self.engine.state().protocol(),
+            has_requests: self.engine.state().requests().next().is_some(),
             room: true,
         };
         self.ports.roster.connected(self.engine.connected());

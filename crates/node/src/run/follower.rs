@@ -312,9 +312,10 @@ impl Follower {
         arrival.together = segments.len();
         let segments = self.prewarmer.segments(segments).await;
         arrival.checked = Instant::now();
+        let primary = self.switch.primary();
         let fed = self
             .mailbox
-            .ask(|fed| Message::Segments(from, segments, arrival, fed));
+            .ask(|fed| Message::Segments(from, segments, primary, arrival, fed));
         let pulse = fed.await?;
         self.kept
             .reaches(pulse.revision.saturating_sub(AHEAD))

@@ -68,6 +68,10 @@ impl Funds {
             // Thousands of open requests must not take much of the engine's time.
             sleep(TOGETHER.max(took * 20)).await;
             let _ = timeout(SOONEST, self.pulse.changed()).await;
+            if known.is_none() {
+                let requested = self.pulse.wait_for(|it| it.has_requests).await;
+                requested.map_err(|_| Gone)?;
+            }
         }
     }
 

@@ -16,9 +16,9 @@ mod threads;
 use std::sync::Arc;
 
 use quorate_engine::{Config as EngineConfig, Engine};
-use tokio::runtime::Builder;
 use tokio::sync::{oneshot, watch};
 
+use crate::config::Config;
 use crate::record::journal::Journal;
 use crate::record::replica::Replica;
 use crate::run::driver::Stopped;
@@ -28,12 +28,28 @@ use crate::run::parts::{Parts, StartError};
 pub use handle::NodeHandle;
 
 use assembly::assemble;
-use threads::{Life, Starting, Threads};
+use threads::Life;
+pub(crate) use threads::Starting;
 
 /// Starts nodes.
 pub struct Node;
 
 impl Node {
+    /// Like [`Parts::open`], but on the threads that the node will run on. Answers of its stores then
+    /// wake no second thread, and the connections to them end with the node.
+    ///
+    /// # Errors
+    /// The first [`StartError`] that applies.
+    pub async fn open(config: Config) -> Result<Parts, StartError> {
+        let starting = Starting::new(&config.node.node_id)?;
+        let opened = starting.handle.spawn_blocking(move || Parts::open(&config));
+        let mut parts = opened
+            .await
+            .map_err(|error| StartError::Runtime(error.to_string()))??;
+        parts.starting = Some(starting);
+        Ok(parts)
+    }
+
     /// Starts a node; it listens when this returns, and is in service once it has
     /// read the log ([`NodeHandle::in_service`]).
     ///
@@ -44,8 +60,10 @@ impl Node {
         Box::pin(Self::start_in_place(parts)).await
     }
 
-    async fn start_in_place(parts: Parts) -> Result<NodeHandle, StartError> {
+    async fn start_in_place(mut parts: Parts) -> Result<NodeHandle, StartError> {
         parts.check()?;
+        let starting = parts.starting.take();
+        let starting = starting.map_or_else(|| Starting::new(&parts.node_id), Ok)?;
         for (name, checked) in parts.keys.check().await {
             tolerate_outage(name, checked)?;
         }
@@ -96,22 +114,14 @@ impl Node {
             Ok::<_, StartError>(journal)
         });
         let journal = forgotten.await.map_err(|e| runtime_failed(&e))??;
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(2)
-            .thread_name(format!("quorate-{node_id}"))
-            .enable_all()
-            .build()
-            .map_err(|e| runtime_failed(&e))?;
         let (ready, started) = oneshot::channel();
-        let on_them = runtime.handle().clone();
-        let threads = Threads::of(runtime);
-        let starting = Starting::on(&threads);
+        let threads = starting.threads.clone();
         let ended = watch::Sender::new(None);
         let life = Life {
             threads: threads.clone(),
             ended: ended.clone(),
         };
-        on_them.spawn(async move {
+        starting.handle.spawn(async move {
             // Whoever started it may have gone, and these threads with it.
             let _ = ready.send(Box::pin(assemble(parts, engine, (journal, kept), life)).await);
         });

@@ -21,6 +21,7 @@ use crate::config::{Config, ConfigError, PeerAddress, StorageSection, TelemetryS
 use crate::record::journal::JournalError;
 use crate::run::chains::open_chain;
 use crate::run::keys::{compare, open_keys};
+use crate::run::lifecycle::Starting;
 use crate::run::rules::configured_rules;
 use crate::run::stores::{Purpose, open_stores, prepare_shared_dir};
 use crate::serve::limits::Limits;
@@ -197,6 +198,8 @@ pub struct Parts {
     pub log: Option<LogHandle>,
     /// Injected faults. A production node has none.
     pub faults: Faults,
+    /// The node's runtime, if the parts were opened on it.
+    pub(crate) starting: Option<Starting>,
 }
 
 impl Parts {
@@ -278,6 +281,7 @@ impl Parts {
             explorer_url: provider.explorer_url(),
             log: None,
             faults: Faults::default(),
+            starting: None,
         })
     }
 

@@ -76,9 +76,15 @@ pub(crate) enum Message {
     Frame(Box<Received>),
     /// A stream came up.
     StreamUp(Box<StreamUp>),
-    /// Segments from this number on, and when they were read. The reply says how far the engine
-    /// has come.
-    Segments(u64, Vec<Vec<u8>>, Arrival, oneshot::Sender<Pulse>),
+    /// Segments from this number on, the primary of PBFT, and when they were read. The reply says
+    /// how far the engine has come.
+    Segments(
+        u64,
+        Vec<Vec<u8>>,
+        Option<NodeId>,
+        Arrival,
+        oneshot::Sender<Pulse>,
+    ),
     /// A read-only query of the engine.
     Look(Look),
     /// Say goodbye on all streams.
@@ -194,6 +200,8 @@ pub(crate) struct Pulse {
     pub(crate) position: u64,
     /// The protocol version in force.
     pub(crate) protocol: u32,
+    /// Whether any request is open.
+    pub(crate) has_requests: bool,
     /// The journal can be written.
     pub(crate) room: bool,
 }
@@ -205,6 +213,7 @@ impl Default for Pulse {
             revision: 0,
             position: 0,
             protocol: 0,
+            has_requests: false,
             room: true,
         }
     }

@@ -51,6 +51,9 @@ use transaction::Transaction;
 /// How long to wait while another process holds the file.
 const BUSY_WAIT: Duration = Duration::from_secs(5);
 
+/// So many looks take less time than waking another thread. Readers never wait for writers.
+const FEW_LOOKS: usize = 16;
+
 /// The ledger's properties, and the settings of one handle.
 #[derive(Clone, Debug)]
 pub struct LedgerOptions {
@@ -396,8 +399,14 @@ impl Chain for Ledger {
 
     async fn ask_all(&self, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
         let (ledger, count) = (self.clone(), asks.len());
-        let answers = self.run(move |connection| ledger.answer(connection, &asks));
-        let answers = answers.await;
+        let reads = asks.iter().all(|ask| matches!(ask, ChainAsk::Look { .. }));
+        let is_quick = reads && count <= FEW_LOOKS;
+        let answers = match is_quick.then(|| self.connection.try_lock()) {
+            Some(Ok(mut file)) => self
+                .answer(&mut file, &asks)
+                .map_err(|it| in_file(&self.path, it)),
+            _ => self.run(move |file| ledger.answer(file, &asks)).await,
+        };
         answers.unwrap_or_else(|error| vec![ChainAnswer::Unavailable(error.to_string()); count])
     }
 

@@ -153,7 +153,8 @@ impl Driver {
             Effect::Ruled(ruled) => self.ports.oversight.ruled(*ruled),
             Effect::Alert(alert) => {
                 if matches!(alert, Alert::NewerSelf { .. }) {
-                    self.ports.switch.retire();
+                    // This waits for the replica, which may wait for a task that signs.
+                    tokio::task::block_in_place(|| self.ports.switch.retire());
                 }
                 self.traces.alerted(&alert);
                 self.ports.alerts.engine(&alert);

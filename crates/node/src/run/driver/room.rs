@@ -12,12 +12,17 @@ use quorate_engine::{Event, Record};
 use tracing::Span;
 
 use super::{Driver, Stopped};
+use crate::record::journal::Journal;
 use crate::shared::mailbox::Message;
 use crate::shared::status::no_room;
 use crate::watch::metrics::number;
 
 /// The pause between two tries.
 const AGAIN: Duration = Duration::from_millis(500);
+
+/// While commits are faster than this, the node's other tasks wait for them. That costs less than
+/// handing each commit to another thread.
+pub(super) const SLOW_COMMIT: Duration = Duration::from_millis(3);
 
 /// The most messages that are held back. Beyond that, their senders wait.
 const MOST_HELD: usize = 4096;
@@ -39,14 +44,18 @@ impl Driver {
             let began = std::time::Instant::now();
             let batch = records.clone();
             let claims = self.ports.claims.clone();
-            let committed = self.journal.run(move |journal| {
+            let commit = move |journal: &mut Journal| {
                 // A crash must not leave a vote or an approval without its claim.
                 claims.as_ref().map_or(Ok(()), |it| it.sync())?;
                 journal.commit(&batch)?;
                 claims.inspect(|it| it.committed(&batch));
                 Ok(())
-            });
-            let committed = committed.await;
+            };
+            let committed = match self.commit_time < SLOW_COMMIT {
+                true => commit(&mut self.journal.lock()),
+                false => self.journal.run(commit).await,
+            };
+            self.commit_time = (3 * self.commit_time + began.elapsed()) / 4;
             meter.journal_commit_duration.took(began.elapsed());
             let error = match committed {
                 Ok(()) if told => {

@@ -4,11 +4,13 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::runtime::Runtime;
+use quorate_protocol::NodeId;
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::run::driver::{Driver, Stopped};
+use crate::run::parts::StartError;
 
 /// How long the threads may take to end.
 const THREADS_TIME: Duration = Duration::from_secs(5);
@@ -18,10 +20,6 @@ const THREADS_TIME: Duration = Duration::from_secs(5);
 pub(super) struct Threads(Arc<Mutex<Option<Runtime>>>);
 
 impl Threads {
-    pub(super) fn of(runtime: Runtime) -> Self {
-        Self(Arc::new(Mutex::new(Some(runtime))))
-    }
-
     fn take(&self) -> Option<Runtime> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -48,23 +46,39 @@ impl Threads {
 
 /// A guard that shuts the runtime down if the start is abandoned. The runtime cannot be a
 /// plain local variable, because it must not be dropped in an async context.
-pub(super) struct Starting(Option<Threads>);
+pub(crate) struct Starting {
+    pub(super) handle: Handle,
+    pub(super) threads: Threads,
+    is_done: bool,
+}
 
 impl Starting {
-    pub(super) fn on(threads: &Threads) -> Self {
-        Self(Some(threads.clone()))
+    /// Starts a runtime with one worker. A second worker would be woken for almost every message,
+    /// and find nothing to do. Whatever takes long runs on the runtime's blocking threads.
+    pub(super) fn new(node_id: &NodeId) -> Result<Self, StartError> {
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name(format!("quorate-{node_id}"))
+            .enable_all()
+            .build()
+            .map_err(|error| StartError::Runtime(error.to_string()))?;
+        Ok(Self {
+            handle: runtime.handle().clone(),
+            threads: Threads(Arc::new(Mutex::new(Some(runtime)))),
+            is_done: false,
+        })
     }
 
     /// The node has started: its handle ends them.
     pub(super) fn done(mut self) {
-        self.0 = None;
+        self.is_done = true;
     }
 }
 
 impl Drop for Starting {
     fn drop(&mut self) {
-        if let Some(threads) = &self.0 {
-            threads.leave();
+        if !self.is_done {
+            self.threads.leave();
         }
     }
 }
