@@ -44,5 +44,6 @@ pub struct DemoArgs {
 }
 
 pub(crate) async fn run(args: DemoArgs, out: Out) -> Outcome {
-    demo::run(&args.scenario, args.keep.as_deref(), &args.log_level, out).await
+    let run = demo::run(&args.scenario, args.keep.as_deref(), &args.log_level, out);
+    Box::pin(run).await
 }
