@@ -164,6 +164,11 @@ impl Pbft {
     /// Stops the current instance. Another instance or store continues the log after `base`.
     /// Blocks.
     pub fn leave(&self, base: Option<Head>) {
+        // Stop it without the lock first. It may wait for a task that signs, and a task that waits
+        // for the lock would keep that one from running.
+        if let Ok(instance) = self.instance() {
+            instance.stop();
+        }
         let mut instance = lock(&self.instance);
         if let Some(instance) = instance.take() {
             instance.stop();
