@@ -56,6 +56,8 @@ def running(build: Path, client: Path, pbft: bool, **settings: object) -> Iterat
     with tempfile.TemporaryDirectory() as directory:
         state = Path(directory, "cluster")
         env = {name: value for name, value in os.environ.items() if name not in ("QUORATE_ENDPOINT", "QUORATE_CONTEXT")}
+        # The default port is an ephemeral one, which a connection of the previous round may still hold.
+        settings = {"POSTGRES_PORT": 15432, **settings}
         env.update({f"QUORATE_CLUSTER_{name}": str(value) for name, value in settings.items()})
         env.update(QUORATE=str(build), QUORATE_CLUSTER_DIR=str(state), QUORATE_CONFIG=str(state / "contexts.toml"))
         cluster = Cluster(state, env, client)
