@@ -530,3 +530,14 @@ fn the_manual_has_the_exit_codes_of_the_help() {
         assert!(page.replace('`', "").contains(&row), "{row}");
     }
 }
+
+#[cfg(all(feature = "jemalloc", target_os = "linux"))]
+#[test]
+fn the_allocator_gets_the_settings_that_keep_a_node_small() {
+    let home = Home::new();
+    let mut command = home.command();
+    let command = command.arg("--version");
+    let output = command.env("MALLOC_CONF", "confirm_conf:true").output();
+    let told = String::from_utf8(output.unwrap().stderr).unwrap();
+    assert!(told.contains("Set conf value: narenas:1"), "{told}");
+}
