@@ -5,9 +5,11 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
 
+use prost::Message as _;
 use quorate_engine::{Effect, OperatorAct, Reject, Wait};
 use quorate_protocol::TxId;
-use quorate_protocol::wire::{BallotState, Paused, frame};
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::wire::{BallotState, LogMessage, LogMessages, Paused, frame};
 use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, number, tx};
 
@@ -162,45 +164,81 @@ fn ballots_that_wait_for_trustees_or_for_a_stalled_chain_block_nothing() {
     assert!(has_signed(&world, 0, &tx("next")));
 }
 
-/// Runs ballots at an interval. Returns the segments and the copies of votes that they took.
-fn cost(ballots: u32, interval_ms: u64, store_ms: u64) -> (usize, usize) {
+/// What some ballots took.
+#[derive(Clone, Copy, Debug, Default)]
+struct Cost {
+    segments: usize,
+    /// How often a vote was sent to a peer.
+    votes: usize,
+    /// The frames in which the writer passed heads on to one peer.
+    relays: usize,
+    /// The heads that the segments contain.
+    written_heads: usize,
+}
+
+/// Runs ballots at an interval. A write takes twice `store_ms`, there and back.
+fn cost(ballots: u32, interval_ms: u64, store_ms: u64) -> Cost {
     let mut world = world();
+    world.until(|w| w.log().protocol() >= 9);
     world.noise().store_ms = (store_ms, store_ms);
-    let copies = Rc::new(Cell::new(0));
-    let counted = copies.clone();
+    let cost = Rc::new(Cell::new(Cost::default()));
+    let counted = cost.clone();
     world.meddle(move |_, effect| {
+        let mut cost = counted.get();
         if let Effect::Send { frame, .. } = effect
             && let Some(frame::Body::Batch(batch)) = &frame.body
         {
-            counted.set(counted.get() + batch.votes.len());
+            cost.votes += batch.votes.len();
+            cost.relays += usize::from(batch.heads.len() > 1);
+        } else if let Effect::Write { batch, .. } = effect {
+            let messages = LogMessages::decode(&*batch.messages).unwrap().messages;
+            let is_head = |it: &&LogMessage| matches!(it.said, Some(Said::Head(_)));
+            cost.segments += 1;
+            cost.written_heads += messages.iter().filter(is_head).count();
         }
+        counted.set(cost);
         Fate::Done
     });
-    let before = world.segments().len();
     for n in 0..ballots {
         vote(&mut world, 0..4, &id(n));
         world.run(interval_ms);
     }
     world.until(|w| w.state(&id(ballots - 1)) == Some(BallotState::Confirmed));
     world.run(2_000);
-    (world.segments().len() - before, copies.get())
+    cost.get()
 }
 
 #[test]
 fn ballots_that_overlap_share_segments_and_send_each_vote_once() {
-    let (segments, copies) = cost(100, 37, 10);
-    assert!(segments <= 60, "{segments} segments");
-    assert!(copies <= 100 * 4, "{copies} copies");
-    let (segments, copies) = cost(10, 1_000, 10);
-    assert!(segments >= 40, "{segments} segments");
-    assert_eq!(copies, 10 * 4 * 3);
+    // So many ballots allow one segment in each settle window.
+    let busy = cost(200, 13, 10);
+    assert!(busy.segments <= 35, "{busy:?}");
+    assert!(busy.votes <= 200 * 4, "{busy:?}");
+    let alone = cost(10, 1_000, 10);
+    assert!(alone.segments >= 40, "{alone:?}");
+    assert_eq!(alone.votes, 10 * 4 * 3);
 }
 
 #[test]
 fn the_writer_pauses_less_on_a_faster_store() {
-    // A write takes 8 ms there and back, so the pause is a third of the settle window.
-    let (segments, _) = cost(100, 37, 4);
-    assert!((100..=125).contains(&segments), "{segments} segments");
+    // The ballots take 37 settle windows. The pause is a half of one, and then a third.
+    let (slow, fast) = (cost(100, 37, 10), cost(100, 37, 4));
+    assert!((70..=85).contains(&slow.segments), "{slow:?}");
+    assert!((100..=125).contains(&fast.segments), "{fast:?}");
+}
+
+#[test]
+fn with_long_pauses_the_ballots_of_a_settle_window_share_one_round_of_heads() {
+    // Each round goes to three peers. With short pauses, each ballot has a round of its own.
+    let (slow, fast) = (cost(100, 37, 4), cost(100, 37, 2));
+    assert!((3 * 30..=3 * 50).contains(&slow.relays), "{slow:?}");
+    assert!(fast.relays >= 3 * 90, "{fast:?}");
+}
+
+#[test]
+fn segments_leave_out_the_heads_that_the_time_of_the_log_does_not_need() {
+    let cost = cost(100, 37, 4);
+    assert!(cost.written_heads <= 4, "{cost:?}");
 }
 
 #[test]

@@ -169,6 +169,11 @@ impl Admission {
 }
 
 impl Engine {
+    /// How many ballots wait for the nodes, and not for a trustee or a public chain.
+    pub fn in_progress(&self) -> usize {
+        self.admission.in_progress()
+    }
+
     /// Counts a ballot as in progress, or no longer, when it enters a state.
     pub(super) fn note_progress(&mut self, now: Now, tx_id: &TxId, state: BallotState) {
         let is_short = self.state.rules().settle_window_ms() <= SHORT_SETTLE_MS;

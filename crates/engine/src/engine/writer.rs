@@ -310,6 +310,7 @@ impl Engine {
             return;
         }
         self.tell_head(now);
+        self.writer.backlog.opens_mono = self.opens_mono();
         let wake = self.writer.told_mono.map(|at| at + HEAD_EVERY_MS);
         let answer = self.writer.writing.as_ref().map(|it| it.until_mono);
         let overlap = self.overlap_mono(now);
@@ -323,7 +324,7 @@ impl Engine {
         let stalls = self.writer.reads_mono[0] + self.turn() * self.stagger_ms();
         let resend = now.mono_ms + 2 * self.stagger_ms();
         let threshold = self.state.rules().threshold();
-        let head_alarm = self.head_alarm_ms().filter(|at_ms| *at_ms > now.wall_ms);
+        let head_lasts_ms = self.head_lasts_ms();
         let (state, writer) = (&self.state, &mut self.writer);
         writer.writing = None;
         // A log that continues an older one starts only when t members agree on where that one
@@ -373,6 +374,8 @@ impl Engine {
                 true => (at_ms - now.wall_ms).saturating_add(patience),
                 false => (at_ms + patience).saturating_sub(now.wall_ms).max(50),
             });
+            let head_alarm = state.next_alarm_ms(head_lasts_ms);
+            let head_alarm = head_alarm.filter(|at_ms| *at_ms > now.wall_ms);
             let next = earlier(next, head_alarm.map(|at_ms| at_ms - now.wall_ms));
             let next = next.map(|in_ms| now.mono_ms.saturating_add(in_ms));
             let next = earlier(due, next);
@@ -398,7 +401,9 @@ impl Engine {
             return;
         }
         let mut messages = Vec::new();
-        if rings || awaits_holders || state.certain_ms().is_none_or(|at_ms| at_ms < now.wall_ms) {
+        // Every node has to verify the heads, so they go in only if the earlier ones do not suffice.
+        let is_stale = state.certain_ms().is_none_or(|at_ms| at_ms < now.wall_ms);
+        if is_stale || awaits_holders || rings && !state.would_ring(now.wall_ms, &[]) {
             let heads = news.into_iter();
             messages.extend(heads.map(|head| message(Said::Head(head.signed))));
         }

@@ -25,6 +25,9 @@ pub(in crate::engine) const MOST_HELD: usize = 65_536;
 /// How long a report waits for those of the other members, in milliseconds.
 const REPORTS_MS: u64 = 50;
 
+/// A batch may open ballots so many milliseconds early, because the clocks round differently.
+const EARLY_MS: u64 = 5;
+
 /// The most reports of one peer that are held. The peer writes any further ones itself.
 const MOST_REPORTS: usize = 64;
 
@@ -35,6 +38,8 @@ struct Waiting {
     vote: Option<(NodeId, TxId)>,
     /// A vote's content, from the first time that it was compared with the state.
     parsed: Option<Box<(Header, VoteBody)>>,
+    /// Whether this is a vote on a ballot that the log does not have yet.
+    opens: bool,
     /// The peer whose report this is.
     reporter: Option<NodeId>,
     /// The time that a vote bears.
@@ -103,6 +108,10 @@ pub(in crate::engine) struct Backlog {
     /// Which of them are this node's own votes.
     own: BTreeSet<u64>,
     pub(super) arrived: u64,
+    /// When a batch last took votes that open a ballot.
+    pub(super) opened_mono: u64,
+    /// The votes that open a ballot wait until this time.
+    pub(super) opens_mono: u64,
     /// The log head and the last message for which `keep_wanted` has run.
     sifted: (u64, u64),
 }
@@ -193,6 +202,7 @@ impl Backlog {
             digest,
             vote,
             parsed: None,
+            opens: false,
             reporter: None,
             dated_ms,
             since: if alone { 0 } else { now.mono_ms },
@@ -212,7 +222,10 @@ impl Backlog {
                 waiting.parsed = statement::parse(&vote.statement).ok().map(Box::new);
             }
             match waiting.parsed.as_deref() {
-                Some((header, body)) => state.wants_parsed_vote(header, body),
+                Some((header, body)) => {
+                    waiting.opens = state.ballot(&body.tx_id).is_none();
+                    state.wants_parsed_vote(header, body)
+                }
                 None => state.wants(&waiting.message),
             }
         });
@@ -312,8 +325,11 @@ impl Backlog {
             self.unsend();
         }
         let (mut messages, mut len) = (Vec::new(), 0);
+        let may_open = now.mono_ms + EARLY_MS >= self.opens_mono;
         let unsent = self.waiting.values_mut().filter(|waiting| {
-            waiting.resend_mono.is_none() && !state.is_ahead(waiting.dated_ms, now.wall_ms)
+            waiting.resend_mono.is_none()
+                && (may_open || !waiting.opens)
+                && !state.is_ahead(waiting.dated_ms, now.wall_ms)
         });
         for waiting in unsent.take(MAX_MESSAGES - 256) {
             let Some(said) = &waiting.message.said else {
@@ -328,6 +344,9 @@ impl Backlog {
             len += said.encoded_len() + 4;
             if len > most {
                 break;
+            }
+            if waiting.opens {
+                self.opened_mono = now.mono_ms;
             }
             waiting.resend_mono = resend_mono;
             messages.push(waiting.message.clone());
@@ -349,6 +368,7 @@ impl Backlog {
         let since = |waiting: &Waiting| match (waiting.resend_mono, &waiting.message.said) {
             (Some(at), _) => at,
             (_, Some(Said::Report(_))) if few => waiting.since + REPORTS_MS,
+            _ if waiting.opens => waiting.since.max(self.opens_mono),
             _ => waiting.since,
         };
         self.timely(state, now).map(since).min()

@@ -139,12 +139,10 @@ impl Engine {
         own.map_or(0, |head| head.body.time_ms)
     }
 
-    /// The first alarm that needs a new head from this node. Its latest head lets the log's time go
-    /// on by the skew.
-    pub(super) fn head_alarm_ms(&self) -> Option<u64> {
+    /// How far this node's latest head lets the log's time advance. A later alarm needs a new head.
+    pub(super) fn head_lasts_ms(&self) -> u64 {
         let skew_ms = self.state.rules().clock_skew_ms();
-        self.state
-            .next_alarm_ms(self.said_ms().saturating_add(skew_ms))
+        self.said_ms().saturating_add(skew_ms)
     }
 
     /// Says how far this node holds the log, where that is news to others.
@@ -160,7 +158,8 @@ impl Engine {
             number,
             segment_digest: digest,
         };
-        let (said_ms, alarm) = (self.said_ms(), self.head_alarm_ms());
+        let said_ms = self.said_ms();
+        let alarm = self.state.next_alarm_ms(self.head_lasts_ms());
         let rested = |for_ms: u64| {
             let told = self.writer.told_mono;
             told.is_none_or(|at| now.mono_ms >= at + for_ms)

@@ -15,14 +15,17 @@ use crate::engine::Engine;
 const SHORT_TIMEOUT_MS: u64 = 2_000;
 
 /// A segment costs every node more than a ballot does, so ballots that overlap share their segments.
-/// Two pauses between batches are as long as this many writes. Slow or busy machines therefore share
-/// more, and fast ones add less latency.
-const WRITES_IN_TWO_PAUSES: u64 = 7;
+/// The pause between two batches is as long as this many writes. Slow or busy machines therefore
+/// share more, and fast ones add less latency.
+const WRITES_IN_A_PAUSE: u64 = 4;
 
-/// Each further ballot in progress allows so much of a pause, until the default settle window takes
-/// only one.
-const PACE_STEP_MS: u64 = 33;
-const PACE_MS: u64 = 101;
+/// How much of the pause each further ballot in progress allows, and up to which length, in
+/// milliseconds. The most generous pair counts. Two ballots allow a third of the default settle
+/// window, three allow half of it, and more than a dozen allow all of it.
+const ALLOWANCES_MS: [(u64, u64); 3] = [(33, 50), (4, 101), (1, LONGEST_PACE_MS)];
+
+/// From this pause on, ballots are opened in groups. See [`Engine::opens_mono`].
+const GROUPING_PAUSE_MS: u64 = 34;
 
 /// Hundreds of ballots allow a longer pause. It stays well below the time after which another node
 /// takes over.
@@ -124,18 +127,35 @@ impl Engine {
         }
     }
 
-    /// The earliest time for this node's next batch. A ballot that is alone never waits.
+    /// The earliest time for this node's next batch.
     pub(super) fn paced_mono(&self) -> u64 {
+        self.writer.wrote_mono + self.pause_ms()
+    }
+
+    /// The earliest time for the next batch that opens ballots. With long pauses, that is the batch
+    /// that ends the settle window of the ballots before. All ballots in progress then take their
+    /// steps in the same segments, and share the heads, commits and reports that each step costs.
+    pub(super) fn opens_mono(&self) -> u64 {
+        let window_ms = self.state.rules().settle_window_ms() + 1;
+        match self.pause_ms() >= GROUPING_PAUSE_MS && window_ms <= LONGEST_PACE_MS {
+            true => self.writer.backlog.opened_mono + window_ms + 1,
+            false => 0,
+        }
+    }
+
+    /// The least time between two batches. A ballot that is alone never waits.
+    fn pause_ms(&self) -> u64 {
         let others = self.admission.in_progress().saturating_sub(1) as u64;
-        let allowed_ms = (others * PACE_STEP_MS).min(PACE_MS).max(others);
-        let least_ms = allowed_ms.min(self.writer.latency.times(WRITES_IN_TWO_PAUSES) / 2);
+        let allowed = ALLOWANCES_MS.map(|(each_ms, most_ms)| most_ms.min(others * each_ms));
+        let allowed_ms = allowed.into_iter().fold(0, u64::max);
+        let least_ms = allowed_ms.min(self.writer.latency.times(WRITES_IN_A_PAUSE));
         // Round up to a whole fraction of the settle window, which would otherwise end late.
         let window_ms = self.state.rules().settle_window_ms() + 1;
         let pause_ms = match window_ms.checked_div(least_ms) {
             None | Some(0) => least_ms,
             Some(pauses) => window_ms.div_ceil(pauses),
         };
-        self.writer.wrote_mono + pause_ms.min(LONGEST_PACE_MS)
+        pause_ms.min(LONGEST_PACE_MS)
     }
 
     /// When the next batch may follow the one that is on its way. Only PBFT takes a batch without
