@@ -12,7 +12,7 @@ use tonic::Code;
 use crate::common::scrape::Samples;
 use crate::common::*;
 
-/// A ballot of one trustee takes five entries, and a snapshot is due after 6,000.
+/// A ballot of one trustee takes five entries, and a snapshot is due after 5,000.
 const BALLOTS: usize = 1_400;
 
 async fn listed(cluster: &Cluster) -> Vec<Ballot> {

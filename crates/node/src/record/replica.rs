@@ -24,7 +24,7 @@ use quorate_protocol::wire::{BoardEntry, BoardOp};
 use quorate_protocol::{TxId, log};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Params, Row, params};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::record::feed::Feed;
 use crate::record::journal::{JournalError, column, from_sql, to_sql};
@@ -41,8 +41,9 @@ const BLOCK: u64 = 1024;
 /// Entries read or written at once.
 const CHUNK: usize = 1024;
 
-/// What comes within this time is written together.
-const TOGETHER: Duration = Duration::from_millis(500);
+/// What comes within this time is written together, unless somebody waits for it. Readers find
+/// those entries in memory meanwhile.
+const TOGETHER: Duration = Duration::from_secs(3);
 
 /// The pause after an error.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -95,6 +96,8 @@ pub(crate) struct Replica {
     format: Option<Arc<dyn PaymentFormat>>,
     /// Up to this revision there is every entry, with its events.
     whole: watch::Sender<u64>,
+    /// Signals that a task waits for entries to be written.
+    awaited: Notify,
 }
 
 impl Replica {
@@ -144,6 +147,7 @@ impl Replica {
             reader: Mutex::new(reader),
             path: path.to_owned(),
             whole: watch::Sender::new(0),
+            awaited: Notify::new(),
             failure: OnceLock::new(),
         })
     }
@@ -220,8 +224,11 @@ impl Replica {
     /// Waits until everything up to a revision is kept.
     pub(crate) async fn reaches(&self, revision: u64) {
         let mut whole = self.whole.subscribe();
-        // The sender is this one's own.
-        let _ = whole.wait_for(|whole| *whole >= revision).await;
+        while *whole.borrow_and_update() < revision {
+            self.awaited.notify_one();
+            // The sender is this one's own.
+            let _ = whole.changed().await;
+        }
     }
 
     /// Keeps entries that follow, with their events and digests.
@@ -426,7 +433,10 @@ pub(crate) async fn keep(feed: Arc<Feed>, kept: Arc<Replica>) {
         }
         // A busy node writes up to the end of a block, so that it compresses each page only once.
         let end = (kept.whole() / BLOCK + 1) * BLOCK;
-        let _ = tokio::time::timeout(TOGETHER, heads.wait_for(|head| *head >= end)).await;
+        tokio::select! {
+            _ = tokio::time::timeout(TOGETHER, heads.wait_for(|head| *head >= end)) => {}
+            () = kept.awaited.notified() => {}
+        }
         let entries = feed.unkept(end.saturating_sub(kept.whole()) as usize);
         let keeping = Arc::clone(&kept);
         let done = tokio::task::spawn_blocking(move || keeping.keep(&entries)).await;
@@ -545,6 +555,26 @@ mod tests {
             .execute("UPDATE pages SET page = substr(page, 1, 40)", [])
             .unwrap();
         assert!(kept.digest(1).is_none() && kept.failure().is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn entries_are_written_at_once_only_if_somebody_waits() {
+        let dir = tempfile::tempdir().unwrap();
+        let kept = Arc::new(Replica::open(dir.path(), None).unwrap());
+        let feed = Arc::new(Feed::new(
+            quorate_protocol::ClusterId([7; 32]),
+            kept.clone(),
+        ));
+        tokio::spawn(keep(feed.clone(), kept.clone()));
+        let push = |revision| feed.push(vec![(*entry(revision, "tx").0).clone()]);
+        let began = tokio::time::Instant::now();
+        push(1);
+        let mut whole = kept.whole.subscribe();
+        whole.wait_for(|whole| *whole == 1).await.unwrap();
+        assert_eq!(began.elapsed(), TOGETHER);
+        push(2);
+        kept.reaches(2).await;
+        assert_eq!(began.elapsed(), TOGETHER);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::record::journal::JournalError;
 
 /// A snapshot is taken after about so many ballots. Each takes one entry for each member's vote,
 /// and four more.
-const BALLOTS: u64 = 500;
+const BALLOTS: u64 = 1_000;
 
 impl Driver {
     /// Takes one if it is due. The segments up to here are durable.
