@@ -44,6 +44,7 @@ use crate::shared::clock::Clock;
 use crate::shared::faults::Faults;
 use crate::shared::keys::Keys;
 use crate::shared::mailbox::{Mailbox, Message, Pulse, Received};
+use crate::shared::pace::Pace;
 use crate::shared::prewarm::Prewarmer;
 use crate::shared::queue::Queue;
 use crate::shared::restored;
@@ -88,6 +89,7 @@ pub(crate) struct Ports {
     pub(crate) meter: Arc<Meter>,
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) quota: Arc<Quota>,
+    pub(crate) pace: Pace,
     pub(crate) oversight: Arc<Oversight>,
     pub(crate) data_dir: PathBuf,
     pub(crate) faults: Faults,
@@ -204,7 +206,7 @@ impl Driver {
     /// Whether the engine probably needs more than about 50 ms for a batch.
     fn takes_long(&self, batch: &[Message]) -> bool {
         let events = |message: &Message| match message {
-            Message::Segments(_, segments, ..) => {
+            Message::Segments { segments, .. } => {
                 segments.iter().map(Vec::len).sum::<usize>() / STATEMENT_LEN
             }
             Message::Event(event, _) if matches!(**event, Event::Kept { .. }) => MANY_EVENTS,
@@ -376,7 +378,13 @@ impl Driver {
                 };
                 self.handle(now, event, Span::current(), effects);
             }
-            Message::Segments(from, segments, primary, arrival, fed) => {
+            Message::Segments {
+                from,
+                segments,
+                primary,
+                arrival,
+                fed,
+            } => {
                 self.traces.entries(arrival);
                 let event = Event::Segments { from, segments };
                 self.handle(now, event, Span::current(), effects);
@@ -425,6 +433,7 @@ impl Driver {
             has_requests: self.engine.state().requests().next().is_some(),
             room: true,
         };
+        self.ports.pace.set(self.engine.in_progress());
         self.ports.roster.connected(self.engine.connected());
         let was = self.pulse.borrow().in_service;
         if pulse.in_service != was {

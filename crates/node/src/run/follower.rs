@@ -313,9 +313,13 @@ impl Follower {
         let segments = self.prewarmer.segments(segments).await;
         arrival.checked = Instant::now();
         let primary = self.switch.primary();
-        let fed = self
-            .mailbox
-            .ask(|fed| Message::Segments(from, segments, primary, arrival, fed));
+        let fed = self.mailbox.ask(|fed| Message::Segments {
+            from,
+            segments,
+            primary,
+            arrival,
+            fed,
+        });
         let pulse = fed.await?;
         self.kept
             .reaches(pulse.revision.saturating_sub(AHEAD))

@@ -4,13 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryStreamExt as _;
 use quorate_grpc::FILE_DESCRIPTOR_SET;
 use quorate_grpc::v1::operator_service_server::OperatorServiceServer;
 use quorate_grpc::v1::people_service_server::PeopleServiceServer;
 use quorate_grpc::v1::policy_service_server::PolicyServiceServer;
 use quorate_grpc::v1::request_service_server::RequestServiceServer;
 use quorate_grpc::v1::vote_service_server::SERVICE_NAME;
-use quorate_tls::Listener;
+use quorate_tls::{Listener, Role};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
@@ -20,6 +21,7 @@ use tonic_health::server::HealthReporter;
 use crate::peers::exchange::Sessions;
 use crate::serve::operator::Operators;
 use crate::serve::service::{Api, GateLayer, GateRules, MAX_ITEMS_LEN, MAX_REQUEST, Routes};
+use crate::shared::pace::{Pace, Paced};
 use crate::watch::health::{Cause, Readiness};
 
 /// How often an idle connection is probed, and how long the answer may take.
@@ -31,7 +33,7 @@ const MOST_CALLS: u32 = 1024;
 
 /// Serves until the node stops and the last call has ended.
 pub(crate) async fn serve(
-    listener: Listener,
+    (listener, pace): (Listener, Pace),
     api: Arc<Api>,
     operators: Operators,
     sessions: Arc<Sessions>,
@@ -81,7 +83,12 @@ pub(crate) async fn serve(
         .add_service(health)
         .add_optional_service(v1.ok())
         .add_optional_service(v1alpha.ok());
-    let incoming = listener.incoming(stopping.clone());
+    let incoming = listener.incoming(stopping.clone()).map_ok(|connection| {
+        // Open ballots wait for peers, so their connections are always read at once.
+        let is_peer = connection.peer().identity.role == Role::Node;
+        let pace = Some(pace.clone()).filter(|_| !is_peer);
+        Paced::new(connection, pace.unwrap_or_default())
+    });
     let served = server
         .serve_with_incoming_shutdown(incoming, stopping.cancelled_owned())
         .await;

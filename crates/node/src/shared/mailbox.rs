@@ -76,15 +76,17 @@ pub(crate) enum Message {
     Frame(Box<Received>),
     /// A stream came up.
     StreamUp(Box<StreamUp>),
-    /// Segments from this number on, the primary of PBFT, and when they were read. The reply says
-    /// how far the engine has come.
-    Segments(
-        u64,
-        Vec<Vec<u8>>,
-        Option<NodeId>,
-        Arrival,
-        oneshot::Sender<Pulse>,
-    ),
+    /// Segments of the replicated log.
+    Segments {
+        /// The number of the first one.
+        from: u64,
+        segments: Vec<Vec<u8>>,
+        /// The primary, if the store is PBFT.
+        primary: Option<NodeId>,
+        arrival: Arrival,
+        /// The reply says how far the engine has come.
+        fed: oneshot::Sender<Pulse>,
+    },
     /// A read-only query of the engine.
     Look(Look),
     /// Say goodbye on all streams.

@@ -10,6 +10,7 @@ pub(crate) mod keys;
 pub(crate) mod mailbox;
 pub(crate) mod network;
 pub(crate) mod outcome;
+pub(crate) mod pace;
 pub(crate) mod pages;
 pub(crate) mod prewarm;
 pub(crate) mod queue;

@@ -173,6 +173,7 @@ pub(super) async fn assemble(
         alerts,
         beats: Arc::new(Beats::new(parts.health_limits.silence)),
         quota: Arc::new(Quota::new(parts.limits.unstarted_per_client)),
+        pace: Default::default(),
         faults: parts.faults,
     };
     if let Some(webhook) = parts.webhook {

@@ -42,6 +42,7 @@ use crate::shared::clock::{Clock, wall_ms};
 use crate::shared::faults::Faults;
 use crate::shared::keys::Keys;
 use crate::shared::mailbox::{Mailbox, Message, Pulse};
+use crate::shared::pace::Pace;
 use crate::shared::prewarm::Prewarmer;
 use crate::shared::rules::InForce;
 use crate::watch::alerts::Alerts;
@@ -84,6 +85,7 @@ pub(super) struct Common {
     pub(super) alerts: Arc<Alerts>,
     pub(super) beats: Arc<Beats>,
     pub(super) quota: Arc<Quota>,
+    pub(super) pace: Pace,
     pub(super) faults: Faults,
 }
 
@@ -120,6 +122,7 @@ impl Common {
             meter: self.meter.clone(),
             alerts: self.alerts.clone(),
             quota: self.quota.clone(),
+            pace: self.pace.clone(),
             faults: self.faults.clone(),
             shows_values,
             oversight: self.oversight.clone(),
@@ -344,7 +347,7 @@ impl Common {
         );
         gate.people = Some(self.people.clone());
         let server = server::serve(
-            listener,
+            (listener, self.pace.clone()),
             api,
             operators,
             sessions,
