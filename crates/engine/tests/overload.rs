@@ -221,15 +221,15 @@ fn ballots_that_overlap_share_segments_and_send_each_vote_once() {
 
 #[test]
 fn the_writer_pauses_less_on_a_faster_store() {
-    // The ballots take 37 settle windows. The pause is a half of one, and then a third.
+    // The ballots take 37 settle windows. Each has two segments, or three.
     let (slow, fast) = (cost(100, 37, 10), cost(100, 37, 4));
     assert!((70..=85).contains(&slow.segments), "{slow:?}");
     assert!((100..=125).contains(&fast.segments), "{fast:?}");
 }
 
 #[test]
-fn with_long_pauses_the_ballots_of_a_settle_window_share_one_round_of_heads() {
-    // Each round goes to three peers. With short pauses, each ballot has a round of its own.
+fn on_a_slow_store_the_ballots_of_a_settle_window_share_one_round_of_heads() {
+    // Each round goes to three peers. On a fast store, each ballot has a round of its own.
     let (slow, fast) = (cost(100, 37, 4), cost(100, 37, 2));
     assert!((3 * 30..=3 * 50).contains(&slow.relays), "{slow:?}");
     assert!(fast.relays >= 3 * 90, "{fast:?}");

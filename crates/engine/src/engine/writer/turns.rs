@@ -19,13 +19,16 @@ const SHORT_TIMEOUT_MS: u64 = 2_000;
 /// share more, and fast ones add less latency.
 const WRITES_IN_A_PAUSE: u64 = 4;
 
-/// How much of the pause each further ballot in progress allows, and up to which length, in
-/// milliseconds. The most generous pair counts. Two ballots allow a third of the default settle
-/// window, three allow half of it, and more than a dozen allow all of it.
-const ALLOWANCES_MS: [(u64, u64); 3] = [(33, 50), (4, 101), (1, LONGEST_PACE_MS)];
+/// From so many milliseconds for two writes on, ballots are opened in groups. A few ballots then
+/// share their segments anyway, so their pause is shorter. See [`Engine::opens_mono`].
+const TWO_SLOW_WRITES_MS: u64 = 13;
+const WRITES_IN_A_SHORT_PAUSE: u64 = 3;
 
-/// From this pause on, ballots are opened in groups. See [`Engine::opens_mono`].
-const GROUPING_PAUSE_MS: u64 = 34;
+/// How much of the pause each further ballot in progress allows, and up to which length, in
+/// milliseconds. Two ballots allow a third of the default settle window, three allow half of it,
+/// and more than a dozen allow all of it.
+const FEW_ALLOW_MS: (u64, u64) = (33, 50);
+const MANY_ALLOW_MS: (u64, u64) = (4, 101);
 
 /// Hundreds of ballots allow a longer pause. It stays well below the time after which another node
 /// takes over.
@@ -132,25 +135,41 @@ impl Engine {
         self.writer.wrote_mono + self.pause_ms()
     }
 
-    /// The earliest time for the next batch that opens ballots. With long pauses, that is the batch
-    /// that ends the settle window of the ballots before. All ballots in progress then take their
-    /// steps in the same segments, and share the heads, commits and reports that each step costs.
+    /// The earliest time for the next batch that opens ballots. On a slow or busy cluster, that is the
+    /// batch that ends the settle window of the ballots before. All ballots in progress then take
+    /// their steps in the same segments, and share the heads, commits and reports of each step.
     pub(super) fn opens_mono(&self) -> u64 {
-        let window_ms = self.state.rules().settle_window_ms() + 1;
-        match self.pause_ms() >= GROUPING_PAUSE_MS && window_ms <= LONGEST_PACE_MS {
-            true => self.writer.backlog.opened_mono + window_ms + 1,
+        let settled_mono = self.writer.backlog.opened_mono + self.window_ms();
+        match self.opens_in_groups() {
+            true => settled_mono + 1,
             false => 0,
         }
+    }
+
+    fn opens_in_groups(&self) -> bool {
+        self.admission.in_progress() > 1
+            && self.writer.latency.times(2) >= TWO_SLOW_WRITES_MS
+            && self.window_ms() <= LONGEST_PACE_MS
+    }
+
+    /// How long after its threshold a ballot can first be decided.
+    fn window_ms(&self) -> u64 {
+        self.state.rules().settle_window_ms() + 1
     }
 
     /// The least time between two batches. A ballot that is alone never waits.
     fn pause_ms(&self) -> u64 {
         let others = self.admission.in_progress().saturating_sub(1) as u64;
-        let allowed = ALLOWANCES_MS.map(|(each_ms, most_ms)| most_ms.min(others * each_ms));
-        let allowed_ms = allowed.into_iter().fold(0, u64::max);
-        let least_ms = allowed_ms.min(self.writer.latency.times(WRITES_IN_A_PAUSE));
+        let allowed = |(each_ms, most_ms): (u64, u64)| most_ms.min(others * each_ms);
+        let latency = &self.writer.latency;
+        let mut few_ms = allowed(FEW_ALLOW_MS);
+        if self.opens_in_groups() {
+            few_ms = few_ms.min(latency.times(WRITES_IN_A_SHORT_PAUSE));
+        }
+        let allowed_ms = few_ms.max(allowed(MANY_ALLOW_MS)).max(others);
+        let least_ms = allowed_ms.min(latency.times(WRITES_IN_A_PAUSE));
         // Round up to a whole fraction of the settle window, which would otherwise end late.
-        let window_ms = self.state.rules().settle_window_ms() + 1;
+        let window_ms = self.window_ms();
         let pause_ms = match window_ms.checked_div(least_ms) {
             None | Some(0) => least_ms,
             Some(pauses) => window_ms.div_ceil(pauses),
