@@ -66,7 +66,11 @@ fn read_reservation(mut fields: Fields<'_>) -> Option<wire::Reservation> {
     Some(reservation)
 }
 
-fn read_enumeration<E: TryFrom<i32> + PartialEq + Default>(number: u64) -> Option<E> {
+pub(super) fn read_hash(hash: &[u8]) -> Option<Vec<u8>> {
+    (hash.len() <= MAX_HASH_LEN).then(|| hash.to_vec())
+}
+
+pub(super) fn read_enumeration<E: TryFrom<i32> + PartialEq + Default>(number: u64) -> Option<E> {
     let known = E::try_from(number.try_into().ok()?).ok()?;
     (known != E::default()).then_some(known)
 }
@@ -351,15 +355,14 @@ impl Body for ObservationBody {
 
     fn read(fields: &mut Fields<'_>) -> Option<(Header, Self)> {
         let (header, tx_id) = read_header(fields)?;
-        let hash = |hash: &[u8]| (hash.len() <= MAX_HASH_LEN).then(|| hash.to_vec());
         let body = Self {
             tx_id,
             account: fields.text(5)?.to_owned(),
             nonce: fields.number(6)?,
             outcome: read_enumeration(fields.number(7)?)?,
-            tx_hash: hash(fields.bytes(8)?)?,
+            tx_hash: read_hash(fields.bytes(8)?)?,
             block_number: fields.number(9)?,
-            block_hash: hash(fields.bytes(10)?)?,
+            block_hash: read_hash(fields.bytes(10)?)?,
             round: fields.number(11)?.try_into().ok()?,
         };
         Some((header, body))

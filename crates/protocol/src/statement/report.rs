@@ -1,8 +1,9 @@
 //! The report, in which a member signs its observations of many ballots at once.
 
-use super::bodies::{enumeration, field, hash, header};
+use super::bodies::{enumeration, field, hash, header, read_enumeration, read_hash};
+use super::fields::Fields;
 use super::{Body, Header, KeyRole, ObservationBody, StatementError};
-use crate::ids::TxId;
+use crate::ids::{NodeId, TxId};
 use crate::verifier::Domain;
 use crate::wire;
 
@@ -72,5 +73,35 @@ impl Body for ReportBody {
             account: account.unwrap_or_default(),
             observations: observations.collect(),
         }
+    }
+
+    fn read(fields: &mut Fields<'_>) -> Option<(Header, Self)> {
+        let header = Header {
+            cluster_id: fields.bytes(1)?.try_into().ok()?,
+            rules_digest: fields.bytes(2)?.try_into().ok()?,
+            node_id: NodeId::new(fields.text(3)?).ok()?,
+        };
+        let (time_ms, account) = (fields.number(4)?, fields.text(5)?);
+        let mut observations = Vec::new();
+        while let Some(mut seen) = fields.message(6)? {
+            observations.push(ObservationBody {
+                tx_id: TxId::new(seen.text(1)?).ok()?,
+                account: account.to_owned(),
+                nonce: seen.number(2)?,
+                outcome: read_enumeration(seen.number(3)?)?,
+                tx_hash: read_hash(seen.bytes(4)?)?,
+                block_number: seen.number(5)?,
+                block_hash: read_hash(seen.bytes(6)?)?,
+                round: seen.number(7)?.try_into().ok()?,
+            });
+            seen.end()?;
+            // Each observation copies the account, so stop before a long list fills the memory.
+            (observations.len() <= MAX_REPORTED).then_some(())?;
+        }
+        let body = Self {
+            time_ms,
+            observations,
+        };
+        (!body.observations.is_empty()).then_some((header, body))
     }
 }

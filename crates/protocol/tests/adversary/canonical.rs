@@ -3,12 +3,13 @@
 
 use std::fmt::Debug;
 
+use proptest::collection::SizeRange;
 use proptest::prelude::*;
 use prost::Message;
 use quorate_protocol::statement::{
     AbortBody, AccusationBody, AddressBody, Body, BootBody, CheckpointBody, DecisionBody, Header,
-    HelloBody, MAX_STATEMENT_LEN, ObservationBody, OperatorActBody, StatementError, VoteBody,
-    parse,
+    HelloBody, MAX_REPORTED, MAX_STATEMENT_LEN, ObservationBody, OperatorActBody, ReportBody,
+    StatementError, VoteBody, parse,
 };
 use quorate_protocol::wire::{
     AbortReason, AccusationKind, ChainOutcome, OperatorActKind, Reservation,
@@ -25,7 +26,7 @@ fn again<B: Body>(bytes: &[u8]) -> Result<Vec<u8>, StatementError> {
 }
 
 /// Every kind of statement with its reader.
-const READERS: [(&str, Again); 10] = [
+const READERS: [(&str, Again); 11] = [
     ("vote", again::<VoteBody>),
     ("decision", again::<DecisionBody>),
     ("abort", again::<AbortBody>),
@@ -36,6 +37,7 @@ const READERS: [(&str, Again); 10] = [
     ("act", again::<OperatorActBody>),
     ("address", again::<AddressBody>),
     ("checkpoint", again::<CheckpointBody>),
+    ("report", again::<ReportBody>),
 ];
 
 fn digest() -> impl Strategy<Value = [u8; 32]> {
@@ -123,6 +125,19 @@ fn observation() -> impl Strategy<Value = ObservationBody> {
             round: place.3,
         },
     )
+}
+
+fn report(count: impl Into<SizeRange>) -> impl Strategy<Value = ReportBody> {
+    let observations = prop::collection::vec(observation(), count);
+    (amount(), ".{0,40}", observations).prop_map(|(time_ms, account, mut observations)| {
+        for seen in &mut observations {
+            seen.account.clone_from(&account);
+        }
+        ReportBody {
+            time_ms,
+            observations,
+        }
+    })
 }
 
 fn accusation() -> impl Strategy<Value = AccusationBody> {
@@ -259,13 +274,31 @@ proptest! {
     }
 
     #[test]
+    fn a_report_has_a_limited_number_of_canonical_observations(
+        header in header(),
+        report in prop_oneof![report(0..3), report(MAX_REPORTED..MAX_REPORTED + 2)],
+    ) {
+        let bytes = report.to_wire(&header).encode_to_vec();
+        if !(1..=MAX_REPORTED).contains(&report.observations.len()) {
+            prop_assert!(again::<ReportBody>(&bytes).is_err());
+            return Ok(());
+        }
+        round_trip(&header, &report)?;
+        let last = report.to_wire(&header).observations.pop().unwrap().encode_to_vec();
+        let mut fields = fields(&bytes);
+        fields.pop();
+        fields.push(field(6, Wire::Len(&[last, field(8, Wire::Varint(1))].concat())));
+        prop_assert_eq!(again::<ReportBody>(&fields.concat()), Err(StatementError::NotCanonical));
+    }
+
+    #[test]
     fn random_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
         only_canonical(&bytes)?;
     }
 
     #[test]
     fn mended_bytes_are_canonical_or_refused(
-        (_, mut bytes) in good(),
+        mut bytes in prop_oneof![3 => good().prop_map(|it| it.1), 1 => bytes_of(report(1..4))],
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>(), 0..3u8), 1..4),
     ) {
         for (at, byte, how) in changes {
