@@ -32,6 +32,28 @@ pub(crate) struct Batch {
     pub(crate) reached: u64,
 }
 
+/// The transactions whose rows are loaded into a page, by table.
+#[derive(Default)]
+pub(crate) struct Needs<'a> {
+    /// Their votes and their violations.
+    pub(crate) votes: BTreeSet<&'a str>,
+    pub(crate) decisions: BTreeSet<&'a str>,
+    /// Their live and their archived submissions.
+    pub(crate) submissions: BTreeSet<&'a str>,
+}
+
+impl<'a> Needs<'a> {
+    /// All rows of these transactions.
+    pub(crate) fn all(tx_ids: &'a BTreeSet<TxId>) -> Self {
+        let all = || tx_ids.iter().map(TxId::as_str).collect();
+        Self {
+            votes: all(),
+            decisions: all(),
+            submissions: all(),
+        }
+    }
+}
+
 /// What one entry changes, in order.
 struct Carried {
     revision: u64,
@@ -128,10 +150,33 @@ impl Batch {
         marked.collect()
     }
 
-    /// The transactions whose rows a page needs.
+    /// The transactions that the batch affects.
     pub(crate) fn tx_ids(&self) -> BTreeSet<TxId> {
         let all = self.entries.iter().flat_map(|entry| &entry.changes);
         all.filter_map(Change::tx_id).cloned().collect()
+    }
+
+    /// The transactions for which each table must be read. The last steps of a ballot need only one
+    /// of its rows.
+    pub(crate) fn needs(&self) -> Needs<'_> {
+        let mut needs = Needs::default();
+        for change in self.entries.iter().flat_map(|entry| &entry.changes) {
+            let Needs {
+                votes,
+                decisions,
+                submissions,
+            } = &mut needs;
+            let tables = match change {
+                Change::Vote(_) => vec![votes],
+                Change::Certified { .. } => vec![decisions],
+                Change::Seen { .. } | Change::Ended { .. } => vec![submissions],
+                _ => vec![votes, decisions, submissions],
+            };
+            for table in tables {
+                table.extend(change.tx_id().map(TxId::as_str));
+            }
+        }
+        needs
     }
 
     /// Applies all changes to a page on which the affected rows are loaded.

@@ -113,8 +113,8 @@ pub(crate) struct KeyRow {
     pub(crate) at_ms: u64,
 }
 
-/// Rows from all tables. Before applying a batch, load all rows of the transactions that it
-/// affects, and the rows of all members.
+/// Rows from all tables. Before applying a batch, load the rows that it
+/// [needs](crate::batch::Batch::needs), and the rows of all members.
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) submissions: Table<TxId, SubmissionRow>,

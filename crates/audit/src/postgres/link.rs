@@ -285,13 +285,16 @@ fn connector(ca_path: &Path) -> Result<MakeRustlsConnect, AuditError> {
 }
 
 /// Returns the settings for a new session. A server may be configured to report a commit before it
-/// is on disk, so the session turns synchronous commits back on.
+/// is on disk, so the session turns synchronous commits back on. PostgreSQL compresses decision
+/// certificates, and LZ4 does that several times as fast as its default method.
 fn session() -> String {
     format!(
         "SET statement_timeout = {STATEMENT_MS}; SET lock_timeout = {STATEMENT_MS};
          SET idle_in_transaction_session_timeout = {};
          SELECT set_config('synchronous_commit', 'on', false)
-         WHERE current_setting('synchronous_commit') = 'off'",
+         WHERE current_setting('synchronous_commit') = 'off';
+         SELECT set_config(name, 'lz4', false) FROM pg_settings
+         WHERE name = 'default_toast_compression' AND source = 'default' AND 'lz4' = ANY(enumvals)",
         LIMIT.as_millis()
     )
 }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use deadpool_postgres::{Client, GenericClient, Transaction};
-use quorate_protocol::TxId;
 
 use super::write::{self, begin};
 use super::{away, link, query};
+use crate::batch::Needs;
 use crate::error::AuditError;
 use crate::fork::{Divergence, Losses, LostFork};
 use crate::quarantine::{Shown, touched};
@@ -57,10 +57,10 @@ async fn shown(
     let entries = query::fetch(all, select::tx_ids_after(divergence.last.revision)).await?;
     let submissions = query::fetch(all, select::submissions(None, i32::MAX as u32)).await?;
     let tx_ids = touched(divergence, &entries, submissions);
-    let names: Vec<_> = tx_ids.iter().map(TxId::as_str).collect();
-    let mut page = query::page(all, head, &names).await?;
+    let needs = Needs::all(&tx_ids);
+    let mut page = query::page(all, head, &needs).await?;
     let sql = "SELECT * FROM submission_keys WHERE tx_id = ANY($1)";
-    for row in query::many(all, sql, &[&names], read::key).await? {
+    for row in query::named(all, sql, &needs.submissions, read::key).await? {
         page.keys.load(row.tx_id.clone(), row);
     }
     Ok(Shown {

@@ -1,9 +1,12 @@
 //! Reads rows from the audit tables in PostgreSQL.
 
+use std::collections::BTreeSet;
+
 use deadpool_postgres::GenericClient;
 use tokio_postgres::types::ToSql;
 
 use super::away;
+use crate::batch::Needs;
 use crate::error::AuditError;
 use crate::fork::{VIOLATIONS, is_lost};
 use crate::mark::Mark;
@@ -12,11 +15,11 @@ use crate::seal::Head;
 use crate::sql::read::{self, Read, Row};
 use crate::sql::select::{self, Query};
 
-/// The rows that a batch about these transactions can touch.
+/// Loads the rows that a batch needs.
 pub(super) async fn page(
     client: &impl GenericClient,
     head: Head,
-    tx_ids: &[&str],
+    needs: &Needs<'_>,
 ) -> Result<Page, AuditError> {
     let mut page = Page::new(head);
     for row in fetch(client, select::reputations()).await? {
@@ -30,14 +33,13 @@ pub(super) async fn page(
     );
     let (decisions, live) = (of("decisions"), of("blockchain_submissions"));
     let archive = of("blockchain_submissions_archive");
-    let params: &[&(dyn ToSql + Sync)] = &[&tx_ids];
     // All five are on their way at once.
     let (votes, violations, decisions, live, archive) = tokio::try_join!(
-        many(client, &votes, params, read::vote),
-        many(client, &violations, params, read::violation),
-        many(client, &decisions, params, read::decision),
-        many(client, &live, params, read::submission),
-        many(client, &archive, params, read::submission),
+        named(client, &votes, &needs.votes, read::vote),
+        named(client, &violations, &needs.votes, read::violation),
+        named(client, &decisions, &needs.decisions, read::decision),
+        named(client, &live, &needs.submissions, read::submission),
+        named(client, &archive, &needs.submissions, read::submission),
     )?;
     votes.into_iter().for_each(|row| page.load_vote(row));
     for row in violations {
@@ -53,6 +55,19 @@ pub(super) async fn page(
         page.archive.load(row.tx_id.clone(), row);
     }
     Ok(page)
+}
+
+/// Runs a query whose parameter is a list of transactions, unless that list is empty.
+pub(super) async fn named<T>(
+    client: &impl GenericClient,
+    sql: &str,
+    tx_ids: &BTreeSet<&str>,
+    read: Read<T>,
+) -> Result<Vec<T>, AuditError> {
+    match tx_ids.is_empty() {
+        true => Ok(Vec::new()),
+        false => many(client, sql, &[&Vec::from_iter(tx_ids)], read).await,
+    }
 }
 
 /// Whether the server takes writes: a standby does not, nor does one that is set so.

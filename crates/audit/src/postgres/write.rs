@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use deadpool_postgres::{Client, GenericClient, Transaction};
 use futures_util::future::join_all;
-use quorate_protocol::TxId;
 use tokio_postgres::types::ToSql;
 
 use super::{away, is_constraint, query};
@@ -26,10 +25,8 @@ pub(super) async fn project(
     let (found, head) = query::cursor(&all, true).await?;
     let digest = found.followed_by(from)?;
     let marked = batch.marked(digest);
-    let tx_ids = batch.tx_ids();
-    let tx_ids: Vec<_> = tx_ids.iter().map(TxId::as_str).collect();
     lock(&all).await?;
-    let mut page = query::page(&all, head, &tx_ids).await?;
+    let mut page = query::page(&all, head, &batch.needs()).await?;
     batch.carry_out(&mut page)?;
     let mut statements = writes::page(&page, found.fork);
     statements.push(writes::projected(&marked));

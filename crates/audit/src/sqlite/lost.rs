@@ -4,6 +4,7 @@ use rusqlite::{Connection, Transaction};
 
 use super::write::{execute, immediate};
 use super::{away, query};
+use crate::batch::Needs;
 use crate::error::AuditError;
 use crate::fork::{Divergence, Losses, LostFork};
 use crate::quarantine::{Shown, touched};
@@ -36,7 +37,7 @@ fn shown(all: &Transaction<'_>, divergence: &Divergence) -> Result<Shown, AuditE
     let entries = query::fetch(all, &select::tx_ids_after(divergence.last.revision))?;
     let submissions = query::fetch(all, &select::submissions(None, i32::MAX as u32))?;
     let tx_ids = touched(divergence, &entries, submissions);
-    let mut page = query::page(all, &tx_ids)?;
+    let mut page = query::page(all, &Needs::all(&tx_ids))?;
     for tx_id in &tx_ids {
         let sql = "SELECT * FROM submission_keys WHERE tx_id = ?1";
         for row in query::rows(all, sql, [tx_id.as_str()], read::key)? {

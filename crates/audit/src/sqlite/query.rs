@@ -1,11 +1,9 @@
 //! Reads rows from the audit tables in SQLite.
 
-use std::collections::BTreeSet;
-
-use quorate_protocol::TxId;
 use rusqlite::{Connection, Params};
 
 use super::away;
+use crate::batch::Needs;
 use crate::error::AuditError;
 use crate::fork::{VIOLATIONS, is_lost};
 use crate::mark::Mark;
@@ -16,7 +14,7 @@ use crate::sql::read::{self, Read, Row};
 use crate::sql::select::{self, Query};
 
 /// The rows that a batch about these transactions can touch.
-pub(super) fn page(connection: &Connection, tx_ids: &BTreeSet<TxId>) -> Result<Page, AuditError> {
+pub(super) fn page(connection: &Connection, needs: &Needs<'_>) -> Result<Page, AuditError> {
     let mut page = Page::new(head(connection)?);
     for row in fetch(connection, &select::reputations())? {
         page.members.load(row.peer_id, row);
@@ -28,22 +26,25 @@ pub(super) fn page(connection: &Connection, tx_ids: &BTreeSet<TxId>) -> Result<P
         "SELECT * FROM byzantine_violations WHERE tx_id = ?1 AND NOT {}",
         is_lost(VIOLATIONS)
     );
-    for tx_id in tx_ids {
-        let tx = [tx_id.as_str()];
+    for tx in needs.votes.iter().map(|tx_id| [tx_id]) {
         for vote in rows(connection, &all("vote_history"), tx, read::vote)? {
             page.load_vote(vote);
         }
         for row in rows(connection, &known, tx, read::violation)? {
             page.note_violation(&row);
         }
-        for row in rows(connection, &all("decisions"), tx, read::decision)? {
-            page.decisions.load(tx_id.clone(), row);
+    }
+    for tx_id in &needs.decisions {
+        for row in rows(connection, &all("decisions"), [tx_id], read::decision)? {
+            page.decisions.load(row.tx_id.clone(), row);
         }
+    }
+    for tx in needs.submissions.iter().map(|tx_id| [tx_id]) {
         for row in rows(connection, &live, tx, read::submission)? {
-            page.submissions.load(tx_id.clone(), row);
+            page.submissions.load(row.tx_id.clone(), row);
         }
         for row in rows(connection, &archive, tx, read::submission)? {
-            page.archive.load(tx_id.clone(), row);
+            page.archive.load(row.tx_id.clone(), row);
         }
     }
     Ok(page)

@@ -39,7 +39,7 @@ pub(super) fn project(
     let found = query::mark(&all)?;
     let digest = found.followed_by(from)?;
     let marked = batch.marked(digest);
-    let mut page = query::page(&all, &batch.tx_ids())?;
+    let mut page = query::page(&all, &batch.needs())?;
     batch.carry_out(&mut page)?;
     let mut statements = writes::page(&page, found.fork);
     statements.push(writes::projected(&marked));
