@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use futures_util::future::try_join_all;
 use quorate_engine::Written;
 use quorate_protocol::wire::BoardEntry;
 use quorate_protocol::{Rules, rules};
@@ -51,6 +52,9 @@ const PAGE: i64 = 64;
 
 /// The number of informational keys written per transaction. etcd allows 128.
 const SHOWN: usize = 64;
+
+/// How many of those transactions are sent at once. etcd then writes them to its disk together.
+const SHOWN_AT_ONCE: usize = 4;
 
 /// How a handle works; the defaults fit a node.
 #[derive(Clone, Debug)]
@@ -399,7 +403,7 @@ impl LogStore for Etcd {
     }
 
     async fn show(&self, keys: Vec<(String, Option<String>)>) -> Result<(), StoreError> {
-        for some in keys.chunks(SHOWN) {
+        let write = |some: &[(String, Option<String>)]| {
             let writes = some.iter().map(|(key, value)| {
                 let key = self.connection.full(key);
                 match value {
@@ -411,7 +415,10 @@ impl LogStore for Etcd {
                 compare: Vec::new(),
                 success: writes.collect(),
             };
-            self.connection.run(txn, Client::txn).await?;
+            self.connection.run(txn, Client::txn)
+        };
+        for together in keys.chunks(SHOWN * SHOWN_AT_ONCE) {
+            try_join_all(together.chunks(SHOWN).map(write)).await?;
         }
         Ok(())
     }
