@@ -6,9 +6,10 @@ mod serialisation;
 mod voter;
 
 use clap::{Args, value_parser};
+use tokio::runtime::Builder;
 
 use super::vote::Wait;
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::remote::RemoteArgs;
 
@@ -62,6 +63,15 @@ pub(crate) struct BenchmarkArgs {
 pub(crate) async fn run(args: BenchmarkArgs, out: Out) -> Outcome {
     match args.iterations {
         Some(iterations) => serialisation::run(iterations, out),
-        None => load::run(&args, out).await,
+        None => tokio::task::block_in_place(|| on_one_thread(&args, out)),
     }
+}
+
+/// Passing each vote between threads would take CPU time from nodes on the same machine.
+fn on_one_thread(args: &BenchmarkArgs, out: Out) -> Outcome {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::failed(format!("cannot start: {error}")))?;
+    let done = runtime.block_on(load::run(args, out));
+    runtime.shutdown_background();
+    done
 }
