@@ -1,10 +1,14 @@
 //! Types for identifiers and digests. Separate types keep them from being confused, and their
 //! constructors validate the input, so other code does not need to.
 
+mod map;
+
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+
+pub use map::TxMap;
 
 /// Why a name was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,6 +47,10 @@ fn check(
     if text.is_empty() || text.len() > max {
         let len = text.len();
         return Err(NameError::Length { what, max, len });
+    }
+    // Without an early exit, the compiler tests many bytes at once.
+    if text.bytes().fold(true, |all, byte| all & ok(byte)) {
+        return Ok(());
     }
     let wrong = text.bytes().position(|byte| !ok(byte));
     match wrong.and_then(|at| text[at..].chars().next()) {
@@ -85,6 +93,18 @@ impl Name {
             // Names are ASCII.
             None => str::from_utf8(&self.head[..usize::from(self.head[HEAD])]).unwrap_or_default(),
         }
+    }
+
+    /// A quick hash of the beginning and the end of the name. It is easy to make it collide.
+    #[inline]
+    fn mix(&self) -> usize {
+        let end = self.long.as_ref().and_then(|it| it.as_bytes().last_chunk());
+        let words = self.head.as_chunks::<8>().0.iter().chain(end);
+        let mixed = words.fold(0, |mixed: u64, word| {
+            let product = u128::from(mixed ^ u64::from_le_bytes(*word)) * 0x9e37_79b9_7f4a_7c15;
+            (product >> 64) as u64 ^ product as u64
+        });
+        mixed as usize
     }
 }
 
@@ -181,7 +201,7 @@ impl TxId {
 
     /// Whether it names a change of rules: `rules:<epoch>:<try>`.
     pub fn is_rules(&self) -> bool {
-        self.as_str().starts_with("rules:")
+        self.0.head.starts_with(b"rules:")
     }
 
     /// What the id of a replacement has before the id of the failed payment. It must never change,
@@ -204,10 +224,12 @@ impl TxId {
 
     /// The request's own id, if this is the id of a second or later try.
     pub fn tried_for(&self) -> Option<Self> {
-        let (number, own) = self
-            .as_str()
-            .strip_prefix("request-try:")?
-            .split_once(':')?;
+        const TRY: &str = "request-try:";
+        // Few ids are tries, and this test does not have to validate the text as UTF-8.
+        if !self.0.head.starts_with(TRY.as_bytes()) {
+            return None;
+        }
+        let (number, own) = self.as_str().strip_prefix(TRY)?.split_once(':')?;
         let own = Self::new(own).ok()?;
         (own.request_try(number.parse().ok()?)? == *self).then_some(own)
     }

@@ -43,7 +43,7 @@ pub mod words;
 
 pub use address::{Address, AddressError};
 pub use choice::{Choice, Value};
-pub use ids::{ClusterId, NodeId, PeerId, RulesDigest, TxId};
+pub use ids::{ClusterId, NodeId, PeerId, RulesDigest, TxId, TxMap};
 pub use quorate_wire::v1 as wire;
 pub use rules::settlement::{self, ChainRules, Chains, Settlement};
 pub use rules::{Rules, attempt, multisig};

@@ -85,9 +85,8 @@ pub fn shown_reason(stored: &str) -> String {
         ", and nothing was paid",
         "; nothing was submitted",
     ];
-    unproven
-        .iter()
-        .fold(stored.to_owned(), |text, it| text.replace(it, ""))
+    let found = unproven.iter().filter(|it| stored.contains(**it));
+    found.fold(stored.to_owned(), |text, it| text.replace(it, ""))
 }
 
 /// Formats milliseconds in the one unit that suits them, such as `24 h`. It rounds down.

@@ -43,7 +43,7 @@ impl Engine {
             .get(tx_id)
             .is_some_and(|local| local.journal != Journal::NotAsked);
         let ticket = (!asked).then(|| self.ask(now, Pending::Lookup(tx_id.clone())));
-        let local = self.locals.entry(tx_id.clone()).or_default();
+        let local = self.locals.get_or_insert_with(tx_id, Box::default);
         if let Some(ticket) = ticket {
             let tx_id = tx_id.clone();
             self.out.push(Effect::Lookup { ticket, tx_id });

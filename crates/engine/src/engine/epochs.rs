@@ -175,11 +175,11 @@ impl Engine {
             self.out.push(Effect::Admit { node_id, welcome });
         }
         // Proofs are assembled again from the statements of the remaining members.
-        for local in self.locals.values_mut() {
+        self.locals.change_each(|local| {
             local.decisions.retain(|by, _| rules.keeps(before, by));
             local.aborts.retain(|by, _| rules.keeps(before, by));
             local.own_vote_mono = 0;
-        }
+        });
         self.observe_afresh();
         self.stop_if_removed();
     }

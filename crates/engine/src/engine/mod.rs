@@ -69,7 +69,7 @@ use std::sync::Arc;
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::state::{LogState, Snapshot};
 use quorate_protocol::statement::{self, Body, KeyRole, OperatorActBody, Signed};
-use quorate_protocol::{Choice, NodeId, Rules, TxId, Verifier};
+use quorate_protocol::{Choice, NodeId, Rules, TxId, TxMap, Verifier};
 
 use crate::api::{Alert, Answer, Durable, Effect, Event, Now, Record, Reject, RequestId, Ticket};
 pub use accounts::{ClaimedIds, Holder};
@@ -163,7 +163,7 @@ pub struct Engine {
     /// What members' operators say, by the member that it is about and by who says it.
     acts: BTreeMap<(NodeId, NodeId), Signed<OperatorActBody>>,
     messages: messages::Messages,
-    locals: BTreeMap<TxId, Box<Local>>,
+    locals: TxMap<Box<Local>>,
     afterwards: VecDeque<TxId>,
     /// The collected ballots that are always watched.
     last_collected: Vec<TxId>,
@@ -204,7 +204,7 @@ impl Engine {
             accusations: accusations::Accusations::default(),
             acts: BTreeMap::new(),
             messages: messages::Messages::default(),
-            locals: BTreeMap::new(),
+            locals: TxMap::default(),
             afterwards: VecDeque::new(),
             last_collected: Vec::new(),
             duplicates: Duplicates::default(),

@@ -41,11 +41,11 @@ impl Engine {
 
     /// Discards the observations in hand, because they must be signed under other rules now.
     pub(super) fn observe_afresh(&mut self) {
-        for local in self.locals.values_mut() {
+        self.locals.change_each(|local| {
             local.observations.clear();
             local.own_observation = None;
             local.written.clear();
-        }
+        });
         self.touched.extend(self.locals.keys().cloned());
     }
 

@@ -498,7 +498,7 @@ impl Engine {
             self.tell_writer(now, batch);
         }
         let mut batch = wire::Batch::default();
-        for (tx_id, local) in &self.locals {
+        for (tx_id, local) in self.locals.iter() {
             if self.state.ballot(tx_id).is_some_and(|it| !it.is_proven()) {
                 local.add_own_statements(&mut batch);
             }

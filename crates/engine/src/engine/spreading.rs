@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::TxId;
+use quorate_protocol::state::WITH_RELAYS;
 use quorate_protocol::wire::{Batch, SignedStatement, TracedVote};
 
 use super::{Engine, LEAST_STAGGER_MS, Timer};
@@ -22,9 +23,6 @@ const LATER_MS: u64 = 1_000;
 
 /// Between nodes whose votes take longer, the detour over the writer would slow ballots down.
 const NEAR_MS: u64 = 80;
-
-/// The protocol version from which a writer passes heads on.
-const WITH_RELAYS: u32 = 9;
 
 /// What only the writer has got.
 #[derive(Default)]

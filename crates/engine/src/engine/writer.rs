@@ -310,7 +310,7 @@ impl Engine {
             return;
         }
         self.tell_head(now);
-        self.writer.backlog.opens_mono = self.opens_mono();
+        let opens_mono = self.opens_mono();
         let wake = self.writer.told_mono.map(|at| at + HEAD_EVERY_MS);
         let answer = self.writer.writing.as_ref().map(|it| it.until_mono);
         let overlap = self.overlap_mono(now);
@@ -352,7 +352,7 @@ impl Engine {
         }
         let due = writer
             .backlog
-            .oldest(state, now)
+            .oldest(state, now, opens_mono)
             .map(|since| if since > 0 { since + wait_ms } else { 0 });
         // Write a segment so that the dates that the last writer accepted are compared with a
         // second clock.
@@ -408,7 +408,7 @@ impl Engine {
             messages.extend(heads.map(|head| message(Said::Head(head.signed))));
         }
         let resend = writer.primary.is_some().then_some(resend);
-        messages.extend(writer.backlog.batch(state, now, resend));
+        messages.extend(writer.backlog.batch(state, now, opens_mono, resend));
         writer.settles_mono.take_if(|at| *at <= now.mono_ms);
         if messages
             .iter()

@@ -12,7 +12,7 @@ use elsa::sync::FrozenBTreeMap;
 use super::collected::Remains;
 use super::stored::unseal;
 use crate::ballot::{Ballot, STATES, is_final};
-use crate::ids::TxId;
+use crate::ids::{TxId, TxMap};
 use crate::rules::Rules;
 use crate::wire::{self, BallotState};
 
@@ -69,7 +69,7 @@ pub trait Archive: Send + Sync {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Alarms {
     in_order: BTreeMap<u64, BTreeSet<TxId>>,
-    pub(super) of: BTreeMap<TxId, u64>,
+    pub(super) of: TxMap<u64>,
 }
 
 impl Alarms {
@@ -196,7 +196,7 @@ impl fmt::Debug for Reader {
 pub(super) struct Ballots {
     /// The ballots in memory. They are shared, so that a reader can keep one while the state
     /// changes.
-    pub(super) resident: BTreeMap<TxId, Arc<Ballot>>,
+    pub(super) resident: TxMap<Arc<Ballot>>,
     /// The alarms of the resident ballots.
     pub(super) alarms: Alarms,
     /// The ballots that were collected since the last snapshot.

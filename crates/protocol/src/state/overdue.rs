@@ -61,7 +61,7 @@ impl LogState {
         // Earlier batches have left only resting ballots behind, so the search can skip those.
         let urgent = alarms
             .between(share.passed_ms, self.time_ms)
-            .filter(|(_, tx_id)| resident.get(*tx_id).is_some_and(|it| !rests(it)));
+            .filter(|(_, tx_id)| resident.get(tx_id).is_some_and(|it| !rests(it)));
         let all: BTreeSet<_> = earliest.chain(urgent).collect();
         all.into_iter().map(|(_, tx_id)| tx_id.clone()).collect()
     }

@@ -188,14 +188,15 @@ impl LogState {
                 ban.since_ms = now_ms.min(ban.since_ms);
             }
         }
-        for ballot in self.ballots.resident.values_mut().map(Arc::make_mut) {
+        self.ballots.resident.change_each(|ballot| {
+            let ballot = Arc::make_mut(ballot);
             ballot.since_ms = now_ms.min(ballot.since_ms);
             ballot.opened_ms = now_ms.min(ballot.opened_ms);
             for passed in &mut ballot.path {
                 passed.at_ms = now_ms.min(passed.at_ms);
             }
             cap_votes(ballot, now_ms);
-        }
+        });
         for requested in self.requests.by_id.values_mut().map(Arc::make_mut) {
             requested.all.iter_mut().for_each(|it| it.retry_ms = 0);
         }

@@ -19,7 +19,7 @@ use super::{Ban, LogState, MemberState, Proposal};
 use crate::ballot::{Ballot, Lease, RecordedVote, Violation};
 use crate::chain_key::ChainAddress;
 use crate::choice::Value;
-use crate::ids::{NodeId, RulesDigest, TxId};
+use crate::ids::{NodeId, RulesDigest, TxId, TxMap};
 use crate::proof::verify_rules;
 use crate::request::{Answer, Release, Request, Requested};
 use crate::rules::Rules;
@@ -316,6 +316,7 @@ collections! {
     [T: Stored] Vec<T>, T: item => item;
     [T: Stored + Ord] BTreeSet<T>, T: item => item;
     [K: Stored + Ord, V: Stored] BTreeMap<K, V>, (K, V): (key, value) => key, value;
+    [V: Stored] TxMap<V>, (TxId, V): (key, value) => key, value;
     [K: Stored + Ord, V: Stored] LiteMap<K, V>, (K, V): (key, value) => key, value;
 }
 

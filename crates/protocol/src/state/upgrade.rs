@@ -39,6 +39,9 @@ pub const WITH_CANCELLATIONS: u32 = 9;
 /// The version from which t members sign every failure, and a result of any age can be undone.
 pub const WITH_TRUE_RESULTS: u32 = 9;
 
+/// The version from which the writer passes the members' heads on.
+pub const WITH_RELAYS: u32 = 9;
+
 impl LogState {
     /// The protocol version in force.
     pub fn protocol(&self) -> u32 {

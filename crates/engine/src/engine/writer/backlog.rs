@@ -110,8 +110,6 @@ pub(in crate::engine) struct Backlog {
     pub(super) arrived: u64,
     /// When a batch last took votes that open a ballot.
     pub(super) opened_mono: u64,
-    /// The votes that open a ballot wait until this time.
-    pub(super) opens_mono: u64,
     /// The log head and the last message for which `keep_wanted` has run.
     sifted: (u64, u64),
 }
@@ -313,10 +311,12 @@ impl Backlog {
 
     /// Selects the messages for one batch. Parts of a proof get a higher size limit, so that they
     /// stay together. With `resend_mono`, further batches leave these messages out until that time.
+    /// Votes that open a ballot are left out until `opens_mono`.
     pub(super) fn batch(
         &mut self,
         state: &LogState,
         now: Now,
+        opens_mono: u64,
         resend_mono: Option<u64>,
     ) -> Vec<LogMessage> {
         // Everything is resent together, because the parts of a proof must be in one batch.
@@ -325,7 +325,7 @@ impl Backlog {
             self.unsend();
         }
         let (mut messages, mut len) = (Vec::new(), 0);
-        let may_open = now.mono_ms + EARLY_MS >= self.opens_mono;
+        let may_open = now.mono_ms + EARLY_MS >= opens_mono;
         let unsent = self.waiting.values_mut().filter(|waiting| {
             waiting.resend_mono.is_none()
                 && (may_open || !waiting.opens)
@@ -361,14 +361,15 @@ impl Backlog {
         }
     }
 
-    /// Since when the oldest waits that can go into the log now.
-    pub(super) fn oldest(&self, state: &LogState, now: Now) -> Option<u64> {
+    /// Since when the oldest message waits that can go into the log. A vote that opens a ballot
+    /// counts from `opens_mono` at the earliest.
+    pub(super) fn oldest(&self, state: &LogState, now: Now, opens_mono: u64) -> Option<u64> {
         // Fewer than t reports conclude nothing, so they wait a moment for the others.
         let few = self.reports.len() + 1 < state.rules().threshold();
         let since = |waiting: &Waiting| match (waiting.resend_mono, &waiting.message.said) {
             (Some(at), _) => at,
             (_, Some(Said::Report(_))) if few => waiting.since + REPORTS_MS,
-            _ if waiting.opens => waiting.since.max(self.opens_mono),
+            _ if waiting.opens => waiting.since.max(opens_mono),
             _ => waiting.since,
         };
         self.timely(state, now).map(since).min()

@@ -185,8 +185,8 @@ impl Engine {
         if !is_sent || writer.primary.is_none() || !self.writes() {
             return None;
         }
-        let due = writer.backlog.oldest(&self.state, now).into_iter();
-        let due = due.chain(writer.settles_mono).min()?;
+        let due = writer.backlog.oldest(&self.state, now, self.opens_mono());
+        let due = due.into_iter().chain(writer.settles_mono).min()?;
         Some(due.max(writer.wrote_mono + OVERLAP_MS))
     }
 }

@@ -42,7 +42,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use quorate_engine::{RequestId, StreamId, Ticket};
-use quorate_protocol::{Choice, ClusterId, NodeId, Rules, TxId};
+use quorate_protocol::{Choice, ClusterId, NodeId, Rules, TxId, TxMap};
 use quorate_telemetry::span::Voice;
 use quorate_telemetry::{Span, SpanId, SpanIds, Stage, StageSink, TraceContext};
 
@@ -116,7 +116,7 @@ pub(crate) struct Traces {
     /// A moment on both clocks.
     anchor: (Instant, u64),
     names: Names,
-    ballots: HashMap<TxId, Ballot>,
+    ballots: TxMap<Ballot>,
     unopened: VecDeque<TxId>,
     ended: VecDeque<TxId>,
     held: usize,
@@ -155,7 +155,7 @@ impl Traces {
             ids: SpanIds::new(seed),
             anchor: (now, wall_ns()),
             names: Names::default(),
-            ballots: HashMap::new(),
+            ballots: TxMap::default(),
             unopened: VecDeque::new(),
             ended: VecDeque::new(),
             held: 0,
@@ -232,7 +232,7 @@ impl Traces {
                 }
             }
         }
-        self.ballots.entry(tx_id.clone()).or_insert_with(|| {
+        self.ballots.get_or_insert_with(tx_id, || {
             let root = TraceContext::decision(&self.cluster_id, tx_id);
             let shown = self
                 .settings

@@ -38,7 +38,7 @@ impl Traces {
             // What is open from before this start has lost its root if the collector
             // began anew too; the same again does no harm.
             let open: Vec<_> = self.ballots.keys().cloned().collect();
-            self.ballots.values_mut().for_each(|it| it.is_old = true);
+            self.ballots.change_each(|it| it.is_old = true);
             for tx_id in open {
                 self.root(&tx_id, state);
             }
@@ -254,6 +254,7 @@ impl Traces {
         let (_, voter, choice) = &key;
         let ballot = self.ballot(tx_id);
         ballot.voters.insert(voter.clone(), choice.clone());
+        let recorded_votes = ballot.voters.len();
         if !live {
             ballot
                 .tracks
@@ -267,7 +268,11 @@ impl Traces {
         }
         self.count(&key, event.revision, reading);
         self.check(&key, reading, |span| span.with("quorate.result", "clean"));
-        self.look(&key, state, now);
+        // The state is that after the whole segment, so each of its votes would measure the same.
+        let in_log = state.ballot(tx_id).map(|ballot| ballot.votes.len());
+        if self.is_on() || in_log <= Some(recorded_votes) {
+            self.look(&key, state, now);
+        }
         self.settle(tx_id);
     }
 

@@ -261,7 +261,8 @@ fn stages_are_measured_also_when_nothing_is_exported() {
         Stage::ThresholdCheck,
     ];
     assert_eq!(measured, expected);
-    assert!(bench.traces.ballots[&tx("a")].tracks.is_empty());
+    let ballot = bench.traces.ballots.get(&tx("a")).unwrap();
+    assert!(ballot.tracks.is_empty());
 }
 
 #[test]
@@ -283,7 +284,8 @@ fn memory_is_bounded_by_what_is_open() {
             .traces
             .arrive(&key, Way::Stream(StreamId(1)), Instant::now(), None);
     }
-    assert!(bench.traces.ballots[&tx("many")].tracks.len() <= 4 + 16);
+    let ballot = bench.traces.ballots.get(&tx("many")).unwrap();
+    assert!(ballot.tracks.len() <= 4 + 16);
     // Ballots that ended.
     for i in 0..ENDED + 10 {
         let name = format!("e{i}");
