@@ -7,7 +7,9 @@
 //! The file also holds the [`snapshots`]. Writes do not wait for the disk, because entries
 //! that a crash loses are derived again.
 
+mod copy;
 pub(crate) mod history;
+mod keeper;
 mod pages;
 mod snapshots;
 
@@ -15,38 +17,31 @@ use std::collections::BTreeSet;
 use std::error::Error as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
 
 use prost::Message as _;
-use quorate_log::StoreError;
 use quorate_protocol::payment::PaymentFormat;
 use quorate_protocol::wire::{BoardEntry, BoardOp};
 use quorate_protocol::{TxId, log};
 use rusqlite::config::DbConfig;
-use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Params, Row, params};
+use rusqlite::{Connection, OptionalExtension as _, Params, Row, params};
 use tokio::sync::{Notify, watch};
 
-use crate::record::feed::Feed;
 use crate::record::journal::{JournalError, column, from_sql, to_sql};
+pub(crate) use copy::ReplicaCopy;
+pub(crate) use keeper::keep;
 
 /// The version of the tables.
 const SCHEMA: i64 = 7;
 
-/// The first version in which segments follow the entries.
-const WITH_SEGMENTS: i64 = 3;
-
 /// Revisions that share a row of `mentions`: a ballot has about three rows, not one an entry.
 const BLOCK: u64 = 1024;
 
+/// The size of SQLite's pages, and the size at which its write-ahead log is moved into the file.
+const PAGE_BYTES: u32 = 16 << 10;
+const WAL_BYTES: u32 = 8 << 20;
+
 /// Entries read or written at once.
 const CHUNK: usize = 1024;
-
-/// What comes within this time is written together, unless somebody waits for it. Readers find
-/// those entries in memory meanwhile.
-const TOGETHER: Duration = Duration::from_secs(3);
-
-/// The pause after an error.
-const PAUSE: Duration = Duration::from_secs(1);
 
 /// What leads to each version from the one before. `pages` holds all entries with their events.
 /// `begins` says after which entry the segments go on, and `entries` holds the operations up to
@@ -124,7 +119,11 @@ impl Replica {
         format: Option<Arc<dyn PaymentFormat>>,
     ) -> Result<Self, JournalError> {
         let mut connection = Connection::open(path)?;
+        // This affects only a new file. Each page costs system calls, and most rows are large.
+        connection.pragma_update(None, "page_size", PAGE_BYTES)?;
         connection.pragma_update(None, "journal_mode", "WAL")?;
+        let page_bytes: u32 = connection.pragma_query_value(None, "page_size", |r| r.get(0))?;
+        connection.pragma_update(None, "wal_autocheckpoint", WAL_BYTES / page_bytes)?;
         connection.pragma_update(None, "synchronous", "NORMAL")?;
         connection.pragma_update(None, "trusted_schema", false)?;
         let transaction = connection.transaction()?;
@@ -360,106 +359,14 @@ fn read(
     entries.collect()
 }
 
-/// Read-only access to the `log.db` of a data directory, whether or not its node runs. A
-/// missing file reads as empty.
-#[derive(Debug)]
-pub(crate) struct ReplicaCopy(PathBuf);
-
-impl ReplicaCopy {
-    pub(crate) fn in_dir(data_dir: &Path) -> Self {
-        Self(data_dir.join("log.db"))
-    }
-
-    async fn read<T: Default + Send + 'static>(
-        &self,
-        read: impl FnOnce(&Connection) -> Result<T, JournalError> + Send + 'static,
-    ) -> Result<T, StoreError> {
-        let path = self.0.clone();
-        let read = tokio::task::spawn_blocking(move || {
-            if !path.exists() {
-                return Ok(T::default());
-            }
-            let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
-            connection.busy_timeout(PAUSE)?;
-            read(&connection)
-        });
-        let read = read.await.map_err(|error| error.to_string());
-        let read = read.and_then(|read| read.map_err(|error| error.to_string()));
-        read.map_err(|error| StoreError::Unavailable(format!("this node's log.db: {error}")))
-    }
-
-    /// After which entry the segments go on; none while no node of this version has
-    /// settled that.
-    pub(crate) async fn begins(&self) -> Result<Option<u64>, StoreError> {
-        let is_older = |connection: &Connection| {
-            let version: i64 = connection.pragma_query_value(None, "user_version", |r| r.get(0))?;
-            Ok::<_, JournalError>(version < WITH_SEGMENTS)
-        };
-        let found = self.read(move |connection| match is_older(connection)? {
-            true => Ok(None),
-            false => begins(connection),
-        });
-        found.await
-    }
-
-    /// The entries after a revision, without their events, at most `limit`.
-    pub(crate) async fn entries(
-        &self,
-        after: u64,
-        limit: usize,
-    ) -> Result<Vec<BoardEntry>, StoreError> {
-        self.read(move |connection| read(connection, after, limit))
-            .await
-    }
-
-    /// At most `limit` entries after a revision, with their events.
-    pub(crate) async fn derived(
-        &self,
-        after: u64,
-        limit: usize,
-    ) -> Result<Vec<BoardEntry>, StoreError> {
-        self.read(move |connection| pages::get(connection, after, limit))
-            .await
-    }
-}
-
-/// Writes applied entries to `log.db` for as long as the node runs.
-pub(crate) async fn keep(feed: Arc<Feed>, kept: Arc<Replica>) {
-    let mut heads = feed.heads();
-    let mut failing = false;
-    loop {
-        if heads.wait_for(|head| *head > kept.whole()).await.is_err() {
-            return;
-        }
-        // A busy node writes up to the end of a block, so that it compresses each page only once.
-        let end = (kept.whole() / BLOCK + 1) * BLOCK;
-        tokio::select! {
-            _ = tokio::time::timeout(TOGETHER, heads.wait_for(|head| *head >= end)) => {}
-            () = kept.awaited.notified() => {}
-        }
-        let entries = feed.unkept(end.saturating_sub(kept.whole()) as usize);
-        let keeping = Arc::clone(&kept);
-        let done = tokio::task::spawn_blocking(move || keeping.keep(&entries)).await;
-        let done = done.map_err(|error| error.to_string());
-        match done.and_then(|done| done.map_err(|error| error.to_string())) {
-            Ok(()) => failing = false,
-            Err(error) => {
-                if !std::mem::replace(&mut failing, true) {
-                    tracing::warn!(%error, "kept_log.behind: cannot write log.db; the node \
-                         keeps retrying");
-                }
-                tokio::time::sleep(PAUSE).await;
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use quorate_protocol::wire::board_op::Op;
     use quorate_protocol::wire::{BallotState, BoardEvent};
 
+    use super::keeper::TOGETHER;
     use super::*;
+    use crate::record::feed::Feed;
 
     fn entry(revision: u64, tx_id: &str) -> Marked {
         let entry = Arc::new(BoardEntry {

@@ -19,7 +19,7 @@ const KEEP_EVERY: Duration = Duration::from_secs(1);
 /// How long a payment waits for its audit row before the engine is told to try again, and the
 /// first and the longest pause between two looks.
 const ROW: Duration = Duration::from_secs(2);
-const LOOK: (Duration, Duration) = (Duration::from_millis(4), Duration::from_millis(100));
+const LOOK: (Duration, Duration) = (Duration::from_millis(4), Duration::from_millis(20));
 
 /// The audit store, with a check that it has not been rolled back.
 pub(crate) struct SeenAudit {
