@@ -2,6 +2,7 @@
 
 pub(crate) mod limits;
 pub(crate) mod operator;
+mod paced;
 pub(crate) mod probes;
 pub(crate) mod server;
 pub(crate) mod service;

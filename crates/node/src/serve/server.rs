@@ -20,8 +20,9 @@ use tonic_health::server::HealthReporter;
 
 use crate::peers::exchange::Sessions;
 use crate::serve::operator::Operators;
+use crate::serve::paced::Paced;
 use crate::serve::service::{Api, GateLayer, GateRules, MAX_ITEMS_LEN, MAX_REQUEST, Routes};
-use crate::shared::pace::{Pace, Paced};
+use crate::shared::pace::Pace;
 use crate::watch::health::{Cause, Readiness};
 
 /// How often an idle connection is probed, and how long the answer may take.

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::OptionFuture;
 use quorate_chain::Chain;
 use quorate_log::{LogStore, MemberStatus};
 use quorate_signer::Condition;
@@ -32,6 +33,10 @@ use crate::watch::payments::{Payments, attempts};
 
 /// How long a problem must last before it raises an alert. Other nodes cover shorter ones.
 const WORTH_AN_ALERT: Duration = Duration::from_secs(5);
+
+/// While all is well, the members of the log's store are asked for their status only once in so many
+/// checks, because every node asks every member.
+const CHECKS_PER_STATUS: u32 = 5;
 
 /// How often rows of the audit store are counted.
 const COUNT_EVERY: Duration = Duration::from_secs(60);
@@ -85,8 +90,9 @@ impl Monitor {
         for cause in Cause::ALL {
             self.meter.not_ready.of([cause.word()]);
         }
+        let mut well_at: Option<Instant> = None;
         loop {
-            let readiness = self.look().await;
+            let readiness = self.look(&mut well_at).await;
             lasting.now(Instant::now(), self.worth_an_alert(&readiness));
             self.publish(&found, readiness);
             if counted.is_none_or(|at| at.elapsed() >= COUNT_EVERY) {
@@ -155,8 +161,9 @@ impl Monitor {
         found
     }
 
-    /// Runs all checks once.
-    async fn look(&self) -> Readiness {
+    /// Runs all checks once. `well_at` is when the members of the log's store last reported that
+    /// they were all well.
+    async fn look(&self, well_at: &mut Option<Instant>) -> Readiness {
         let mut findings = Vec::new();
         if self.stopping.is_cancelled() {
             findings.push(Finding::new(Cause::Stopping, "the node is draining"));
@@ -172,7 +179,7 @@ impl Monitor {
         if let Some(off) = self.clocks.off() {
             findings.push(Finding::new(Cause::ClockOff, off.to_string()));
         }
-        let (stores, (signing, bans)) = tokio::join!(self.stores(), self.engine());
+        let (stores, (signing, bans)) = tokio::join!(self.stores(well_at), self.engine());
         findings.extend(signing);
         for (which, late) in self.beats.stalled() {
             let detail = format!(
@@ -265,13 +272,15 @@ impl Monitor {
     }
 
     /// Asks all stores at once.
-    async fn stores(&self) -> Vec<Finding> {
+    async fn stores(&self, well_at: &mut Option<Instant>) -> Vec<Finding> {
         let within = self.limits.answer;
+        let is_due = well_at.is_none_or(|at| at.elapsed() >= self.limits.every * CHECKS_PER_STATUS);
+        let members = is_due.then(|| tokio::time::timeout(within + within, self.store.members()));
         let (log_store, audit, chain, members) = tokio::join!(
             answered(within, self.store.last()),
             answered(within, self.audit.cursor()),
             self.chain(within),
-            tokio::time::timeout(within + within, self.store.members()),
+            OptionFuture::from(members),
         );
         let mut findings = Vec::new();
         for (cause, answer) in [
@@ -291,8 +300,16 @@ impl Monitor {
         }
         let lacks = self.lacks.borrow().clone();
         findings.extend(lacks.map(|why| Finding::new(Cause::LogUnavailable, why)));
-        let members = members.unwrap_or_default();
-        findings.extend(self.members(&members));
+        if let Some(members) = members {
+            let is_well = members
+                .as_ref()
+                .is_ok_and(|all| all.iter().all(|it| it.trouble.is_none()));
+            *well_at = is_well.then(Instant::now);
+            findings.extend(self.members(&members.unwrap_or_default()));
+        }
+        if !findings.is_empty() {
+            *well_at = None;
+        }
         findings
     }
 
