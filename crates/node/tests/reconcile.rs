@@ -291,12 +291,20 @@ async fn the_record_follows_the_log(mut cluster: Cluster, fate: Lost) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_record_in_sqlite_follows_the_log() {
-    the_record_follows_the_log(with_a_short_window(), Lost::Unpaid).await;
+    Box::pin(the_record_follows_the_log(
+        with_a_short_window(),
+        Lost::Unpaid,
+    ))
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_log_has_lost_and_the_chain_has_is_not_paid_twice() {
-    the_record_follows_the_log(with_a_short_window(), Lost::Paid).await;
+    Box::pin(the_record_follows_the_log(
+        with_a_short_window(),
+        Lost::Paid,
+    ))
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -304,5 +312,5 @@ async fn the_record_in_postgres_follows_the_log() {
     let database = Postgres::shared().database();
     let mut cluster = with_a_short_window();
     cluster.postgres_url = Some(database.url());
-    the_record_follows_the_log(cluster, Lost::Unpaid).await;
+    Box::pin(the_record_follows_the_log(cluster, Lost::Unpaid)).await;
 }
