@@ -1,4 +1,4 @@
-//! An ordered map from transaction ids to values, for the maps that every event looks into.
+//! An ordered map from transaction ids to values. It serves the lookups that every event makes.
 //!
 //! A busy node looks each ballot up some hundred times, and searching a `BTreeMap` for that took a
 //! tenth of its CPU time. A pure crate has no secret with which it could key a `HashMap`, so a
