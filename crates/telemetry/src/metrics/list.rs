@@ -285,7 +285,8 @@ list! {
         "1 if the store answered the last probe, otherwise 0; the stores are `board` (the \
          replicated log), `audit` and `chain`";
     etcd_member_up: Many<Gauge, 1> = ("endpoint")
-        "1 if the etcd member answered the last probe and reported no alarm, otherwise 0";
+        "1 if the etcd member answered the last probe and reported no alarm, otherwise 0; probes \
+         are 5 s apart while all is well, and 1 s apart otherwise";
     etcd_db_size: Many<Gauge, 1> [bytes] = ("endpoint")
         "Space that an etcd member uses, which counts against its quota";
     etcd_db_quota: Many<Gauge, 1> [bytes] = ("endpoint")
