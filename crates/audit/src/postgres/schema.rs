@@ -54,12 +54,16 @@ const GRANTS: &[(&str, &str)] = &[
 
 /// Brings the tables to the newest version, all or nothing, and gives that version.
 pub(super) async fn migrate(all: &Transaction<'_>) -> Result<u32, AuditError> {
-    match apply(all, MIGRATIONS).await {
+    let version = match apply(all, MIGRATIONS).await {
         Err(AuditError::NewerSchema {
             found: EXCLUSIVE, ..
-        }) => Ok(EXCLUSIVE),
-        other => other,
-    }
+        }) => EXCLUSIVE,
+        other => other?,
+    };
+    let tables: Vec<_> = GRANTS.iter().map(|(table, _)| *table).collect();
+    let sql = include_str!("statistics.sql").replace("{tables}", &tables.join(","));
+    all.batch_execute(&sql).await.map_err(away)?;
+    Ok(version)
 }
 
 pub(super) async fn exclude_older(

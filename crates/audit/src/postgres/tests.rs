@@ -233,6 +233,40 @@ async fn who_could_use_the_tables_can_after_an_upgrade() {
     assert!(matches!(edited, Err(AuditError::Refused(_))), "{edited:?}");
 }
 
+#[tokio::test]
+async fn statistics_are_made_cheap_without_waiting_or_overriding_the_operator() {
+    let database = Postgres::shared().database();
+    let url = database.url();
+    let target = |column: &str| {
+        let sql = format!(
+            "SELECT coalesce(attstattarget, -1) FROM pg_attribute
+             WHERE attrelid = 'vote_history'::regclass AND attname = '{column}'"
+        );
+        database.sql(&sql).unwrap().trim().to_owned()
+    };
+    let store = open(&url, rules()).await.unwrap();
+    assert_eq!(target("signature"), "10");
+
+    let sql = "ALTER TABLE vote_history ALTER signature SET STATISTICS -1,
+                   ALTER node_id SET STATISTICS 500";
+    database.sql(sql).unwrap();
+    // VACUUM holds this lock.
+    let lock = "LOCK vote_history IN SHARE UPDATE EXCLUSIVE MODE";
+    let beside_a_vacuum = store.run(async |client| {
+        let all = client.transaction().await.map_err(away)?;
+        all.batch_execute(lock).await.map_err(away)?;
+        let opened = open(&url, rules()).await?;
+        opened.losses().await?;
+        all.commit().await.map_err(away)
+    });
+    beside_a_vacuum.await.expect("the node does not wait");
+    assert_eq!(target("signature"), "-1");
+
+    open(&url, rules()).await.unwrap();
+    assert_eq!(target("signature"), "10");
+    assert_eq!(target("node_id"), "500");
+}
+
 /// More rows than the server has room for locks, on a server that takes longer than any
 /// other call may.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,7 +13,7 @@ use crate::sql::Wide;
 use crate::sql::read::{self, Read, Row};
 use crate::sql::select::{self, Query};
 
-/// The rows that a batch about these transactions can touch.
+/// Loads the rows that a batch needs.
 pub(super) fn page(connection: &Connection, needs: &Needs<'_>) -> Result<Page, AuditError> {
     let mut page = Page::new(head(connection)?);
     for row in fetch(connection, &select::reputations())? {
