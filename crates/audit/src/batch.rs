@@ -10,7 +10,7 @@ use quorate_protocol::{TxId, log};
 use crate::change::{Change, changes};
 use crate::error::AuditError;
 use crate::lineage::Lineage;
-use crate::page::Page;
+use crate::page::{Needs, Page};
 
 /// Checks that the entries follow `from` without a gap, and gives the last revision.
 fn last_revision(from: u64, entries: &[BoardEntry]) -> Result<u64, AuditError> {
@@ -30,28 +30,6 @@ pub(crate) struct Batch {
     entries: Vec<Carried>,
     /// The last revision.
     pub(crate) reached: u64,
-}
-
-/// The transactions whose rows are loaded into a page, by table.
-#[derive(Default)]
-pub(crate) struct Needs<'a> {
-    /// Their votes and their violations.
-    pub(crate) votes: BTreeSet<&'a str>,
-    pub(crate) decisions: BTreeSet<&'a str>,
-    /// Their live and their archived submissions.
-    pub(crate) submissions: BTreeSet<&'a str>,
-}
-
-impl<'a> Needs<'a> {
-    /// All rows of these transactions.
-    pub(crate) fn all(tx_ids: &'a BTreeSet<TxId>) -> Self {
-        let all = || tx_ids.iter().map(TxId::as_str).collect();
-        Self {
-            votes: all(),
-            decisions: all(),
-            submissions: all(),
-        }
-    }
 }
 
 /// What one entry changes, in order.
@@ -156,27 +134,9 @@ impl Batch {
         all.filter_map(Change::tx_id).cloned().collect()
     }
 
-    /// The transactions for which each table must be read. The last steps of a ballot need only one
-    /// of its rows.
+    /// The transactions for which each table must be read.
     pub(crate) fn needs(&self) -> Needs<'_> {
-        let mut needs = Needs::default();
-        for change in self.entries.iter().flat_map(|entry| &entry.changes) {
-            let Needs {
-                votes,
-                decisions,
-                submissions,
-            } = &mut needs;
-            let tables = match change {
-                Change::Vote(_) => vec![votes],
-                Change::Certified { .. } => vec![decisions],
-                Change::Seen { .. } | Change::Ended { .. } => vec![submissions],
-                _ => vec![votes, decisions, submissions],
-            };
-            for table in tables {
-                table.extend(change.tx_id().map(TxId::as_str));
-            }
-        }
-        needs
+        Needs::of(self.entries.iter().flat_map(|entry| &entry.changes))
     }
 
     /// Applies all changes to a page on which the affected rows are loaded.

@@ -142,6 +142,48 @@ pub(crate) struct Page {
 /// What contradicts the rows that are there.
 pub(crate) type Wrong = String;
 
+/// The transactions whose rows are loaded into a page, by table.
+#[derive(Default)]
+pub(crate) struct Needs<'a> {
+    /// Their votes and their violations.
+    pub(crate) votes: BTreeSet<&'a str>,
+    pub(crate) decisions: BTreeSet<&'a str>,
+    /// Their live and their archived submissions.
+    pub(crate) submissions: BTreeSet<&'a str>,
+}
+
+impl<'a> Needs<'a> {
+    /// The rows that [`Page::carry_out`] reads for these changes. The last steps of a ballot need
+    /// only one of its rows.
+    pub(crate) fn of(changes: impl Iterator<Item = &'a Change>) -> Self {
+        let mut needs = Self::default();
+        for change in changes {
+            let tx_id = change.tx_id().map(TxId::as_str);
+            match change {
+                Change::Vote(_) => needs.votes.extend(tx_id),
+                Change::Certified { .. } => needs.decisions.extend(tx_id),
+                Change::Seen { .. } | Change::Ended { .. } => needs.submissions.extend(tx_id),
+                _ => {
+                    needs.votes.extend(tx_id);
+                    needs.decisions.extend(tx_id);
+                    needs.submissions.extend(tx_id);
+                }
+            }
+        }
+        needs
+    }
+
+    /// All rows of these transactions.
+    pub(crate) fn all(tx_ids: &'a BTreeSet<TxId>) -> Self {
+        let all = || tx_ids.iter().map(TxId::as_str).collect();
+        Self {
+            votes: all(),
+            decisions: all(),
+            submissions: all(),
+        }
+    }
+}
+
 impl Page {
     /// A page without rows, of a store whose last violation this is.
     pub(crate) fn new(head: Head) -> Self {

@@ -6,9 +6,9 @@ use deadpool_postgres::{Client, GenericClient, Transaction};
 
 use super::write::{self, begin};
 use super::{away, link, query};
-use crate::batch::Needs;
 use crate::error::AuditError;
 use crate::fork::{Divergence, Losses, LostFork};
+use crate::page::Needs;
 use crate::quarantine::{Shown, touched};
 use crate::seal::Head;
 use crate::sql::{read, select, writes};

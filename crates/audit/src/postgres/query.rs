@@ -6,11 +6,10 @@ use deadpool_postgres::GenericClient;
 use tokio_postgres::types::ToSql;
 
 use super::away;
-use crate::batch::Needs;
 use crate::error::AuditError;
 use crate::fork::{VIOLATIONS, is_lost};
 use crate::mark::Mark;
-use crate::page::Page;
+use crate::page::{Needs, Page};
 use crate::seal::Head;
 use crate::sql::read::{self, Read, Row};
 use crate::sql::select::{self, Query};

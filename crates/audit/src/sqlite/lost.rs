@@ -4,9 +4,9 @@ use rusqlite::{Connection, Transaction};
 
 use super::write::{execute, immediate};
 use super::{away, query};
-use crate::batch::Needs;
 use crate::error::AuditError;
 use crate::fork::{Divergence, Losses, LostFork};
+use crate::page::Needs;
 use crate::quarantine::{Shown, touched};
 use crate::sql::{read, select, writes};
 

@@ -3,11 +3,10 @@
 use rusqlite::{Connection, Params};
 
 use super::away;
-use crate::batch::Needs;
 use crate::error::AuditError;
 use crate::fork::{VIOLATIONS, is_lost};
 use crate::mark::Mark;
-use crate::page::Page;
+use crate::page::{Needs, Page};
 use crate::seal::Head;
 use crate::sql::Wide;
 use crate::sql::read::{self, Read, Row};
