@@ -30,9 +30,12 @@ const WRITES_IN_A_SHORT_PAUSE: u64 = 3;
 const FEW_ALLOW_MS: (u64, u64) = (33, 50);
 const MANY_ALLOW_MS: (u64, u64) = (4, 101);
 
-/// Hundreds of ballots allow a longer pause. It stays well below the time after which another node
-/// takes over.
-const LONGEST_PACE_MS: u64 = 150;
+/// Hundreds of ballots allow a longer pause. It stays below the time after which another node takes
+/// over.
+const LONGEST_PACE_MS: u64 = 200;
+
+/// With a longer settle window, a new ballot would wait too long for its group.
+const LONGEST_GROUP_MS: u64 = 150;
 
 /// A batch that is on its way for this long may be overlapped by the next one.
 const OVERLAP_MS: u64 = 50;
@@ -149,7 +152,7 @@ impl Engine {
     fn opens_in_groups(&self) -> bool {
         self.admission.in_progress() > 1
             && self.writer.latency.times(2) >= TWO_SLOW_WRITES_MS
-            && self.window_ms() <= LONGEST_PACE_MS
+            && self.window_ms() <= LONGEST_GROUP_MS
     }
 
     /// How long after its threshold a ballot can first be decided.
