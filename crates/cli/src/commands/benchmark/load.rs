@@ -22,6 +22,11 @@ use crate::output::{Out, Tone};
 /// The number of concurrent requests that a node accepts on one connection.
 pub(super) const MOST_IN_FLIGHT: u32 = 1_024;
 
+/// At a high rate, ballots start in so many groups a second. Sending each one alone would double
+/// the CPU time of this client, which often shares its machine with the nodes. The wait for the
+/// group counts as latency.
+const GROUPS_A_SECOND: u32 = 40;
+
 /// How often progress is printed when there is no terminal.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
@@ -39,11 +44,13 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
         let Some(rate) = args.rate else {
             return (number, Instant::now());
         };
-        let due = began + Duration::from_secs(number.into()) / rate;
-        if due > Instant::now() {
-            tokio::time::sleep_until(due).await;
+        let due = |number: u32| began + Duration::from_secs(number.into()) / rate;
+        let group = (rate / GROUPS_A_SECOND).max(1);
+        let last = (number - number % group).saturating_add(group - 1);
+        if due(last) > Instant::now() {
+            tokio::time::sleep_until(due(last)).await;
         }
-        (number, due)
+        (number, due(number))
     });
     let ballots = due
         .take_while(|_| std::future::ready(end.is_none_or(|end| Instant::now() < end)))
