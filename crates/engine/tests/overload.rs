@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use prost::Message as _;
-use quorate_engine::{Effect, OperatorAct, Reject, Wait};
+use quorate_engine::{Effect, Event, Handed, OperatorAct, Reject, RequestId, Submit, Wait};
 use quorate_protocol::TxId;
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{BallotState, LogMessage, LogMessages, Paused, frame};
@@ -117,6 +117,48 @@ fn a_trustee_whose_client_never_retries_is_not_marked_silent() {
     world.until(|w| w.log().ballot(&tx("late")).is_some_and(|it| it.roll_called));
     let ballot = world.log().ballot(&tx("late")).unwrap();
     assert_eq!((ballot.votes.len(), ballot.silent.len()), (4, 0));
+}
+
+#[test]
+fn a_trustee_whose_client_stops_waiting_is_not_marked_silent() {
+    // A call first waits for the journal, and then for its turn.
+    for (is_retry, patience_ms) in [(false, 0), (false, 500), (true, 0), (true, 500)] {
+        let mut world = world();
+        fill_window(&mut world);
+        if is_retry {
+            turn_away(&mut world, &tx("late"), 1);
+        }
+        let submit = Submit {
+            client: String::new(),
+            tx_id: Some(tx("late")),
+            handed: Handed::Choice(number(1).into()),
+            wait: Wait::Recorded,
+        };
+        let request = RequestId(u64::MAX);
+        world.feed(3, Event::Submit { request, submit });
+        if patience_ms > 0 {
+            world.run(patience_ms);
+        }
+        world.feed(3, Event::Abandon { request });
+        world.run(10_000);
+        assert!(!has_signed(&world, 3, &tx("late")), "it opens no ballot");
+        vote(&mut world, 0..3, &tx("late"));
+        world.until(|w| w.log().ballot(&tx("late")).is_some_and(|it| it.roll_called));
+        let ballot = world.log().ballot(&tx("late")).unwrap();
+        assert_eq!(ballot.votes.len(), 4, "{is_retry}, {patience_ms} ms");
+    }
+}
+
+#[test]
+fn a_node_reports_overload_for_as_long_as_it_keeps_a_vote() {
+    let mut world = world();
+    let is_overloaded = |world: &ByHand| world.engine(3).is_overloaded(world.now(3));
+    fill_window(&mut world);
+    assert!(!is_overloaded(&world));
+    turn_away(&mut world, &tx("late"), 1);
+    assert!(is_overloaded(&world));
+    world.run(30_000);
+    assert!(!is_overloaded(&world));
 }
 
 #[test]

@@ -7,7 +7,8 @@
 //! The nodes do not agree on which ballots they admit, so a node may turn away the vote for a
 //! ballot that other nodes open a moment later. The node therefore keeps that vote for a while, and
 //! casts it if the ballot appears. Otherwise the ballot would depend on the client's retry, and the
-//! trustee could be marked silent.
+//! trustee could be marked silent. The same holds for a vote whose client stops waiting, because a
+//! client that retries has replaced the vote that was kept for it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -69,6 +70,8 @@ pub(super) struct Admission {
     /// The same in order, with their times and sizes.
     kept_order: VecDeque<(u64, TxId, RequestId, usize)>,
     kept_bytes: usize,
+    /// When a client was last told to retry.
+    turned_away_mono: Option<u64>,
 }
 
 impl Admission {
@@ -131,7 +134,8 @@ impl Admission {
         self.kept.remove(tx_id).map(|(_, submit)| submit)
     }
 
-    fn keep(&mut self, now: Now, tx_id: TxId, request: RequestId, submit: Submit) {
+    /// Keeps a vote for which no client waits any more.
+    pub(super) fn keep(&mut self, now: Now, tx_id: TxId, request: RequestId, submit: Submit) {
         const OVERHEAD: usize = 512;
         let len = OVERHEAD
             + match &submit.handed {
@@ -172,6 +176,12 @@ impl Engine {
     /// How many ballots wait for the nodes, and not for a trustee or a public chain.
     pub fn in_progress(&self) -> usize {
         self.admission.in_progress()
+    }
+
+    /// Whether a client was told to retry so recently that its vote may still be kept.
+    pub fn is_overloaded(&self, now: Now) -> bool {
+        let last = self.admission.turned_away_mono;
+        last.is_some_and(|at| now.mono_ms < at + KEEP_MS)
     }
 
     /// Counts a ballot as in progress, or no longer, when it enters a state.
@@ -219,14 +229,13 @@ impl Engine {
                 continue;
             }
             let why = format!(
-                "the cluster is overloaded, and finishes its {} ballots in progress before it \
-                 opens {tx_id}. This node still casts the vote if another trustee opens the ballot \
-                 within {} s",
-                self.admission.in_progress(),
+                "the cluster is overloaded. This node keeps the vote on {tx_id} for {} s and may \
+                 still cast it, so do not pay in another way",
                 KEEP_MS / 1_000
             );
             self.answer(request, Err(unavailable("OVERLOADED", &why)));
             self.admission.keep(now, tx_id, request, submit);
+            self.admission.turned_away_mono = Some(now.mono_ms);
         }
     }
 

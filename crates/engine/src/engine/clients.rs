@@ -22,7 +22,7 @@ pub(super) enum Call {
     New(RequestId),
     /// Its client waits, and its turn has come.
     Admitted(RequestId),
-    /// Its client was told to retry, and another trustee has opened the ballot since.
+    /// Its client no longer waits, and another trustee has opened the ballot since.
     Kept,
 }
 
@@ -455,11 +455,15 @@ impl Engine {
         self.unwatch(tx_id);
     }
 
-    pub(super) fn abandon(&mut self, request: RequestId) {
+    /// Stops answering a call. A vote that was still waiting is kept like one that was turned away.
+    pub(super) fn abandon(&mut self, now: Now, request: RequestId) {
         if let Some(waiting) = self.requests.remove(&request) {
             if let Some(local) = self.locals.get_mut(&waiting.tx_id) {
                 local.waiters.remove(&request);
-                local.parked.remove(&request);
+                if let Some(submit) = local.parked.remove(&request) {
+                    let tx_id = waiting.tx_id.clone();
+                    self.admission.keep(now, tx_id, request, submit);
+                }
             }
             self.touch(&waiting.tx_id);
         }

@@ -263,7 +263,7 @@ impl Engine {
             Event::Tick => self.tick(now),
             Event::Submit { request, submit } => self.submit(now, Call::New(request), submit),
             Event::Abandon { request } => {
-                self.abandon(request);
+                self.abandon(now, request);
                 self.messages.abandon(request);
             }
             Event::Operate { request, act } => self.operate(now, request, act),
