@@ -55,6 +55,8 @@ async fn clients_are_told_when_to_retry_and_the_operator_is_answered() {
     assert!(metrics.value("rate_limited_total{what=\"overload\"}") >= 1.0);
 
     freezer.thaw(Loop::Follower);
+    let warned = node.until_found(|it| it.warnings.iter().any(|it| it.0 == "overloaded"));
+    soon("the warning", warned).await.unwrap();
     let rest: Vec<_> = calls.collect().await;
     accepted.extend(rest.into_iter().filter(|it| it.0.is_ok()).map(|it| it.1));
     assert!(accepted.len() >= 255, "{}", accepted.len());

@@ -144,6 +144,7 @@ fn one(node: &Seen, findings: &mut Findings) {
             | "payment_stuck"
             | "waits_for_money"
             | "no_node_to_spare"
+            | "overloaded"
             | "paused"
             | "signer_slow"
             | "webhook_failing"
@@ -172,6 +173,9 @@ fn one(node: &Seen, findings: &mut Findings) {
             "waits_for_money" => format!(
                 "fund the account that `quorate info` shows, or withdraw the approval (see docs/{page}.md)"
             ),
+            "overloaded" => "send fewer ballots, or give the nodes faster machines (see \"Back \
+                 pressure\" in docs/clients.md)"
+                .to_owned(),
             "payment_stuck" => "follow QuorateSubmissionStuck in docs/alerts.md, and never pay a \
                  waiting payment by other means"
                 .to_owned(),
@@ -245,8 +249,8 @@ fn one(node: &Seen, findings: &mut Findings) {
     let lag = info.queues.map_or(0, |queues| queues.audit_lag);
     if lag > AUDIT_LAG {
         let found = format!("the audit record is {lag} revisions behind the replicated log");
-        let advice = "check the audit store. Payments wait for it if chain.audit_first is on, \
-             which is the default on the embedded ledger";
+        let advice = "check the audit store, unless the cluster is overloaded. Payments wait for the \
+             record if chain.audit_first is on, which is the default on the embedded ledger";
         findings.warn("audit", (name, found), advice);
     }
 }

@@ -198,7 +198,10 @@ impl From<ApiError> for Status {
             E::TooLarge(why) => Row::new(Code::InvalidArgument, "REQUEST_TOO_LARGE").status(why),
             E::UnknownTransaction(tx_id) => Row::new(Code::NotFound, "UNKNOWN_TRANSACTION")
                 .with("tx_id", &tx_id)
-                .status(format!("nobody has voted on {tx_id}")),
+                .status(format!(
+                    "no vote on {tx_id} is recorded. If a vote got no clear answer, it may still be \
+                     recorded, so repeat that vote and do not pay in another way"
+                )),
             E::WrongRole { caller, needed } => Row::new(Code::PermissionDenied, "WRONG_ROLE")
                 .with("caller", &caller)
                 .status(format!(

@@ -241,6 +241,11 @@ impl Monitor {
         let look = self.mailbox.look(move |engine, now| {
             let mut warnings = ban_warnings(engine);
             warnings.extend(progress::spare(engine, now, pbft.as_ref()));
+            if engine.is_overloaded(now) {
+                let detail = "clients offer more ballots than the cluster can decide, so this node \
+                     has told some of them to retry";
+                warnings.push(("overloaded", detail.to_owned()));
+            }
             let ahead = engine.log_is_ahead(now).map(|until| (until, now.wall_ms));
             (
                 engine.signing_stopped(now),
