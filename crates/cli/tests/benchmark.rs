@@ -1,7 +1,9 @@
 //! Tests that `quorate benchmark` counts the ballots that the cluster has completed, and reports
 //! those that failed.
 
-use crate::common::{Dev, Home};
+use std::process::Stdio;
+
+use crate::common::{Dev, Home, Run, run, signal, until};
 
 #[test]
 fn ballots_are_confirmed_and_counted() {
@@ -51,13 +53,30 @@ fn ballots_are_confirmed_and_counted() {
 
     home.run(&["ban", "node3", "--node", "node1,node2"])
         .expect(0);
-    let told = crate::common::until("the ban", || {
+    let told = until("the ban", || {
         let told = home.run(&["benchmark", "--ballots", "2", "--json"]);
         (told.json()["failed"] == 2).then_some(told)
     });
     let told = told.expect(1).json();
     assert_eq!(told["ballots"], 0);
     assert!(told["errors"].to_string().contains("BANNED"), "{told}");
+}
+
+#[test]
+fn after_ctrl_c_the_started_ballots_are_finished_and_reported() {
+    let home = Home::new();
+    let _dev = Dev::start(&home, &["--nodes", "3", "--threshold", "2"]);
+    let mut command = home.command();
+    command.args(["benchmark", "--seconds", "120", "--rate", "10", "--json"]);
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let benchmark = command.spawn().unwrap();
+    let listed = |words: &str| run(&home, words)["ballots"].as_array().map_or(0, Vec::len);
+    until("a ballot", || (listed("list") > 0).then_some(()));
+    signal(benchmark.id().into(), "INT");
+    let told = Run::of(benchmark.wait_with_output().unwrap()).expect(1);
+    assert!(told.stderr.contains("was interrupted"), "{}", told.stderr);
+    assert_eq!(told.json()["failed"], 0);
+    assert_eq!(told.json()["ballots"], listed("list --limit 1000"));
 }
 
 #[test]

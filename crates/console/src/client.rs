@@ -83,6 +83,15 @@ impl Client {
         self.inner.timeout()
     }
 
+    /// Submits a vote, and repeats it until the timeout while the cluster is overloaded.
+    pub async fn submit(&self, request: v1::SubmitRequest) -> Outcome<v1::SubmitResponse> {
+        let once = |left| {
+            let (client, request) = (self.inner.within(left), request.clone());
+            async move { self.explained(client.submit(request).await) }
+        };
+        crate::busy::repeat(&["OVERLOADED"], self.timeout(), once).await
+    }
+
     /// The ballot of a transaction.
     pub async fn status(&self, tx_id: &str) -> Outcome<Ballot> {
         let request = StatusRequest {
@@ -204,8 +213,6 @@ macro_rules! methods {
 
 methods! {
     explained:
-    /// Submits a vote.
-    submit: SubmitRequest -> SubmitResponse;
     /// Ballots, newest first.
     list: ListRequest -> ListResponse;
     /// The node's identity, health and queues.

@@ -8,6 +8,7 @@
 pub mod accounts;
 pub mod args;
 pub mod attempts;
+pub mod busy;
 pub mod client;
 pub mod config_file;
 pub mod contexts;

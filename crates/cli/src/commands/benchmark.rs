@@ -24,8 +24,12 @@ Examples:
 The benchmark votes at every node whose context belongs to the same cluster as the current
 context. The ballots are real: they are named bench-…, use nonces, and stay in the audit record.
 Use a separate cluster, such as one from `quorate dev`. A cluster that pays real money is
-refused. At most 1,024 ballots run at once, and a vote is repeated when a node says that it is too
-busy. The exit code is 1 if any ballot fails.";
+refused. A trustee that is left out, or whose node is down, is marked as silent in every ballot.
+
+At most 1,024 ballots run at once, and a vote is repeated when a node says that it is too busy.
+\"p50 by quarter\" is the median latency in each quarter of the run. If it keeps rising, the cluster
+cannot hold the rate. After Ctrl-C, the ballots that have started are finished and reported. The
+exit code is 1 then, and also if any ballot fails.";
 
 /// Measure a cluster's ballots per second and their latency
 #[derive(Debug, Args)]

@@ -1,6 +1,7 @@
 //! Runs ballots through a cluster, and measures the time from each ballot's first vote to its last
 //! response.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -52,19 +53,35 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
         }
         (number, due(number))
     });
-    let ballots = due
-        .take_while(|_| std::future::ready(end.is_none_or(|end| Instant::now() < end)))
-        .map(|(number, due)| async move {
-            let tx_id = format!("bench-{name:x}-{number:07}");
-            let ended = ballot(clients, tx_id, args.wait).await;
-            ended.map(|()| due.elapsed())
-        });
+    let is_interrupted = Cell::new(false);
+    let goes_on = || !is_interrupted.get() && end.is_none_or(|end| Instant::now() < end);
+    let ballots =
+        due.take_while(|_| std::future::ready(goes_on()))
+            .map(|(number, due)| async move {
+                let tx_id = format!("bench-{name:x}-{number:07}");
+                let ended = ballot(clients, tx_id, args.wait).await;
+                ended.map(|()| due.elapsed())
+            });
     let in_flight = args.rate.map_or(args.in_flight, |_| MOST_IN_FLIGHT);
     let mut ballots = std::pin::pin!(ballots.buffer_unordered(in_flight as usize).enumerate());
     let length = args.seconds.unwrap_or(args.ballots);
     let bar = out.is_live().then(|| ProgressBar::new(length.into()));
     let (mut latencies, mut errors, mut told) = (Vec::new(), BTreeMap::new(), began);
-    while let Some((before, ended)) = ballots.next().await {
+    let mut interrupt = Box::pin(tokio::signal::ctrl_c());
+    loop {
+        let next = tokio::select! {
+            next = ballots.next() => next,
+            // A ballot that is left with some of its votes would mark the other trustees as silent.
+            Ok(()) = &mut interrupt => {
+                if is_interrupted.replace(true) {
+                    break;
+                }
+                out.note("finishing the ballots that have started; press Ctrl-C again to stop now");
+                interrupt.set(tokio::signal::ctrl_c());
+                continue;
+            }
+        };
+        let Some((before, ended)) = next else { break };
         match ended {
             Ok(took) => latencies.push(took),
             Err(why) => *errors.entry(why).or_default() += 1,
@@ -82,7 +99,20 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
     }
     let seconds = began.elapsed().as_secs_f64();
     bar.inspect(ProgressBar::finish_and_clear);
-    report(out, clients, seconds, latencies, &errors)
+    let started = latencies.len() as u64 + u64::from(errors.values().sum::<u32>());
+    report(out, clients, seconds, latencies, &errors)?;
+    if is_interrupted.get() {
+        return Err(Failure::failed("the benchmark was interrupted"));
+    }
+    let offered = u64::from(args.rate.unwrap_or(0)) * u64::from(args.seconds.unwrap_or(0));
+    // The ballots of the last moments may miss the end by chance.
+    if offered.saturating_sub(started) > (offered / 20).max(1) {
+        out.note(format!(
+            "warning: only {started} of the {offered} ballots that were due have started, because \
+             the cluster did not keep up with this rate"
+        ));
+    }
+    Ok(())
 }
 
 /// Connects to the nodes, and checks that they are enough trustees of one cluster that does not pay
@@ -206,11 +236,16 @@ fn report(
     let errors = errors
         .iter()
         .map(|(why, count)| ("failed", Tone::Bad, format!("{count}: {why}")));
-    out.line(out.pairs(rows.into_iter().chain(retries).chain(errors)));
+    let rows = rows.into_iter().filter(|(.., text)| !text.is_empty());
+    out.line(out.pairs(rows.chain(retries).chain(errors)));
     match failed {
         0 => Ok(()),
-        _ => Err(Failure::failed(format!("{failed} of the ballots failed"))
-            .hint("check the nodes with `quorate doctor`, or reduce the load")),
+        _ => Err(
+            Failure::failed(format!("{failed} of the ballots failed")).hint(
+                "a ballot counts as failed if any node did not report success, even if it is \
+                 CONFIRMED. Check the nodes with `quorate doctor`, or reduce the load",
+            ),
+        ),
     }
 }
 

@@ -3,13 +3,12 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use quorate_client::GRACE;
+use quorate_console::busy;
 use quorate_wire::v1::submit_stream_response::Result as Outcome;
 use quorate_wire::v1::{SubmitRequest, SubmitResponse, SubmitStreamRequest};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
 use tonic::Status;
 
 use crate::client::Client;
@@ -18,9 +17,6 @@ use crate::output::Out;
 
 /// The reasons for which a vote is repeated. Any other error is a result of the benchmark.
 const BUSY: [&str; 3] = ["OVERLOADED", "RATE_LIMITED", "CLIENT_QUOTA"];
-
-/// The rate limit names the time until the next single call, which many votes are waiting for.
-const LEAST_PAUSE: Duration = Duration::from_millis(100);
 
 type Job = (SubmitRequest, oneshot::Sender<Outcome>);
 
@@ -39,7 +35,8 @@ impl Voter {
             if let Err(status) = carry(&streaming, queue).await {
                 let why = status.code();
                 out.note(format!(
-                    "warning: {node_id} gets single calls, because its stream failed ({why:?})"
+                    "warning: the stream to {node_id} failed ({why:?}), so it gets single calls. If \
+                     that node is down, every further ballot fails and marks its trustee as silent"
                 ));
             }
         });
@@ -59,44 +56,30 @@ impl Voter {
     /// Casts a vote, and repeats it when a busy node says so. An error is its stable reason if it
     /// has one, and else its message.
     pub(super) async fn submit(&self, request: SubmitRequest) -> Result<SubmitResponse, String> {
-        let deadline = Instant::now() + self.client.timeout();
-        loop {
-            let (reason, pause) = match self.try_once(request.clone()).await {
-                Ok(answer) => return Ok(answer),
-                Err(refusal) => refusal,
-            };
-            let again = pause.map(|pause| Instant::now() + pause.max(LEAST_PAUSE));
-            match again.filter(|at| *at < deadline && BUSY.contains(&&*reason)) {
-                Some(at) => tokio::time::sleep_until(at).await,
-                None => return Err(reason),
-            }
-            self.retries.fetch_add(1, Ordering::Relaxed);
-        }
+        let mut attempts = 0;
+        let once = |_| {
+            attempts += 1;
+            self.try_once(request.clone())
+        };
+        let answer = busy::repeat(&BUSY, self.client.timeout(), once).await;
+        self.retries.fetch_add(attempts - 1, Ordering::Relaxed);
+        answer.map_err(|failure| failure.reason().unwrap_or(failure.message()).to_owned())
     }
 
-    /// An error comes with the pause that the node advises.
-    async fn try_once(
-        &self,
-        request: SubmitRequest,
-    ) -> Result<SubmitResponse, (String, Option<Duration>)> {
+    async fn try_once(&self, request: SubmitRequest) -> Result<SubmitResponse, Failure> {
         let (answer, answered) = oneshot::channel();
         // If the stream has ended, the sender is dropped with the job.
         let _ = self.jobs.send((request.clone(), answer));
-        let failure = match tokio::time::timeout(self.client.timeout() + GRACE, answered).await {
-            Ok(Ok(Outcome::Submitted(answer))) => return Ok(answer),
+        match tokio::time::timeout(self.client.timeout() + GRACE, answered).await {
+            Ok(Ok(Outcome::Submitted(answer))) => Ok(answer),
             Ok(Ok(Outcome::Error(error))) => {
                 let details = error.details.into();
                 let status = Status::with_details(error.code.into(), error.message, details);
-                Failure::from_status(&status, "the node")
+                Err(Failure::from_status(&status, "the node"))
             }
-            Ok(Err(_)) => match self.client.submit(request).await {
-                Ok(answer) => return Ok(answer),
-                Err(failure) => failure,
-            },
-            Err(_) => return Err(("DEADLINE_EXCEEDED".to_owned(), None)),
-        };
-        let reason = failure.reason().unwrap_or(failure.message());
-        Err((reason.to_owned(), failure.retry_after()))
+            Ok(Err(_)) => self.client.submit(request).await,
+            Err(_) => Err(Failure::failed("DEADLINE_EXCEEDED")),
+        }
     }
 }
 
