@@ -71,7 +71,10 @@ fn what_is_no_key_is_refused_by_name() {
     ] {
         let error = files.key(text).unwrap_err();
         assert!(matches!(error, EthereumKeyError::Malformed(_)), "{text}");
-        assert!(text.is_empty() || !error.to_string().contains(text));
+        // The error names the file, and the random name of its directory can contain "0x".
+        let directory = files.0.path().to_str().unwrap();
+        let said = error.to_string().replace(directory, "");
+        assert!(text.is_empty() || !said.contains(text), "{said}");
     }
     let utf_16 = files.key([0xff, 0xfe, b'0', 0]).unwrap_err();
     assert!(matches!(utf_16, EthereumKeyError::Malformed(_)));
