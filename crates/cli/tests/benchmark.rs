@@ -63,6 +63,15 @@ fn ballots_are_confirmed_and_counted() {
 }
 
 #[test]
+fn a_rate_that_the_cluster_cannot_hold_is_reported() {
+    let home = Home::new();
+    let _dev = Dev::start(&home, &["--nodes", "1"]);
+    let told = home.run(&["benchmark", "--seconds", "1", "--rate", "1000000"]);
+    let warning = "of the 1000000 ballots that were due have started";
+    assert!(told.stderr.contains(warning), "{}", told.stderr);
+}
+
+#[test]
 fn after_ctrl_c_the_started_ballots_are_finished_and_reported() {
     let home = Home::new();
     let _dev = Dev::start(&home, &["--nodes", "3", "--threshold", "2"]);
@@ -73,7 +82,7 @@ fn after_ctrl_c_the_started_ballots_are_finished_and_reported() {
     let listed = |words: &str| run(&home, words)["ballots"].as_array().map_or(0, Vec::len);
     until("a ballot", || (listed("list") > 0).then_some(()));
     signal(benchmark.id().into(), "INT");
-    let told = Run::of(benchmark.wait_with_output().unwrap()).expect(1);
+    let told = Run::of(benchmark.wait_with_output().unwrap()).expect(130);
     assert!(told.stderr.contains("was interrupted"), "{}", told.stderr);
     assert_eq!(told.json()["failed"], 0);
     assert_eq!(told.json()["ballots"], listed("list --limit 1000"));

@@ -85,11 +85,17 @@ impl Client {
 
     /// Submits a vote, and repeats it until the timeout while the cluster is overloaded.
     pub async fn submit(&self, request: v1::SubmitRequest) -> Outcome<v1::SubmitResponse> {
-        let once = |left| {
-            let (client, request) = (self.inner.within(left), request.clone());
-            async move { self.explained(client.submit(request).await) }
-        };
+        let once = |left| self.submit_once(request.clone(), left);
         crate::busy::repeat(&["OVERLOADED"], self.timeout(), once).await
+    }
+
+    /// Submits a vote in one call, which may take as long as `timeout`.
+    pub async fn submit_once(
+        &self,
+        request: v1::SubmitRequest,
+        timeout: Duration,
+    ) -> Outcome<v1::SubmitResponse> {
+        self.explained(self.inner.within(timeout).submit(request).await)
     }
 
     /// The ballot of a transaction.

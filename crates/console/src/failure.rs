@@ -24,6 +24,9 @@ pub enum Exit {
     Deadline = 5,
     /// The proof is self-consistent, but no cluster id was given to check it against.
     Unpinned = 6,
+    /// The command was stopped with Ctrl-C. Shells show the same code when that signal ends a
+    /// process, so a script sees one code whether or not the command has cleaned up first.
+    Interrupted = 130,
 }
 
 /// The documentation of [`Exit`], shown by `quorate --help`.
@@ -122,7 +125,7 @@ impl Failure {
 
     /// The failure for a deadline that passed locally before the node reported it. It looks the
     /// same as the node's own report.
-    fn deadline() -> Self {
+    pub fn deadline() -> Self {
         let message = "the request timed out. If it was a vote, the vote may have been recorded, \
              and it is safe to repeat it";
         let mut failure = Self::new(Exit::Deadline, message);

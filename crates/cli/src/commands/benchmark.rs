@@ -29,7 +29,7 @@ refused. A trustee that is left out, or whose node is down, is marked as silent 
 At most 1,024 ballots run at once, and a vote is repeated when a node says that it is too busy.
 \"p50 by quarter\" is the median latency in each quarter of the run. If it keeps rising, the cluster
 cannot hold the rate. After Ctrl-C, the ballots that have started are finished and reported. The
-exit code is 1 then, and also if any ballot fails.";
+exit code is 1 if any ballot fails, and otherwise 130 after Ctrl-C.";
 
 /// Measure a cluster's ballots per second and their latency
 #[derive(Debug, Args)]

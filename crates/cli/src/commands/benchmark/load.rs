@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::voter::Voter;
 use super::{BenchmarkArgs, Wait};
 use crate::client::Client;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, Tone};
 
 /// The number of concurrent requests that a node accepts on one connection.
@@ -45,13 +45,11 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
         let Some(rate) = args.rate else {
             return (number, Instant::now());
         };
-        let due = |number: u32| began + Duration::from_secs(number.into()) / rate;
-        let group = (rate / GROUPS_A_SECOND).max(1);
-        let last = (number - number % group).saturating_add(group - 1);
-        if due(last) > Instant::now() {
-            tokio::time::sleep_until(due(last)).await;
+        let (due, starts) = schedule(number, rate);
+        if starts > began.elapsed() {
+            tokio::time::sleep_until(began + starts).await;
         }
-        (number, due(number))
+        (number, began + due)
     });
     let is_interrupted = Cell::new(false);
     let goes_on = || !is_interrupted.get() && end.is_none_or(|end| Instant::now() < end);
@@ -100,19 +98,31 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
     let seconds = began.elapsed().as_secs_f64();
     bar.inspect(ProgressBar::finish_and_clear);
     let started = latencies.len() as u64 + u64::from(errors.values().sum::<u32>());
-    report(out, clients, seconds, latencies, &errors)?;
-    if is_interrupted.get() {
-        return Err(Failure::failed("the benchmark was interrupted"));
-    }
     let offered = u64::from(args.rate.unwrap_or(0)) * u64::from(args.seconds.unwrap_or(0));
     // The ballots of the last moments may miss the end by chance.
-    if offered.saturating_sub(started) > (offered / 20).max(1) {
+    if !is_interrupted.get() && offered.saturating_sub(started) > (offered / 20).max(1) {
         out.note(format!(
             "warning: only {started} of the {offered} ballots that were due have started, because \
              the cluster did not keep up with this rate"
         ));
     }
+    report(out, clients, seconds, latencies, &errors)?;
+    if is_interrupted.get() {
+        return Err(Failure::new(
+            Exit::Interrupted,
+            "the benchmark was interrupted",
+        ));
+    }
     Ok(())
+}
+
+/// When a ballot is due and when it starts, counted from the start of the run. A group starts when
+/// its last ballot is due.
+fn schedule(number: u32, rate: u32) -> (Duration, Duration) {
+    let due = |number: u32| Duration::from_secs(number.into()) / rate;
+    let group = (rate / GROUPS_A_SECOND).max(1);
+    let last = (number - number % group).saturating_add(group - 1);
+    (due(number), due(last))
 }
 
 /// Connects to the nodes, and checks that they are enough trustees of one cluster that does not pay
@@ -252,6 +262,17 @@ fn report(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ballots_start_in_groups_only_at_a_high_rate_and_never_before_they_are_due() {
+        let ms = |number, rate| {
+            let (due, starts) = schedule(number, rate);
+            (due.as_millis(), starts.as_millis())
+        };
+        assert_eq!([0, 1].map(|it| ms(it, 20)), [(0, 0), (50, 50)]);
+        let grouped = [0, 4, 5].map(|it| ms(it, 200));
+        assert_eq!(grouped, [(0, 20), (20, 20), (25, 45)]);
+    }
 
     #[test]
     fn a_percentile_is_a_time_that_was_measured() {

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use quorate_client::GRACE;
 use quorate_console::busy;
@@ -18,7 +19,8 @@ use crate::output::Out;
 /// The reasons for which a vote is repeated. Any other error is a result of the benchmark.
 const BUSY: [&str; 3] = ["OVERLOADED", "RATE_LIMITED", "CLIENT_QUOTA"];
 
-type Job = (SubmitRequest, oneshot::Sender<Outcome>);
+/// A vote, the time that it may take, and where its result goes.
+type Job = (SubmitRequest, Duration, oneshot::Sender<Outcome>);
 
 /// Votes at one node.
 pub(super) struct Voter {
@@ -57,28 +59,32 @@ impl Voter {
     /// has one, and else its message.
     pub(super) async fn submit(&self, request: SubmitRequest) -> Result<SubmitResponse, String> {
         let mut attempts = 0;
-        let once = |_| {
+        let once = |left| {
             attempts += 1;
-            self.try_once(request.clone())
+            self.try_once(request.clone(), left)
         };
         let answer = busy::repeat(&BUSY, self.client.timeout(), once).await;
         self.retries.fetch_add(attempts - 1, Ordering::Relaxed);
         answer.map_err(|failure| failure.reason().unwrap_or(failure.message()).to_owned())
     }
 
-    async fn try_once(&self, request: SubmitRequest) -> Result<SubmitResponse, Failure> {
+    async fn try_once(
+        &self,
+        request: SubmitRequest,
+        left: Duration,
+    ) -> Result<SubmitResponse, Failure> {
         let (answer, answered) = oneshot::channel();
         // If the stream has ended, the sender is dropped with the job.
-        let _ = self.jobs.send((request.clone(), answer));
-        match tokio::time::timeout(self.client.timeout() + GRACE, answered).await {
+        let _ = self.jobs.send((request.clone(), left, answer));
+        match tokio::time::timeout(left + GRACE, answered).await {
             Ok(Ok(Outcome::Submitted(answer))) => Ok(answer),
             Ok(Ok(Outcome::Error(error))) => {
                 let details = error.details.into();
                 let status = Status::with_details(error.code.into(), error.message, details);
                 Err(Failure::from_status(&status, "the node"))
             }
-            Ok(Err(_)) => self.client.submit(request).await,
-            Err(_) => Err(Failure::failed("DEADLINE_EXCEEDED")),
+            Ok(Err(_)) => self.client.submit_once(request, left).await,
+            Err(_) => Err(Failure::deadline()),
         }
     }
 }
@@ -88,12 +94,13 @@ async fn carry(client: &Client, mut jobs: mpsc::UnboundedReceiver<Job>) -> Resul
     let (votes, mut outgoing) = mpsc::unbounded_channel();
     let outgoing = futures_util::stream::poll_fn(move |context| outgoing.poll_recv(context));
     let mut results = client.submit_stream(outgoing).await?;
-    let timeout_ms = u32::try_from(client.timeout().as_millis()).unwrap_or(u32::MAX);
     let (mut waiting, mut id) = (HashMap::new(), 0);
     loop {
         tokio::select! {
             job = jobs.recv() => {
-                let Some((submit, answer)) = job else { return Ok(()) };
+                let Some((submit, left, answer)) = job else { return Ok(()) };
+                // A timeout of 0 would mean the node's default.
+                let timeout_ms = u32::try_from(left.as_millis().max(1)).unwrap_or(u32::MAX);
                 id += 1;
                 waiting.insert(id, answer);
                 let submit = Some(submit);
