@@ -11,7 +11,7 @@ use quorate_protocol::ballot::{Ballot, is_aborted};
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::state::WITH_SETTINGS;
 use quorate_protocol::wire::BallotState;
-use quorate_protocol::{Choice, NodeId, Rules};
+use quorate_protocol::{Choice, NodeId, Rules, TxId};
 use quorate_testkit::{Cluster, FakeVerifier, ops};
 
 use super::net::REDIAL_MS;
@@ -178,11 +178,15 @@ impl World {
             return;
         };
         let state = self.store.views[view].state();
-        let is_lost =
-            |ballot: &Ballot| is_aborted(ballot.state) || ballot.state == BallotState::Failed;
+        // A proposal stays in the state after its ballot has been collected.
+        let is_lost = |tx_id: &TxId| {
+            let reached = state.ballot(tx_id).map(|ballot| ballot.state);
+            let reached = reached.or_else(|| state.collected(tx_id));
+            reached.is_some_and(|it| is_aborted(it) || it == BallotState::Failed)
+        };
         let tries = state.proposals().map(|(_, proposal)| &proposal.tx_id);
         let latest = tries
-            .filter(|tx_id| !state.ballot(tx_id).is_some_and(is_lost))
+            .filter(|tx_id| !is_lost(tx_id))
             .filter_map(Tx::of_rules)
             .max();
         let is_new = latest.is_some() && latest != self.epochs.voted;
