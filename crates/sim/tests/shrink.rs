@@ -222,3 +222,10 @@ at 3 reorganise 1
 ";
     assert_eq!(small.plan.to_string(), expected);
 }
+
+#[test]
+fn the_faults_do_not_end_while_all_nodes_are_shut_down() {
+    let text = "nodes 1\ncalm 90000\nat 100 sleep for 60000\n";
+    let small = shrink_while(&text.parse().unwrap(), 1_000, |plan| plan.steps.len() == 1);
+    assert_eq!(small.plan.calm_ms, 60_101);
+}

@@ -214,10 +214,15 @@ impl<F: FnMut(&Arc<Plan>) -> bool> Shrink<F> {
         }
     }
 
-    /// The faults end sooner.
+    /// Tries to end the faults sooner. They never end while all nodes are shut down, because the
+    /// run could then fail for lack of nodes, whatever the original bug was.
     fn calm(&mut self) {
         self.keeps_changed(|plan| plan.once_more = false);
-        let last = self.plan.steps.last().map_or(0, |step| step.at_ms);
+        let end = |step: &TimedAct| match step.act {
+            Act::Sleep { for_ms } => step.at_ms + for_ms,
+            _ => step.at_ms,
+        };
+        let last = self.plan.steps.iter().map(end).max().unwrap_or(0);
         for calm_ms in [last + 1, last + 500, (last + self.plan.calm_ms) / 2] {
             let sooner = last < calm_ms && calm_ms < self.plan.calm_ms;
             if sooner && self.keeps_changed(|plan| plan.calm_ms = calm_ms) {
