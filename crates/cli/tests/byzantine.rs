@@ -1,7 +1,7 @@
 //! Runs `quorate test-byzantine` against a `quorate dev` cluster, and tests that each kind of
 //! misbehaviour is detected and reported.
 
-use crate::common::{Dev, Home};
+use crate::common::{Dev, Home, has, run, until};
 
 /// The lie, its liar, how the ballot ends, and the charge in the ballot. Liars are
 /// banned and lost to the lies after theirs: an accusation needs four accusers to the
@@ -74,7 +74,66 @@ fn every_lie_is_caught() {
         "cluster",
     ]);
     assert!(again.expect(3).stderr.contains("banned"));
+    // Four of the seven trustees are banned, so no node is in service until a ban is lifted.
+    let _dev = start_again(&home, dev, &[]);
+    has(&why_out_of_service(&home, 1), &["banned"]);
+}
+
+fn start_again(home: &Home, dev: Dev, args: &[&str]) -> Dev {
     assert_eq!(dev.terminate(), 0);
+    Dev::start(home, args)
+}
+
+/// Returns the reason that `dev status` gives. `dev` itself must have named the node too.
+fn why_out_of_service(home: &Home, number: usize) -> String {
+    let node = run(home, "dev status --data-dir cluster")["nodes"][number - 1].take();
+    assert_eq!(node["in_service"], false, "{node}");
+    until("dev to name the node", || {
+        let said = std::fs::read_to_string(home.path().join("dev.log")).ok()?;
+        said.contains(&format!("node{number} is out of service: "))
+            .then_some(())
+    });
+    node["reason"].as_str().expect("a reason").to_owned()
+}
+
+#[test]
+fn dev_starts_again_while_a_liar_is_in_quarantine() {
+    let home = Home::new();
+    let mut dev = Dev::start(&home, &["--nodes", "3", "--threshold", "2"]);
+    run(
+        &home,
+        "test-byzantine --test-type double-vote --node node3 --data-dir cluster",
+    );
+    for (tx_id, args) in [("tasks", &[][..]), ("processes", &["--processes"])] {
+        dev = start_again(&home, dev, args);
+        has(&why_out_of_service(&home, 3), &["quarantine", "banned"]);
+        home.vote(&[
+            "vote",
+            tx_id,
+            "--value",
+            "1",
+            "--node",
+            "node1,node2",
+            "--wait",
+            "confirmed",
+        ]);
+        run(&home, "dev kill node3 --data-dir cluster");
+        let started = home.run(&["dev", "start", "node3", "--data-dir", "cluster"]);
+        has(
+            &started.expect(0).stdout,
+            &["node3 is out of service", "quarantine"],
+        );
+        // The next start must not suffer from these faults either.
+        for fault in [
+            "pause node1",
+            "delay node2 1s",
+            "partition node2",
+            "stop node3",
+        ] {
+            run(&home, &format!("dev {fault} --data-dir cluster"));
+        }
+    }
+    start_again(&home, dev, &[]);
 }
 
 /// What an honest trustee may say comes to nothing, and costs nothing; what each node
@@ -113,7 +172,7 @@ fn every_lie_costs_the_liar_alone() {
             assert_eq!(is_banned, lied && banned, "{lie}: {trustee:#}");
         }
     }
-    assert_eq!(dev.terminate(), 0);
+    start_again(&home, dev, &[]);
 }
 
 /// The simulator's names for the first lies are understood, too.

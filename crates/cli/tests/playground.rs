@@ -341,3 +341,29 @@ fn a_seed_makes_the_same_cluster_again_and_clean_another() {
     assert!(refused.stderr.contains("nothing was deleted"));
     assert!(home.path().join("letters/a").exists());
 }
+
+#[test]
+fn a_start_renews_tls_certificates_that_expire_soon() {
+    let home = Home::new();
+    assert_eq!(Dev::start(&home, &["--nodes", "1"]).terminate(), 0);
+    let files = ["node1", "client", "operator"].map(|it| format!("cluster/node1/{it}.crt"));
+    home.run(&[
+        "certs",
+        "renew",
+        &files[0],
+        "--days",
+        "1",
+        "--dir",
+        "cluster/ca",
+    ])
+    .expect(0);
+    home.run(&["certs", "renew", &files[1], "--days", "1"])
+        .expect(0);
+    let before = files
+        .each_ref()
+        .map(|it| home.certificate(it)["serial"].take());
+    let _dev = Dev::start(&home, &[]);
+    let renewed = [0, 1, 2].map(|at| home.certificate(&files[at])["serial"] != before[at]);
+    assert_eq!(renewed, [true, true, false]);
+    vote(&home, "afterwards", &[1]);
+}

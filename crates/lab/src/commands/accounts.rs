@@ -98,6 +98,21 @@ impl Accounts {
         all
     }
 
+    /// Returns a sentence for each node that is out of service.
+    pub(super) async fn out_of_service(&self) -> Vec<String> {
+        let (mut all, mut names) = (Vec::new(), self.named());
+        for cluster in self.playgrounds.iter().map(Playground::cluster) {
+            let of = names
+                .next()
+                .map_or_else(String::new, |(name, _)| format!(" of the account {name}"));
+            for node_id in cluster.node_ids() {
+                let why = cluster.obstacle(&node_id).await;
+                all.extend(why.map(|why| format!("{node_id}{of} is out of service: {why}")));
+            }
+        }
+        all
+    }
+
     /// Says how to try several accounts.
     pub(super) fn print(&self, ui: &Ui, out: Out) {
         for (name, cluster) in self.named() {

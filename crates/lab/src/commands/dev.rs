@@ -96,7 +96,7 @@ struct StartArgs {
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(0..=60_000))]
     settle_window: Option<u64>,
 
-    /// Write this JSON file once all nodes are in service. It lists their endpoints and the paths
+    /// Write this JSON file once all nodes have started. It lists their endpoints and the paths
     /// of their TLS certificates and keys
     #[arg(long, value_name = "FILE")]
     ready_file: Option<PathBuf>,
@@ -369,7 +369,8 @@ async fn serve(
         }
         ready_file.map_or(Ok(()), |file| all.write(file))
     };
-    // All nodes are in service now, as the ready file promises.
+    let out_of_service = accounts.out_of_service().await;
+    // All nodes have started now, as the ready file promises.
     clusters.iter().rev().try_for_each(|it| write_ready(it))?;
     out.json(
         &json!({ "event": "ready", "contexts": path, "cluster": *ready.borrow(), "ui": ui.json() }),
@@ -378,6 +379,7 @@ async fn serve(
         1 => print(first, &path, &ui, out),
         _ => accounts.print(&ui, out),
     }
+    out_of_service.iter().for_each(|it| out.note(it));
     let each = accounts.playgrounds.iter_mut().zip(controls);
     try_join_all(each.map(|(it, control)| attend(it, control, &write_ready, out)))
         .await

@@ -168,6 +168,11 @@ fn print(out: Out, report: &Report) {
         ]);
     }
     out.line(table);
+    for node in &report.nodes {
+        if let Some(why) = &node.reason {
+            out.line(format!("{} is out of service: {why}", node.node_id));
+        }
+    }
 }
 
 fn state_of(node: &NodeReport) -> (String, Tone) {

@@ -102,7 +102,7 @@ async fn tell(report: &mut Report, cluster: &mut Cluster, crashed: &Crashed) -> 
     // Restart the crashed node from its files, without the injected fault.
     cluster.stop_node(&dead).await;
     cluster.start_node(&dead, &Faults::default()).await?;
-    cluster.until_in_service().await?;
+    cluster.until_started().await?;
     let back = cluster.client(&dead)?;
     let seen = until_ballot(
         &back,

@@ -1,4 +1,4 @@
-//! Creates the TLS certificates of a local cluster.
+//! Creates and renews the TLS certificates of a local cluster.
 
 use quorate_protocol::NodeId;
 use quorate_tls::identity::PersonRole;
@@ -6,6 +6,10 @@ use quorate_tls::pki::{self, InitCa, Issue, PkiError, Request, SignRequest, Vali
 
 use super::layout::{Layout, NodeLayout};
 use crate::failure::{Failure, Outcome};
+use crate::output::clock_ms;
+
+/// A TLS certificate is renewed at a start if it expires within this time, which is 30 days.
+const RENEW_MS: u64 = 30 * 24 * 3600 * 1000;
 
 /// Creates the cluster CA and its empty revocation list.
 pub(super) fn create_ca(layout: &Layout, cluster: &str) -> Result<(), PkiError> {
@@ -79,4 +83,33 @@ pub(super) fn certify_operator(layout: &Layout, node_id: &NodeId) -> Outcome {
         ))
         .hint("if an earlier start was interrupted, delete the directory and start again")
     })
+}
+
+/// Renews a trustee's TLS certificates that have expired or soon will, so that a cluster still
+/// starts after a year.
+pub(super) fn renew_expiring(layout: &Layout, node_id: &NodeId) -> Outcome {
+    let node = layout.node(node_id);
+    let (cluster_ca, own_ca) = (layout.ca_dir().join("ca.crt"), &node.files.clients_ca_cert);
+    for (cert, ca) in [
+        (&node.files.cert, &cluster_ca),
+        (&node.client.cert, own_ca),
+        (&node.operator.cert, own_ca),
+    ] {
+        // Whatever uses an unreadable certificate reports it.
+        let facts = pki::show(&std::fs::read(cert).unwrap_or_default());
+        if facts.is_ok_and(|it| it.not_after_ms < clock_ms() + RENEW_MS) {
+            let renewed = pki::renew(&pki::Renew {
+                cert: cert.clone(),
+                ca_cert: ca.clone(),
+                ca_key: ca.with_extension("key"),
+                crl: Some(ca.with_extension("crl")).filter(|it| it.exists()),
+                new_key: None,
+                out: cert.clone(),
+                validity: Validity::leaf(),
+            });
+            renewed
+                .map_err(|e| Failure::failed(format!("cannot renew {}: {e}", cert.display())))?;
+        }
+    }
+    Ok(())
 }

@@ -15,11 +15,8 @@ use quorate_protocol::proof::verify_rules;
 use quorate_protocol::{NodeId, Rules};
 use quorate_telemetry::LogHandle;
 use quorate_tls::pki;
-use quorate_wire::v1::InfoRequest;
+use quorate_wire::v1::{InfoRequest, ReputationRequest};
 use tokio::sync::watch;
-use tonic_health::pb::HealthCheckRequest;
-use tonic_health::pb::health_check_response::ServingStatus;
-use tonic_health::pb::health_client::HealthClient;
 
 use super::btcd::check_root;
 use super::build::{Built, Plan, Ports, build};
@@ -28,7 +25,7 @@ use super::ethereum::open_account;
 use super::layout::{Layout, NodeLayout};
 use super::process::Supervised;
 use super::ready::{Ready, ReadyChain, ReadyNode};
-use crate::client::{Client, channel};
+use crate::client::Client;
 use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::network_line::line_of;
@@ -37,6 +34,9 @@ use crate::waiting::START;
 
 /// How long a client of a local cluster waits for an answer.
 const ANSWER: Duration = Duration::from_secs(30);
+
+/// How long a node has to say whether it is in service.
+const ASKED: Duration = Duration::from_secs(10);
 
 /// Where the nodes run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,8 +67,8 @@ impl Cluster {
         self.built.etcd.as_deref()
     }
 
-    /// Creates or reuses the cluster's files, starts every node, and waits until all nodes are in
-    /// service.
+    /// Creates or reuses the cluster's files, starts every node, and waits until all nodes have
+    /// started.
     ///
     /// # Errors
     /// When a file or port cannot be had, a node does not start, or does not come into
@@ -109,7 +109,7 @@ impl Cluster {
                 return Err(failure);
             }
         }
-        if let Err(failure) = cluster.until_in_service().await {
+        if let Err(failure) = cluster.until_started().await {
             cluster.stop().await;
             return Err(failure);
         }
@@ -197,16 +197,30 @@ impl Cluster {
         }
     }
 
-    /// Whether the node says within this time that it is in service.
-    pub(crate) async fn is_in_service(&self, node_id: &NodeId, within: Duration) -> bool {
+    /// Says why a node is out of service. Returns `None` if the node is in service.
+    pub(crate) async fn obstacle(&self, node_id: &NodeId) -> Option<String> {
         let asked = async {
-            let mut health = HealthClient::new(channel(&self.context(node_id)).ok()?);
-            let service = String::new();
-            let answer = health.check(HealthCheckRequest { service }).await.ok()?;
-            Some(answer.into_inner().status() == ServingStatus::Serving)
+            let operator = self.operator(node_id)?;
+            let info = operator.info(InfoRequest {}).await?;
+            if info.ready {
+                return Ok(None);
+            }
+            let mut why = Vec::from_iter(info.causes.into_iter().map(|it| it.detail));
+            if why.is_empty() {
+                why.push("it is still starting".into());
+            }
+            let own = ReputationRequest {
+                node_id: node_id.to_string(),
+            };
+            let own = operator.reputation(own).await.unwrap_or_default();
+            if own.trustees.iter().any(|it| it.banned) {
+                why.push("its trustee is also banned, as `quorate violations` shows".into());
+            }
+            Outcome::Ok(Some(why.join("; ")))
         };
-        let runs = self.running.contains_key(node_id);
-        runs && tokio::time::timeout(within, asked).await == Ok(Some(true))
+        asked
+            .await
+            .unwrap_or_else(|failure| Some(failure.to_string()))
     }
 
     /// Stops every node, drained, all at once.
@@ -221,45 +235,41 @@ impl Cluster {
         futures_util::future::join_all(stops).await;
     }
 
-    /// Waits until every running node says that it is in service.
+    /// Waits until every running node has started.
     ///
     /// # Errors
     /// When one of them does not.
-    pub(crate) async fn until_in_service(&self) -> Outcome {
+    pub(crate) async fn until_started(&self) -> Outcome {
         for node_id in self.running.keys() {
-            self.until_one_in_service(node_id).await?;
+            self.until_one_started(node_id).await?;
         }
         Ok(())
     }
 
-    /// Whether a node refuses payments until its operators have repaired the account.
-    pub(crate) async fn has_wrong_account(&self, node_id: &NodeId) -> bool {
-        // A new Safe has the same cause until its block is final, and that needs no repair.
-        if self.rules.settlement().attempts().is_none() {
-            return false;
+    /// Whether waiting would not remove this cause soon.
+    fn lasts(&self, cause: &str) -> bool {
+        match cause {
+            "signing_stopped" | "too_few_trustees" => true,
+            // A new Safe has the same cause until its block is final, and that needs no repair.
+            "account_wrong" => self.rules.settlement().attempts().is_some(),
+            _ => false,
         }
-        let info = async {
-            let client = Client::connect(&as_operator(self.target(node_id))?)?;
-            client.info(InfoRequest {}).await
-        };
-        let causes = info.await.map(|it| it.causes).unwrap_or_default();
-        causes.iter().any(|it| it.cause == "account_wrong")
     }
 
-    /// Waits until this node says that it is in service, that its keys have left the rules, or
-    /// that its account needs a repair. The commands of a repair need the running cluster.
+    /// Waits until this node is in service, or stays out of service for a lasting reason: a
+    /// quarantine, too many bans, keys that have left the rules, or an account that needs a repair.
+    /// The other nodes can work meanwhile, and the commands of a repair need the running cluster.
     ///
     /// # Errors
-    /// When it does not.
-    pub(crate) async fn until_one_in_service(&self, node_id: &NodeId) -> Outcome {
-        let mut health = HealthClient::new(channel(&self.context(node_id))?);
+    /// When neither happens in time.
+    pub(crate) async fn until_one_started(&self, node_id: &NodeId) -> Outcome {
+        let operator = self.operator(node_id)?;
         let what = format!("{node_id} to come into service");
         let waited = until_some(&what, START, async || {
-            let request = HealthCheckRequest {
-                service: String::new(),
-            };
-            let answer = health.check(request).await;
-            let serving = answer.is_ok_and(|a| a.into_inner().status() == ServingStatus::Serving);
+            let info = operator.info(InfoRequest {}).await.unwrap_or_default();
+            let causes = || info.causes.iter().map(|it| it.cause.as_str());
+            let stays_out =
+                causes().any(|it| self.lasts(it)) && causes().all(|it| it != "not_in_service");
             let has_left = async || {
                 let rules = self.client(node_id).ok()?.rules().await.ok()?.rules?;
                 let rules =
@@ -267,20 +277,26 @@ impl Cluster {
                         .ok()?;
                 (!rules.last()?.keeps(&self.rules, node_id)).then_some(())
             };
-            Ok(match serving || self.has_wrong_account(node_id).await {
+            Ok(match info.ready || stays_out {
                 true => Some(()),
                 false => has_left().await,
             })
         })
         .await;
-        waited.map_err(|failure| {
-            let log = self.built.layout.node(node_id).log();
-            let hint = match self.mode {
-                Mode::Processes => format!("see the node's log output in {}", log.display()),
-                Mode::Inside => "start again with RUST_LOG=info to see the reason".to_owned(),
-            };
-            Failure::new(Exit::Unavailable, failure).hint(hint)
-        })
+        let Err(failure) = waited else {
+            return Ok(());
+        };
+        let Some(why) = self.obstacle(node_id).await else {
+            return Ok(());
+        };
+        let log = self.built.layout.node(node_id).log();
+        let hint = match self.mode {
+            Mode::Processes => format!("see the node's log output in {}", log.display()),
+            Mode::Inside => {
+                "start again with RUST_LOG=info to see the node's log output".to_owned()
+            }
+        };
+        Err(Failure::new(Exit::Unavailable, format!("{failure}: {why}")).hint(hint))
     }
 
     /// The trustees, ascending.
@@ -357,6 +373,14 @@ impl Cluster {
     /// When its certificate cannot be read.
     pub(crate) fn client(&self, node_id: &NodeId) -> Outcome<Client> {
         Client::connect(&self.target(node_id))
+    }
+
+    fn operator(&self, node_id: &NodeId) -> Outcome<Client> {
+        let target = Target {
+            timeout: ASKED,
+            ..self.target(node_id)
+        };
+        Client::connect(&as_operator(target)?)
     }
 
     fn target(&self, node_id: &NodeId) -> Target {

@@ -64,6 +64,8 @@ pub(crate) struct NodeReport {
     pub(crate) liar: Option<String>,
     /// What it says of itself.
     pub(crate) in_service: bool,
+    /// Why a running node is out of service.
+    pub(crate) reason: Option<String>,
     /// The number of its part of the network, from 1.
     pub(crate) part: usize,
     /// It reaches the log.

@@ -22,9 +22,6 @@ use crate::byzantine::{Liar, TestType};
 use crate::failure::{Failure, Outcome};
 use crate::local::{Cluster, Mode, Plan};
 
-/// How long a node has to say that it is in service.
-const ASKED: Duration = Duration::from_secs(5);
-
 /// What is in a node's place.
 enum State {
     Running,
@@ -54,8 +51,7 @@ struct Toy {
     state: State,
     faults: Faults,
     delay: Duration,
-    /// Whether a liar has replaced this node before. If so, the trustee may be banned, and a node
-    /// that all peers refuse does not come into service.
+    /// Whether a liar has replaced this node before. If so, the trustee may be banned.
     lied: bool,
 }
 
@@ -180,21 +176,11 @@ impl Playground {
         }
         // A node that is cut off from the replicated log cannot come into service yet.
         if self.reaches_log(&node_id) {
-            let in_service = self.cluster.until_one_in_service(&node_id);
-            match lied {
-                false => in_service.await?,
-                // The trustee may be banned, so wait briefly and do not require success.
-                true => drop(tokio::time::timeout(ASKED, in_service).await),
-            }
+            self.cluster.until_one_started(&node_id).await?;
         }
         Ok(match lied {
             true => {
                 format!("{node_id} is running honestly again; if it was banned, the ban remains")
-            }
-            false
-                if self.reaches_log(&node_id) && self.cluster.has_wrong_account(&node_id).await =>
-            {
-                format!("{node_id} is running, but refuses payments: `quorate doctor` says why")
             }
             false => format!("{node_id} is running"),
         })
@@ -343,6 +329,10 @@ impl Playground {
         let nodes = self.toys.iter().map(async |(node_id, toy)| {
             let part = self.parts.iter().position(|part| part.contains(node_id));
             let asks = matches!(toy.state, State::Running);
+            let reason = match asks {
+                true => self.cluster.obstacle(node_id).await,
+                false => None,
+            };
             let runs = matches!(toy.state, State::Running | State::Paused);
             let pid = self.cluster.pid(node_id).map(|pid| *pid.borrow());
             NodeReport {
@@ -352,7 +342,8 @@ impl Playground {
                     State::Lying(lie, _) => Some(lie.name().to_owned()),
                     _ => None,
                 },
-                in_service: asks && self.cluster.is_in_service(node_id, ASKED).await,
+                in_service: asks && reason.is_none(),
+                reason,
                 part: part.map_or(0, |part| part + 1),
                 board: self.reaches_log(node_id),
                 delay_ms: u64::try_from(toy.delay.as_millis()).unwrap_or(u64::MAX),
