@@ -3,7 +3,8 @@
 //!
 //! Each archive `stores/COMMIT-KIND.tar.gz` holds five trustees in `cluster/`, and what that commit
 //! answered in `expected/`. Its keys are for tests only. In text files, `@DIR@` stands for the
-//! directory `cluster/`. d9aad8f wrote format 1, 8165bff format 2, and e773596 format 3.
+//! directory `cluster/`. d9aad8f wrote format 1, 8165bff format 2, e773596 format 3, and e47e296
+//! format 4.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -61,6 +62,21 @@ fn etcd_and_postgresql_of_format_3() {
 }
 
 #[test]
+fn embedded_stores_of_format_4() {
+    answers_as_then(&unpack("e47e296-embedded.tar.gz"), &[]);
+}
+
+#[test]
+fn pbft_stores_of_format_4() {
+    answers_as_then(&unpack("e47e296-pbft.tar.gz"), &[]);
+}
+
+#[test]
+fn etcd_and_postgresql_of_format_4() {
+    on_servers("e47e296-cluster.tar.gz");
+}
+
+#[test]
 fn every_released_flag_key_and_metric_still_exists() {
     let surface = run(&Home::new(), "surface");
     let mut flags = Vec::new();
@@ -88,6 +104,7 @@ fn every_released_flag_key_and_metric_still_exists() {
     let released = [
         include_str!("stores/8165bff-surface.txt"),
         include_str!("stores/e773596-surface.txt"),
+        include_str!("stores/e47e296-surface.txt"),
     ];
     for line in released.into_iter().flat_map(str::lines) {
         let exists = match line.split_once(' ').expect("a kind") {

@@ -29,22 +29,6 @@ pub(super) fn unpack(archive: &str) -> Home {
     home
 }
 
-/// A home with a stored cluster in it. Certificates are the one thing there that ends: they
-/// are renewed.
-fn unpacked(archive: &str, nodes: usize) -> Home {
-    let home = unpack(archive);
-    for node in (1..=nodes).map(|number| format!("node{number}")) {
-        let own = format!("cluster/{node}/{node}.crt");
-        home.run(&["certs", "renew", &own, "--dir", "cluster/ca"])
-            .expect(0);
-        for person in ["client", "operator"] {
-            let theirs = format!("cluster/{node}/{person}.crt");
-            home.run(&["certs", "renew", &theirs]).expect(0);
-        }
-    }
-    home
-}
-
 fn has_state(home: &Home, tx_id: &str, state: &str) {
     let ballot = home.run(&["status", tx_id, "--json"]).expect(0).json();
     assert_eq!(ballot["state"], state, "{ballot}");
@@ -67,7 +51,7 @@ fn holds(home: &Home, dev: &Dev, proof: &str) {
 
 #[test]
 fn a_cluster_of_the_first_format_goes_on() {
-    let home = unpacked("d9aad8f-embedded.tar.gz", 5);
+    let home = unpack("d9aad8f-embedded.tar.gz");
     let dev = Dev::start(&home, &["--seed", "store-of-d9aad8f"]);
     for (tx_id, state) in [
         ("paid-1", "CONFIRMED"),
@@ -110,9 +94,38 @@ fn a_cluster_of_the_first_format_goes_on() {
     holds(&home, &dev, "newer.proof");
 }
 
+/// In the embedded stores, node5 has signed a double vote that its own journal lacks.
+#[test]
+fn dev_continues_the_clusters_of_later_releases() {
+    for store in [
+        "8165bff-embedded",
+        "e773596-embedded",
+        "e47e296-embedded",
+        "e47e296-pbft",
+    ] {
+        let home = unpack(&format!("{store}.tar.gz"));
+        let _dev = Dev::start(&home, &[]);
+        let voters = match store.ends_with("pbft") {
+            true => "node1,node2,node3,node4,node5",
+            false => "node1,node2,node3,node4",
+        };
+        home.vote(&[
+            "vote",
+            "new",
+            "--value",
+            "5",
+            "--node",
+            voters,
+            "--wait",
+            "confirmed",
+        ]);
+        has_state(&home, "new", "CONFIRMED");
+    }
+}
+
 #[test]
 fn a_cluster_that_changed_its_rules_goes_on() {
-    let home = unpacked("epochs.tar.gz", 3);
+    let home = unpack("epochs.tar.gz");
     let dev = Dev::start(&home, &["--seed", "stored"]);
     for tx_id in ["first", "rules:2:1", "second"] {
         has_state(&home, tx_id, "CONFIRMED");
@@ -131,7 +144,7 @@ fn a_cluster_that_changed_its_rules_goes_on() {
 
 #[test]
 fn a_cluster_that_paid_on_ethereum_goes_on() {
-    let home = unpacked("ethereum.tar.gz", 3);
+    let home = unpack("ethereum.tar.gz");
     let dev = Dev::start(&home, &["--chain", "anvil", "--seed", "stored"]);
     let chain = Chain::of(&dev);
     assert_eq!(chain.balance(PAYEE), ETHER / 10);
