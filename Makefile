@@ -8,12 +8,17 @@ MAKEFLAGS += --no-print-directory
 TOOLS := $(or $(QUORATE_TOOLS_DIR),$(CURDIR)/target/tools)
 TARGET := $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
 QUORATE := $(TARGET)/debug/quorate
+# All builds select the same features, so that they reuse each other's crates. They leave out
+# jemalloc, which takes long to compile and pays off only with optimisation.
+WORKSPACE := --workspace --locked --no-default-features --features quorate-cli/lab
+# A first build is quicker without incremental compilation. Set this to 1 while you edit the code.
+export CARGO_INCREMENTAL ?= 0
 # Slow tests that `make quick` skips. `make test` runs them.
 SLOW := gossip_network:: two_hundred_members
 
 # `make help` prints these groups, and fails if a documented target is in none of them.
 #: To try Quorate: build demo dev bridge sim cluster cluster-down help
-#: For every contributor: quick test verify fix
+#: For every contributor: quick test test-all test-outside verify fix
 #: For changes to the protocol: hunt soak fuzz limits mutants spec spec-full spec-mutants load-test
 #: For changes to payments: invoices spreadsheet libreoffice bridge-load solana-validator
 #: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate vectors descriptor
@@ -33,14 +38,8 @@ help: ## List all targets
 .PHONY: build
 build: ## Build the binary target/debug/quorate
 	@tools/setup build
-	@# jemalloc would take a seventh of this build, and pays off only with optimisation.
-	CARGO_INCREMENTAL=0 cargo build --locked -p quorate-cli --no-default-features --features lab
-
-# Builds the binary with the test profile, so that the tests and all other checks share one build.
-.PHONY: build-tested
-build-tested:
-	@tools/setup build
-	cargo build --locked --profile test --workspace --test cli
+	@# Naming an example selects the features of the tests, so `make test` reuses this build.
+	cargo build $(WORKSPACE) --bin quorate --bin quorate-runner --example seeds
 
 .PHONY: demo
 demo: build ## Build, then run nine scenarios on five trustees; fails if any outcome is not the expected one
@@ -77,15 +76,24 @@ export RUST_TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 # A test process runs many clusters at once, which can exceed the usual limit of 1,024 open files.
 MORE_FILES := ulimit -Sn hard;
 
+# ONLY selects the tests whose names contain one of its words.
+RUN_TESTS = $(MORE_FILES) $(TARGET)/debug/quorate-runner --tests $(1) --times $(TARGET)/$@.tsv $(ONLY) -- $(WORKSPACE)
+
 .PHONY: test
-test: ## Run every test, and repeat the main node tests on etcd with PostgreSQL and on PBFT
+test: build ## Run every test that needs no outside program (ONLY=TEXT selects tests by name)
+	@$(call RUN_TESTS,plain)
+
+.PHONY: test-all
+test-all: test-tools build ## Also install and test with etcd, PostgreSQL, the four chains and the signers
+	@$(call RUN_TESTS,all)
+
+.PHONY: test-outside
+test-outside: test-tools build ## Run only the tests that `make test-all` adds to `make test`
+	@$(call RUN_TESTS,outside)
+
+.PHONY: test-tools
+test-tools:
 	@tools/setup test
-	node --test tools/solana/check.test.mjs
-	$(MORE_FILES) cargo test --workspace --locked
-	$(MORE_FILES) QUORATE_TEST_BOARD=etcd QUORATE_TEST_AUDIT=postgres cargo test --workspace --locked \
-		--test node -- decide:: collected:: killed:: restart:: streams:: roles::
-	$(MORE_FILES) QUORATE_TEST_BOARD=pbft cargo test --workspace --locked \
-		--test node -- decide:: collected:: killed:: restart:: streams:: roles:: payments:: traces:: hostile_twins::
 
 .PHONY: test-full
 test-full: ## Run the long forms of the tests that `make test` and `make limits` shorten
@@ -94,21 +102,14 @@ test-full: ## Run the long forms of the tests that `make test` and `make limits`
 
 .PHONY: limits
 limits: ## Check that PBFT orders 10,000 notes a second, and that a member catches up within 64 MiB
-	$(MAKE) limits-memory
-	$(MAKE) limits-speed
-
-.PHONY: limits-memory limits-speed
-limits-memory:
 	@tools/setup build
-	cargo test --workspace --locked --test cli -- --ignored --nocapture pbft::a_member_comes_back
-
-limits-speed:
-	@tools/setup build
-	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 pbft:: --skip a_member_comes_back --skip at_full_size
+	@# These limits apply to the program as it is released, which uses jemalloc.
+	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 \
+		the_allocator_gets pbft::a_member_comes_back pbft::ten_thousand_notes
 
 .PHONY: nightly
 nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
-	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 test-full hunt fuzz load-test invoices spreadsheet bridge-load \
+	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 limits scrape deploy-test spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
 		bench-bitcoin bench-chains upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
@@ -125,7 +126,7 @@ sim: build ## Run the simulator for 20 seconds, starting from a random seed
 .PHONY: hunt
 hunt: ## Run an optimised simulator on all cores for 2 minutes (HUNT_SECONDS)
 	@tools/setup build
-	cargo build --locked --profile test --workspace --example hunt
+	cargo build $(WORKSPACE) --example hunt
 	$(TARGET)/debug/examples/hunt $(if $(HUNT_SCHEDULES),--schedules $(HUNT_SCHEDULES),--seconds $(HUNT_SECONDS)) --threads $$(getconf _NPROCESSORS_ONLN) \
 		--seed $(or $(HUNT_SEED),$$(od -An -N5 -tu8 /dev/urandom))
 
@@ -138,7 +139,7 @@ soak: ## Run the simulator for an hour (SOAK_MINUTES), continue after failures, 
 .PHONY: build-traces
 build-traces:
 	@tools/setup spec
-	cargo build --locked --profile test --workspace --example traces
+	cargo build $(WORKSPACE) --example traces
 
 .PHONY: spec
 spec: build-traces ## Check the TLA+ specification on small models, and check simulated runs against it
@@ -169,7 +170,7 @@ verify: ## Check formatting, lints, docs, proto files, alerts, crate dependencie
 	tools/pbft-mutants --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo clippy --workspace --all-targets --locked --no-default-features -- -D warnings
-	$(MAKE) build-tested
+	$(MAKE) build
 	tools/surface $(QUORATE)
 	@# Naming an example selects the features of the tests, so cargo reuses what clippy has checked.
 	RUSTDOCFLAGS=-Dwarnings cargo doc --no-deps --workspace --locked --lib --bins --example seeds
@@ -211,7 +212,7 @@ release: ## Build quorate, quorate-node and the Debian package reproducibly, int
 	tools/release
 
 .PHONY: interop
-interop: build-tested ## Test a dev cluster with grpcurl
+interop: build ## Test a dev cluster with grpcurl
 	@tools/setup interop
 	python3 tools/interop/run.py $(QUORATE) $(TOOLS)
 	PATH=$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/start/setup.md docs/clients.md
@@ -229,14 +230,14 @@ sdk-build:
 
 .PHONY: build-vectors
 build-vectors:
-	cargo build --locked --profile test --workspace --example vectors
+	cargo build $(WORKSPACE) --example vectors
 
 .PHONY: sdk
-sdk: build-tested build-vectors sdk-build ## Test the SDKs against the vectors and a real cluster, and run their README examples
+sdk: build build-vectors sdk-build ## Test the SDKs against the vectors and a real cluster, and run their README examples
 	$(VECTORS) $(TARGET)/vectors/fixed
 	diff -q --to-file proto/vectors $(TARGET)/vectors/fixed/* || { echo "Run 'make vectors'." >&2; exit 1; }
 	$(VECTORS) $(TARGET)/vectors $(SDK_SEED)
-	QUORATE_VECTORS=$(TARGET)/vectors cargo test --workspace --locked --lib conformance_vectors
+	QUORATE_VECTORS=$(TARGET)/vectors cargo test $(WORKSPACE) --lib conformance_vectors
 	$(MAKE) --jobs 2 --output-sync $(addprefix sdk-test-,$(SDKS))
 
 sdk-test-%:
@@ -264,7 +265,7 @@ bench-sdk: sdk-build ## Measure how many votes a second each SDK submits to one 
 	QUORATE_BIN=$(TARGET)/measure/quorate tools/sdk bench $(SDKS)
 
 .PHONY: browser
-browser: build-tested ## Test the web pages and the HTTP API in Chromium, and save screenshots in target/pictures
+browser: build ## Test the web pages and the HTTP API in Chromium, and save screenshots in target/pictures
 	@tools/setup browser
 	node tools/browser/run.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 	node tools/browser/requests.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
@@ -272,7 +273,7 @@ browser: build-tested ## Test the web pages and the HTTP API in Chromium, and sa
 	node tools/browser/proxy.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 
 .PHONY: deploy-test
-deploy-test: build-tested ## Follow docs/deploy.md with the Debian package and docs/guides/withdraw.md, and check the Helm chart
+deploy-test: build ## Follow docs/deploy.md with the Debian package and docs/guides/withdraw.md, and check the Helm chart
 	@tools/setup deploy
 	$(MAKE) --jobs 2 --output-sync deploy-test-package deploy-test-withdrawal
 
@@ -286,12 +287,12 @@ deploy-test-withdrawal:
 	python3 -B tools/deploy/test_setup.py
 
 .PHONY: trace
-trace: build-tested ## Run four transactions with a real Jaeger, and check their traces
+trace: build ## Run four transactions with a real Jaeger, and check their traces
 	@tools/setup trace
 	python3 tools/trace/run.py $(QUORATE) $(TOOLS)/bin/jaeger $(if $(TRACE_TABLE),--write $(TRACE_TABLE))
 
 .PHONY: scrape
-scrape: build-tested ## Scrape a dev cluster with a real Prometheus, and run the queries of the dashboards and alerts
+scrape: build ## Scrape a dev cluster with a real Prometheus, and run the queries of the dashboards and alerts
 	@tools/setup scrape
 	python3 tools/scrape/run.py $(QUORATE) $(TOOLS)
 
@@ -321,7 +322,7 @@ bench-bitcoin: ## Measure the size of 500 payments in bitcoin, and a node's memo
 solana-validator: ## Run Solana's tests on the `solana-test-validator` in PATH instead of LiteSVM
 	@tools/setup test
 	program=$$(command -v solana-test-validator) || { echo "Install solana-test-validator 4.2 or later." >&2; exit 1; }; \
-		SOLANA_TEST_VALIDATOR=$$program cargo test --workspace --locked --test cli -- --test-threads 1 on_solana multisig::solana::
+		SOLANA_TEST_VALIDATOR=$$program cargo test $(WORKSPACE) --test cli -- --test-threads 1 on_solana multisig::solana::
 
 .PHONY: bench-chains
 bench-chains: ## Measure the payments a minute, the memory and the idle requests on Cosmos and Solana (10 minutes)
@@ -336,22 +337,22 @@ bench-accounts: ## Measure the inbox of four accounts with 10,000 open requests,
 .PHONY: bench-idle
 bench-idle: ## Count the requests of an idle node on each network profile, in real time (20 minutes)
 	@tools/setup chain
-	cargo test --workspace --locked --lib -- --ignored --nocapture idle_requests_of_every_profile
+	cargo test $(WORKSPACE) --lib -- --ignored --nocapture idle_requests_of_every_profile
 
 .PHONY: invoices
 invoices: ## Pay 200 invoices on geth with the Amsterdam fork, while nodes of the five trustees are killed (5 minutes)
 	@tools/setup test
-	cargo test --workspace --locked --test cli -- --ignored --nocapture two_hundred_invoices
+	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture two_hundred_invoices
 
 .PHONY: spreadsheet
 spreadsheet: ## Pay a spreadsheet of 200 rows on geth, with one row tampered with, one declined and one node down
 	@tools/setup test
-	cargo test --workspace --locked --test cli -- --ignored --nocapture two_hundred_rows
+	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture two_hundred_rows
 
 .PHONY: libreoffice
 libreoffice: ## Have LibreOffice Calc save 200 workbooks of payments, and read them (needs soffice)
 	@tools/setup build
-	cargo test --workspace --locked --test sheet -- --ignored libreoffice
+	cargo test $(WORKSPACE) --test sheet -- --ignored libreoffice
 
 .PHONY: bridge-load
 bridge-load: ## Let a watcher catch up on 100,000 blocks, and on 1,000 events in one block
@@ -367,26 +368,24 @@ bench-requests: ## Measure the import of 10,000 rows, the inbox, and the memory 
 .PHONY: bench-policy
 bench-policy: ## Measure what a policy with 10,000 payees and 100 rules adds to a vote
 	@tools/setup build
-	cargo build --locked --profile test --workspace --example policy
+	cargo build $(WORKSPACE) --example policy
 	$(TARGET)/debug/examples/policy
 
 .PHONY: bench-signals
 bench-signals: ## Tune and measure the anomaly signals on simulated ballots, and compare them with an isolation forest
 	@tools/setup build
-	cargo build --locked --profile test --workspace --example signals
+	cargo build $(WORKSPACE) --example signals
 	$(TARGET)/debug/examples/signals
 
 .PHONY: load-test
 load-test: ## Run 1,000 ballots on ten nodes with t = 7 and three liars, and check that each liar is banned and nothing is paid twice
 	@tools/setup build
-	cargo test --workspace --locked --test cli -- --ignored --nocapture three_liars_among_ten
+	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture three_liars_among_ten
 
-# The commits that `make upgrade-test` upgrades from. Set OLD_QUORATE and LAST_QUORATE to use
-# existing binaries instead.
-OLD_COMMIT := 8165bff
-export OLD_QUORATE ?= $(TARGET)/$(OLD_COMMIT)/target/debug/quorate
-
+# The releases that `make upgrade-test` upgrades from. Set these variables to use existing binaries.
+export OLD_QUORATE ?= $(TARGET)/8165bff/target/debug/quorate
 export LAST_QUORATE ?= $(TARGET)/e773596/target/debug/quorate
+export E47E296_QUORATE ?= $(TARGET)/e47e296/target/debug/quorate
 
 $(TARGET)/%/target/debug/quorate:
 	mkdir -p $(TARGET)/$*
@@ -394,9 +393,9 @@ $(TARGET)/%/target/debug/quorate:
 	cd $(TARGET)/$* && cargo build --locked --target-dir target -p quorate-cli
 
 .PHONY: upgrade-test
-upgrade-test: $(OLD_QUORATE) $(LAST_QUORATE) ## Build earlier versions from git, and upgrade clusters of them, one node at a time under load and all at once
+upgrade-test: $(OLD_QUORATE) $(LAST_QUORATE) $(E47E296_QUORATE) ## Build earlier versions from git, and upgrade clusters of them, one node at a time under load and all at once
 	@tools/setup test
-	cargo test --workspace --locked --test cli -- --ignored --nocapture after_the_upgrade
+	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture after_the_upgrade
 
 AGAINST ?= e773596
 BOTH = $(TARGET)/$(AGAINST)/target/measure/quorate $(TARGET)/measure/quorate

@@ -86,6 +86,7 @@ fn the_record_of_a_running_cluster_holds() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn tables_are_made_by_their_owner_and_used_by_the_nodes_role() {
     let home = Home::new();
     let database = Postgres::shared().database();

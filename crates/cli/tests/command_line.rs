@@ -531,8 +531,9 @@ fn the_manual_has_the_exit_codes_of_the_help() {
     }
 }
 
-#[cfg(all(feature = "jemalloc", target_os = "linux"))]
+#[cfg(target_os = "linux")]
 #[test]
+#[ignore = "make limits"]
 fn the_allocator_gets_the_settings_that_keep_a_node_small() {
     let home = Home::new();
     let mut command = home.command();

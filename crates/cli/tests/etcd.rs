@@ -4,6 +4,7 @@
 use crate::common::{Dev, Home, signal, until};
 
 #[test]
+#[ignore = "needs etcd"]
 fn five_processes_on_etcd_agree_also_after_kill_9_and_after_a_restart() {
     let home = Home::new();
     let dev = Dev::start(&home, &["--etcd", "--processes"]);

@@ -323,6 +323,7 @@ fn a_node_listens_and_logs_as_its_flags_say() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn tables_are_made_over_tls_alone_when_a_ca_is_named() {
     let home = Home::new();
     let database = Postgres::shared().database();

@@ -110,6 +110,7 @@ fn paths(at: &str, value: &Value, fields: &mut BTreeSet<String>) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn fields_keep_their_names() {
     let home = Home::new();
     let mut seen = Seen::default();

@@ -15,21 +15,25 @@ fn is_true(pages: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_playground() {
     is_true(&["docs/playground.md"]);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn payments_on_the_ledger() {
     is_true(&["docs/chains/ledger.md"]);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn five_changes_of_the_rules() {
     is_true(&["docs/start/setup.md", "docs/operate/rules.md"]);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_gateway_with_curl_and_behind_nginx() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools");
     let tools = std::env::var("QUORATE_TOOLS_DIR").unwrap_or(root.into());
@@ -45,11 +49,13 @@ fn a_gateway_with_curl_and_behind_nginx() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_simulator() {
     is_true(&["docs/simulator.md"]);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn pbft_by_itself_and_under_a_cluster() {
     is_true(&[
         "docs/start/setup.md",
@@ -59,6 +65,7 @@ fn pbft_by_itself_and_under_a_cluster() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn five_changes_of_the_rules_with_pbft() {
     is_true(&[
         "QUORATE_STORAGE_COORDINATOR=pbft",
@@ -68,6 +75,7 @@ fn five_changes_of_the_rules_with_pbft() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn members_that_missed_a_pbft_handover_catch_up_from_one_peer() {
     is_true(&[
         "QUORATE_STORAGE_COORDINATOR=pbft",
@@ -77,6 +85,7 @@ fn members_that_missed_a_pbft_handover_catch_up_from_one_peer() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn audit_backup_and_certificates() {
     is_true(&[
         "docs/start/setup.md",
@@ -87,6 +96,7 @@ fn audit_backup_and_certificates() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_payment_on_ethereum() {
     is_true(&["docs/chains/ethereum.md"]);
 }

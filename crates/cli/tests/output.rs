@@ -22,6 +22,7 @@ fn broken() -> Stdio {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn output_that_cannot_be_written_stops_no_work_and_hides_no_failure() {
     let home = Home::new();
     let _dev = Dev::start(&home, &ONE);

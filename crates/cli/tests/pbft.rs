@@ -227,13 +227,13 @@ fn a_process_that_dies_at_every_write_keeps_its_word() {
 }
 
 #[test]
-#[ignore = "writes 80 MB on each member: make limits"]
+#[ignore = "make limits"]
 fn a_member_comes_back_within_64_mib() {
     catches_up_within_64_mib(2_000, 40_000);
 }
 
 #[test]
-#[ignore = "takes minutes: make test-full"]
+#[ignore = "make test-full"]
 fn ten_thousand_segments_are_fetched_within_64_mib_at_full_size() {
     catches_up_within_64_mib(10_000, 12_000);
 }
@@ -264,7 +264,7 @@ fn catches_up_within_64_mib(segments: u64, size: usize) {
 }
 
 #[test]
-#[ignore = "needs the machine to itself: make limits"]
+#[ignore = "make limits"]
 fn ten_thousand_notes_a_second_are_ordered_within_half_a_second() {
     let is_in_time = |_| {
         let measured = Home::new()

@@ -92,6 +92,7 @@ fn until_audit_has(home: &Home, condition: &str) {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn a_policy_approves_holds_refuses_and_limits_payments() {
     let home = &Home::new();
     let dev = alone(home, &["--chain", "anvil"]);
@@ -287,6 +288,7 @@ fn a_broken_or_missing_file_and_a_pause_survive_kill_9() {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn the_example_callback_approves_only_its_own_invoices() {
     let home = &Home::new();
     let dev = alone(home, &["--chain", "anvil"]);

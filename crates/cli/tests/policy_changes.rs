@@ -69,6 +69,7 @@ rule = [
 ]"#;
 
 #[test]
+#[ignore = "needs anvil"]
 fn limits_exports_and_automatic_approvals_follow_the_address_book() {
     let home = &Home::new();
     let mut dev = alone(home, &["--chain", "anvil"]);

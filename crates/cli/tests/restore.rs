@@ -116,6 +116,7 @@ fn add_files(trustee: &Trustee) {
 }
 
 #[test]
+#[ignore = "needs age"]
 fn a_trustee_that_has_lost_everything_follows_the_page() {
     let (all, safe) = (cluster(["alice", "bob", "carol", "dave"]), Home::new());
     let dave = &all[3];
@@ -178,6 +179,7 @@ fn a_trustee_that_has_lost_everything_follows_the_page() {
 }
 
 #[test]
+#[ignore = "needs age"]
 fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
     let ([me], [other]) = (&cluster(["me"]), &cluster(["other"]));
     add_files(me);

@@ -141,6 +141,7 @@ fn a_genesis_names_a_protocol_only_on_request() {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn nothing_is_paid_while_the_account_is_handed_over() {
     let home = Home::new();
     let dev = Dev::start(

@@ -31,6 +31,7 @@ pub(crate) fn save_workbook(home: &Home, name: &str, (number, code): (u32, &str)
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn ordinary_files_are_paid_once_and_exported_as_a_workbook() {
     let home = &Home::new();
     let dev = alone(home, &["--chain", "anvil"]);

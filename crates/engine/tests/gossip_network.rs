@@ -266,8 +266,8 @@ fn a_hundred_nodes_a_fifth_lost_and_f_silent_every_vote_is_everywhere() {
 }
 
 #[test]
-#[ignore = "slow: more seeds of the same, for the figures"]
-fn the_same_with_more_seeds() {
+#[ignore = "make test-full"]
+fn the_same_with_more_seeds_at_full_size() {
     ballots_of_a_hundred(3..=5);
 }
 

@@ -51,7 +51,7 @@ struct Worker {
 impl Worker {
     fn start(path: &Path, name: String) -> Self {
         let mut process = Command::new(std::env::current_exe().expect("this test"))
-            .args(["--exact", "child", "--nocapture"])
+            .args(["--exact", "crash::child", "--nocapture"])
             .env(LOG, path)
             .env(NAME, &name)
             .stdout(Stdio::piped())

@@ -2,19 +2,18 @@
 //! kills and restarts the leader. Another uses a proxy that forwards a request but drops its reply,
 //! once in each check.
 
-mod conformance;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
 use async_trait::async_trait;
-use conformance::{Builder, Store, run_all};
 use quorate_log::etcd::{Options, Plain};
 use quorate_log::{Etcd, LogStore};
 use quorate_protocol::Rules;
 use quorate_testkit::servers::{self, Proxy};
+
+use crate::conformance::{Builder, Store, run_all};
 
 /// Stores on one cluster of servers, each under a prefix of its own.
 struct Prefixes {
@@ -110,6 +109,7 @@ fn troubler(servers: Arc<servers::Etcd>) -> (SyncSender<()>, JoinHandle<u32>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn conformance_while_the_leader_is_killed_again_and_again() {
     let servers = tokio::task::spawn_blocking(|| servers::Etcd::of(3)).await;
     let servers = Arc::new(servers.unwrap());
@@ -129,6 +129,7 @@ async fn conformance_while_the_leader_is_killed_again_and_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn conformance_while_replies_are_lost() {
     let servers = tokio::task::spawn_blocking(|| servers::Etcd::of(1)).await;
     let servers = Arc::new(servers.unwrap());

@@ -71,6 +71,7 @@ fn with_user(mut options: Options, servers: &servers::Etcd) -> Options {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn another_cluster_of_the_same_name_is_told() {
     let servers = start(EtcdOptions::default()).await;
     let (one, other) = (Cluster::new(5, 3), Cluster::new(4, 3));
@@ -84,6 +85,7 @@ async fn another_cluster_of_the_same_name_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_token_from_before_users_changed_is_renewed() {
     let servers = start(EtcdOptions {
         auth: true,
@@ -104,6 +106,7 @@ async fn a_token_from_before_users_changed_is_renewed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_token_that_a_restored_etcd_waits_for_is_replaced() {
     let servers = start(EtcdOptions {
         auth: true,
@@ -126,6 +129,7 @@ async fn a_token_that_a_restored_etcd_waits_for_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn whoever_sleeps_through_a_compaction_reads_on() {
     let servers = start(EtcdOptions::default()).await;
     let proxy = Proxy::to(servers.port(0));
@@ -147,6 +151,7 @@ async fn whoever_sleeps_through_a_compaction_reads_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_full_store_refuses_at_once_and_says_why() {
     let servers = start(EtcdOptions {
         auth: true,
@@ -187,6 +192,7 @@ async fn a_full_store_refuses_at_once_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_member_that_only_learns_is_named_and_left() {
     let mut servers = apart(|| servers::Etcd::of(1)).await;
     let (servers, learner) = apart(move || {
@@ -211,6 +217,7 @@ async fn a_member_that_only_learns_is_named_and_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn what_an_outsider_changes_ends_the_log_there_until_it_is_put_back() {
     let servers = start(EtcdOptions::default()).await;
     let log = open(&Cluster::new(5, 3), options(servers.endpoints())).await;
@@ -234,6 +241,7 @@ async fn what_an_outsider_changes_ends_the_log_there_until_it_is_put_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn an_older_copy_of_the_store_ends_earlier() {
     let servers = start(EtcdOptions::default()).await;
     let log = open(&Cluster::new(5, 3), options(servers.endpoints())).await;
@@ -286,6 +294,7 @@ async fn earlier_layout(cluster: &Cluster, client: &mut Client) -> (LogState, Ve
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn the_log_of_an_earlier_version_is_read_on_from_anywhere() {
     let servers = start(EtcdOptions::default()).await;
     let cluster = Cluster::new(5, 3);

@@ -1,16 +1,15 @@
 //! Runs the conformance suite against the embedded log.
 
-mod conformance;
-
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use conformance::{Builder, Store, run_all};
 use quorate_log::embedded::Options;
 use quorate_log::{Embedded, LogStore};
 use quorate_protocol::Rules;
 use rusqlite::Connection;
 use tempfile::TempDir;
+
+use crate::conformance::{Builder, Store, run_all};
 
 struct Files;
 

@@ -87,6 +87,7 @@ fn has(etcd: &Etcd, key: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn what_is_old_leaves_etcd_and_who_comes_anew_has_it_from_its_peers() {
     let etcd = tokio::task::block_in_place(Etcd::shared);
     let mut cluster = Cluster::new(4, 3);

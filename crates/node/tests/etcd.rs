@@ -21,6 +21,7 @@ async fn shut_down(nodes: Vec<NodeHandle>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn ballots_are_decided_while_the_leading_member_is_killed_and_a_node_comes_back() {
     let etcd = Arc::new(apart(|| Etcd::of(3)).await);
     let mut cluster = Cluster::new(5, 4);
@@ -64,6 +65,7 @@ async fn ballots_are_decided_while_the_leading_member_is_killed_and_a_node_comes
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_dissenter_is_banned_on_every_node() {
     let mut cluster = Cluster::new(4, 3);
     let etcd = apart(Etcd::shared).await;
@@ -100,6 +102,7 @@ fn with_a_prefix(cluster: &mut Cluster, etcd: &Etcd) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn what_somebody_writes_past_all_nodes_is_told_by_each_and_believed_by_none() {
     let mut cluster = Cluster::new(3, 2);
     let etcd = apart(Etcd::shared).await;
@@ -124,6 +127,7 @@ async fn what_somebody_writes_past_all_nodes_is_told_by_each_and_believed_by_non
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn what_was_overwritten_while_no_node_ran_reaches_who_has_lost_its_disk() {
     let mut cluster = Cluster::new(3, 2);
     let etcd = apart(Etcd::shared).await;
@@ -169,6 +173,7 @@ async fn what_was_overwritten_while_no_node_ran_reaches_who_has_lost_its_disk() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn by_tls_and_with_a_user() {
     let secured = EtcdOptions {
         tls: true,
@@ -209,6 +214,7 @@ async fn by_tls_and_with_a_user() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn certificates_for_etcd_are_exchanged_while_the_node_runs() {
     let secured = EtcdOptions {
         tls: true,
@@ -251,6 +257,7 @@ async fn certificates_for_etcd_are_exchanged_while_the_node_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_store_put_back_to_an_older_copy_gets_back_what_it_has_lost() {
     let etcd = Arc::new(apart(|| Etcd::of(1)).await);
     let mut cluster = Cluster::new(3, 2);

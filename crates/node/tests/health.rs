@@ -132,6 +132,7 @@ async fn a_loop_that_stands_still_is_named_until_it_moves_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn etcd_is_stopped_and_comes_back() {
     let etcd = Arc::new(apart(|| Etcd::of(3)).await);
     let mut cluster = Cluster::new(1, 1);
@@ -178,6 +179,7 @@ async fn etcd_is_stopped_and_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_quota_near_its_end_is_named() {
     let etcd = apart(Etcd::shared).await;
     let mut cluster = Cluster::new(1, 1);
@@ -199,6 +201,7 @@ async fn a_quota_near_its_end_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn postgresql_is_stopped_and_comes_back_and_votes_are_taken_meanwhile() {
     let server = Arc::new(apart(|| Postgres::start(Durability::Kept)).await);
     let making = server.clone();

@@ -211,7 +211,7 @@ async fn every_method_takes_any_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes a minute: make test-full"]
+#[ignore = "make test-full"]
 async fn every_method_takes_any_bytes_at_full_size() {
     call_every_method(1).await;
 }

@@ -200,6 +200,7 @@ async fn a_process_killed_at_any_step_submits_exactly_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs anvil"]
 async fn a_process_killed_at_any_step_pays_exactly_once() {
     let anvil = Arc::new(paying::chain());
     // Side by side: each waits for blocks most of the time.

@@ -73,6 +73,7 @@ async fn moved(cluster: &Cluster, store: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_cluster_under_load_moves_from_etcd_to_pbft_and_back() {
     let mut cluster = Cluster::new(4, 3);
     cluster.etcd = Some(in_etcd(Etcd::shared()));

@@ -85,6 +85,7 @@ async fn shut_down(nodes: Vec<NodeHandle>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn votes_are_taken_while_the_server_is_away_and_submitted_once_when_it_is_back() {
     let server = Postgres::start(Durability::Kept);
     let database = server.database();
@@ -189,26 +190,31 @@ async fn pay_during_an_outage(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn on_the_ledger_a_payment_waits_for_its_audit_row_by_default() {
     pay_during_an_outage(Cluster::new(3, 2), None, Meanwhile::Waits).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn on_the_ledger_a_payment_does_not_wait_without_audit_first() {
     pay_during_an_outage(Cluster::new(3, 2), Some(false), Meanwhile::IsPaid).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn on_ethereum_a_payment_does_not_wait_by_default() {
     pay_during_an_outage(Cluster::paying(3, 2), None, Meanwhile::IsPaid).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn on_ethereum_a_payment_waits_for_its_audit_row_with_audit_first() {
     pay_during_an_outage(Cluster::paying(3, 2), Some(true), Meanwhile::Waits).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_node_starts_without_its_audit_store_but_not_on_anothers() {
     let server = Postgres::start(Durability::Kept);
     let database = server.database();
@@ -231,6 +237,7 @@ async fn a_node_starts_without_its_audit_store_but_not_on_anothers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn another_node_projects_when_the_one_that_did_is_gone() {
     let database = Postgres::shared().database();
     let mut cluster = cluster_on(&database);
@@ -257,6 +264,7 @@ async fn another_node_projects_when_the_one_that_did_is_gone() {
 /// Anybody with one trustee's database role can write this row, and it would block the
 /// audit record and everything that waits for it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_row_that_contradicts_the_log_stops_nothing() {
     let database = Postgres::shared().database();
     let mut cluster = cluster_on(&database);
@@ -297,6 +305,7 @@ async fn a_row_that_contradicts_the_log_stops_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_row_that_was_edited_behind_the_nodes_is_found() {
     let database = Postgres::shared().database();
     let mut cluster = cluster_on(&database);
@@ -337,6 +346,7 @@ async fn a_row_that_was_edited_behind_the_nodes_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_running_node_archives_what_is_old() {
     let database = Postgres::shared().database();
     let mut cluster = cluster_on(&database);
@@ -370,6 +380,7 @@ async fn a_running_node_archives_what_is_old() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn an_older_backup_is_found_out_and_projected_anew() {
     let server = Postgres::shared();
     let (database, backup) = (server.database(), server.database());

@@ -308,6 +308,7 @@ async fn what_the_log_has_lost_and_the_chain_has_is_not_paid_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn the_record_in_postgres_follows_the_log() {
     let database = Postgres::shared().database();
     let mut cluster = with_a_short_window();

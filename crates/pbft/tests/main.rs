@@ -3,6 +3,3 @@
 mod pitfalls;
 mod schedule;
 mod world;
-
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

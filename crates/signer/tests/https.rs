@@ -57,6 +57,7 @@ async fn expect(address: &str, ca: Option<&Path>, words: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn a_self_signed_certificate_is_accepted_only_if_it_is_named_and_valid() {
     let dir = tempfile::tempdir().unwrap();
     let [named, bare, elsewhere] = &[
@@ -109,6 +110,7 @@ async fn proxy(listener: TcpListener, server: String) {
 
 /// The client reads the environment, so its half of this test runs in a second process.
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn a_proxy_is_used_except_for_loopback_and_an_empty_root_store_is_named() {
     if let Ok(server) = std::env::var("QUORATE_TEST_SERVER") {
         let ca = Some(Path::new("tls.crt"));

@@ -9,6 +9,7 @@ use reqsign_core::StaticEnv;
 use crate::suite;
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn kms_passes_the_suite_and_finds_credentials_in_the_usual_places() {
     let (moto, home) = (Moto::start(), tempfile::tempdir().unwrap());
     let mut env = StaticEnv {

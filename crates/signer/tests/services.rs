@@ -38,6 +38,7 @@ async fn fails(kms: &Kms, words: &str) {
 }
 
 #[test]
+#[ignore = "needs moto"]
 fn the_sdks_of_the_vendors_accept_the_imitation() {
     let dir = tempfile::tempdir().unwrap();
     https::self_signed(&dir.path().join("tls"), Some("IP:127.0.0.1"));
@@ -50,6 +51,7 @@ fn the_sdks_of_the_vendors_accept_the_imitation() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn a_vote_key_in_kms_passes_the_suite_and_follows_rotated_credentials() {
     let clouds = Clouds::start();
     let rotate = |id: &str| {
@@ -85,6 +87,7 @@ async fn a_vote_key_in_kms_passes_the_suite_and_follows_rotated_credentials() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn a_failing_source_of_aws_credentials_is_named_and_not_skipped() {
     let clouds = Clouds::start();
     let next = clouds.write(
@@ -116,6 +119,7 @@ async fn a_failing_source_of_aws_credentials_is_named_and_not_skipped() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn key_vault_passes_the_suite_and_replaces_its_access_token() {
     let clouds = Clouds::start();
     let open = |name: &str, changes: &[(&str, &str)]| {

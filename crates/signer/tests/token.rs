@@ -41,6 +41,7 @@ async fn generated(hsm: &SoftHsm, label: &str, curve: Curve) -> KeySource {
 }
 
 #[tokio::test]
+#[ignore = "needs SoftHSM"]
 async fn a_token_passes_the_suite() {
     let Some(hsm) = in_own_process("a_token_passes_the_suite") else {
         return;
@@ -102,6 +103,7 @@ fn sealed_keys(dir: &Path) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "needs SoftHSM"]
 async fn many_keys_and_threads_try_a_wrong_pin_once() {
     let Some(hsm) = in_own_process("try_a_wrong_pin_once") else {
         return;
@@ -129,6 +131,7 @@ async fn many_keys_and_threads_try_a_wrong_pin_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs SoftHSM"]
 async fn a_token_that_differs_from_softhsm_generates_and_signs() {
     let Some(hsm) = in_own_process("differs_from_softhsm") else {
         return;

@@ -31,6 +31,7 @@ use quorate_sim::world::Failure;
 
 /// Schedules allocate and free millions of small values, so a quarter of the time is spent in the
 /// allocator.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

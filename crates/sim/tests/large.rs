@@ -190,20 +190,20 @@ fn a_hundred_nodes_and_every_fifth_frame_vanishes() {
 }
 
 #[test]
-#[ignore = "slow: a minute in a debug build"]
-fn a_hundred_nodes_whose_streams_break() {
+#[ignore = "make test-full"]
+fn a_hundred_nodes_whose_streams_break_at_full_size() {
     run(3, 100, 16, "lost 20", 700);
 }
 
 #[test]
-#[ignore = "slow: a minute in a debug build"]
-fn a_hundred_nodes_and_nothing_is_lost() {
+#[ignore = "make test-full"]
+fn a_hundred_nodes_and_nothing_is_lost_at_full_size() {
     run(4, 100, 16, "lost 0", 700);
 }
 
 /// An extreme case: a stream lasts for about five frames and is then down for 0.7 s.
 #[test]
-#[ignore = "slow: a minute in a debug build"]
-fn a_hundred_nodes_and_every_fifth_frame_breaks_its_stream() {
+#[ignore = "make test-full"]
+fn a_hundred_nodes_and_every_fifth_frame_breaks_its_stream_at_full_size() {
     run(5, 100, 16, "lost 200", 1_000);
 }

@@ -1,7 +1,7 @@
 //! Checks that `docs/reference/metrics.md`, the list of metrics and the exported text all name
 //! exactly the same metrics.
 //!
-//! `QUORATE_REWRITE=1 cargo test -p quorate-telemetry --test documented` regenerates the table
+//! `QUORATE_REWRITE=1 cargo test -p quorate-telemetry documented::` regenerates the table
 //! on that page.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,6 +8,7 @@ use serde_json::json;
 const PAYEE: ChainAddress = ChainAddress([0xaa; 20]);
 
 #[test]
+#[ignore = "needs anvil"]
 fn the_contracts_stand_where_an_account_looks_for_them() {
     let anvil = Anvil::shared();
     for contract in contracts::ALL {
@@ -22,6 +23,7 @@ fn the_contracts_stand_where_an_account_looks_for_them() {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn blocks_come_and_go_on_demand() {
     let anvil = Anvil::start(&AnvilOptions {
         blocks: Blocks::OnDemand,

@@ -39,6 +39,7 @@ async fn get(client: &mut Client, key: &str) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn three_members_survive_the_loss_of_their_leader() {
     let etcd = block_in_place(|| Etcd::of(3));
     assert_eq!(etcd.endpoints().len(), 3);
@@ -79,6 +80,7 @@ async fn three_members_survive_the_loss_of_their_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_halted_member_keeps_its_callers_waiting() {
     let etcd = block_in_place(|| Etcd::of(1));
     let mut caller = client(&etcd, 0).await;
@@ -97,6 +99,7 @@ async fn a_halted_member_keeps_its_callers_waiting() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn users_reach_their_prefix_with_their_password() {
     let etcd = block_in_place(|| {
         Etcd::start(EtcdOptions {
@@ -165,6 +168,7 @@ async fn over_tls(etcd: &Etcd, tls: &EtcdTls, with_certificate: bool) -> Client 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn with_tls_clients_show_a_certificate() {
     let etcd = block_in_place(|| {
         Etcd::start(EtcdOptions {
@@ -187,6 +191,7 @@ async fn with_tls_clients_show_a_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_backup_that_is_put_back_shows_the_old_value() {
     for members in [1, 3] {
         let etcd = block_in_place(|| Etcd::of(members));
@@ -204,6 +209,7 @@ async fn a_backup_that_is_put_back_shows_the_old_value() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn one_member_with_an_older_state_leaves_the_others_working() {
     let etcd = block_in_place(|| Etcd::of(3));
     let leader = block_in_place(|| etcd.leader());
@@ -219,6 +225,7 @@ async fn one_member_with_an_older_state_leaves_the_others_working() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn compaction_forgets_and_the_quota_ends_writes() {
     let etcd = block_in_place(|| {
         Etcd::start(EtcdOptions {
@@ -274,9 +281,10 @@ fn child_with_a_cluster() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn members_die_with_their_process() {
     let mut child = Command::new(std::env::current_exe().expect("this test"))
-        .args(["--exact", "--nocapture", "child_with_a_cluster"])
+        .args(["--exact", "--nocapture", "etcd::child_with_a_cluster"])
         .env(CHILD, "1")
         .stdout(Stdio::piped())
         .stderr(Stdio::null())

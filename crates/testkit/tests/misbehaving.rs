@@ -59,6 +59,7 @@ impl Bench {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn transactions_are_taken_as_geth_takes_them() {
     let bench = Bench::new();
     let first = bench.sign(0, 1, 10, 21_000);
@@ -108,6 +109,7 @@ fn transactions_are_taken_as_geth_takes_them() {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn it_loses_and_denies_what_it_is_sent() {
     let bench = Bench::new();
     let say = |words: &str| words.to_owned();
@@ -129,6 +131,7 @@ fn it_loses_and_denies_what_it_is_sent() {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn it_shows_another_chain_than_there_is() {
     let bench = Bench::new();
     bench.anvil.mine(10);

@@ -29,6 +29,7 @@ async fn get(client: &mut Client, key: &str) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn what_is_lost_was_done_or_not() {
     let etcd = block_in_place(Etcd::shared);
     let proxy = Proxy::to(etcd.port(0));

@@ -28,6 +28,7 @@ fn text(path: &Path) -> &str {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn openssl_verifies_nodes_and_clients_by_their_ca_and_no_other() {
     let world = World::new(&["node1"]);
     let files = world.files("node1");
@@ -65,6 +66,7 @@ fn openssl_verifies_nodes_and_clients_by_their_ca_and_no_other() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn openssl_reads_the_same_facts() {
     let world = World::new(&["node1"]);
     let files = world.files("node1");
@@ -93,6 +95,7 @@ fn openssl_reads_the_same_facts() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn openssl_honours_our_revocation_list() {
     let world = World::new(&["node1", "node2"]);
     let ca = world.ca();
@@ -116,6 +119,7 @@ fn openssl_honours_our_revocation_list() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn openssl_reads_a_list_that_grows_and_is_renewed() {
     let world = World::new(&["node1", "node2", "node3"]);
     let (ca_cert, ca_key) = world.ca();
@@ -204,6 +208,7 @@ fn openssl_reads_a_list_that_grows_and_is_renewed() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn openssl_verifies_what_was_renewed() {
     let world = World::new(&["node1"]);
     let files = world.files("node1");
@@ -306,6 +311,7 @@ fn ask(world: &World, san: &str, key: &[&str], more: &[&str]) -> Result<Identity
 const P256: &[&str] = &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"];
 
 #[test]
+#[ignore = "needs openssl"]
 fn requests_made_by_openssl_are_held_to_the_same_rules() {
     let world = World::new(&[]);
     let right = "URI:spiffe://demo/node/node7";

@@ -264,6 +264,7 @@ async fn plaintext_and_noise() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn tls_1_2() {
     let world = World::new(&["node1", "node2"]);
     let mut node1 = Node::start(world.material("node1")).await;

@@ -102,6 +102,7 @@ async fn record_all(store: PostgresAudit, script: Arc<Script>, at: watch::Sender
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn after_stops_and_kills_everything_is_there_once() {
     let server = Postgres::start(Durability::Kept);
     let database = server.database();

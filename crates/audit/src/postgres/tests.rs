@@ -58,11 +58,13 @@ fn rules() -> Arc<Rules> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn passes_the_suite() {
     run_all(&Databases).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn many_processes_may_make_the_store_at_once() {
     let database = Postgres::shared().database();
     let mut opening = tokio::task::JoinSet::new();
@@ -78,6 +80,7 @@ async fn many_processes_may_make_the_store_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_database_that_was_made_anew_is_prepared_again() {
     let (empty, database) = (Postgres::shared().database(), Postgres::shared().database());
     let store = open(&database.url(), rules()).await.expect("it opens");
@@ -99,6 +102,7 @@ async fn a_database_that_was_made_anew_is_prepared_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_newer_schema_is_refused() {
     let database = Postgres::shared().database();
     open(&database.url(), rules()).await.expect("it opens");
@@ -113,6 +117,7 @@ async fn a_newer_schema_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_nodes_role_can_neither_change_nor_delete_a_violation() {
     let database = Postgres::shared().database();
     let role = format!("node_{}", database.name());
@@ -197,6 +202,7 @@ async fn a_nodes_role_can_neither_change_nor_delete_a_violation() {
 
 /// An owner upgrades the tables, and need not know the nodes' role.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn who_could_use_the_tables_can_after_an_upgrade() {
     let database = Postgres::shared().database();
     let role = format!("early_{}", database.name());
@@ -234,6 +240,7 @@ async fn who_could_use_the_tables_can_after_an_upgrade() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn statistics_are_made_cheap_without_waiting_or_overriding_the_operator() {
     let database = Postgres::shared().database();
     let url = database.url();
@@ -267,13 +274,38 @@ async fn statistics_are_made_cheap_without_waiting_or_overriding_the_operator() 
     assert_eq!(target("node_id"), "500");
 }
 
-/// More rows than the server has room for locks, on a server that takes longer than any
-/// other call may.
+/// Returns a URL that reaches the database through small socket buffers. They fill as soon as the
+/// server stops reading, whereas Linux may grow those of a direct connection to many megabytes.
+fn through_small_buffers(database: &Database) -> String {
+    let dir = database.sql("SHOW unix_socket_directories").unwrap();
+    let server = format!("{}/.s.PGSQL.{}", dir.trim(), database.port());
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(128 * 1024).unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = socket.local_addr().unwrap();
+    let listener = socket.listen(8).unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            client.set_nodelay(true).unwrap();
+            let mut server = tokio::net::UnixStream::connect(&server).await.unwrap();
+            tokio::spawn(
+                async move { tokio::io::copy_bidirectional(&mut client, &mut server).await },
+            );
+        }
+    });
+    format!("postgresql://postgres@{address}/{}", database.name())
+}
+
+/// The fork has more rows than the server has room for locks. One statement takes longer than any
+/// other call may, and the server reads nothing from the connection meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn a_large_fork_is_quarantined() {
     const ROWS: usize = 25_000;
     let database = Postgres::shared().database();
-    let store = open(&database.url(), rules()).await.expect("it opens");
+    let store = open(&through_small_buffers(&database), rules())
+        .await
+        .expect("it opens");
     let mut was = Script::new();
     for i in 0..2_000 {
         let kind = quorate_protocol::wire::ViolationType::SilentFailure;
@@ -296,7 +328,7 @@ async fn a_large_fork_is_quarantined() {
              FROM vote_history, generate_series(1, {ROWS}) n"
         ),
         "CREATE FUNCTION is_slow() RETURNS trigger LANGUAGE plpgsql AS
-             $$ BEGIN PERFORM pg_sleep(10.5); RETURN NEW; END $$",
+             $$ BEGIN PERFORM pg_sleep(14); RETURN NEW; END $$",
         "CREATE TRIGGER is_slow BEFORE INSERT ON lost_pasts
              FOR EACH ROW EXECUTE FUNCTION is_slow()",
     ] {
@@ -323,6 +355,7 @@ async fn a_large_fork_is_quarantined() {
 
 /// A cancelled call may leave the server busy, so the next caller gets another connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn a_call_that_was_given_up_keeps_nobody_waiting() {
     let database = Postgres::shared().database();
     let options = Options {
@@ -356,6 +389,7 @@ async fn a_call_that_was_given_up_keeps_nobody_waiting() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn whoever_may_only_read_can_read() {
     let database = Postgres::shared().database();
     open(&database.url(), rules()).await.expect("it opens");
@@ -442,6 +476,7 @@ async fn settings_that_cannot_be_right_are_told_without_the_password() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_server_that_can_only_be_read_is_named_and_left() {
     let servers = [(); 2].map(|()| Postgres::start(quorate_testkit::servers::Durability::Fast));
     // Both have a database of this name.
@@ -479,6 +514,7 @@ async fn a_server_that_can_only_be_read_is_named_and_left() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn sessions_that_were_mixed_up_say_who_does_that() {
     let database = Postgres::shared().database();
     let store = open(&database.url(), rules()).await.expect("it opens");
@@ -511,6 +547,7 @@ fn authority(name: &str) -> (rcgen::Certificate, rcgen::Certificate, rcgen::KeyP
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn with_a_ca_only_its_servers_are_talked_to_and_by_tls_1_3() {
     let server = Postgres::start(quorate_testkit::servers::Durability::Fast);
     let database = server.database();

@@ -109,8 +109,10 @@ fn child_that_is_killed() {
     let mut store = SqliteAudit::open(path, Arc::clone(cluster.rules())).unwrap();
     store.step = Some(Arc::new(move |now| {
         if now == step {
-            let pid = std::process::id().to_string();
-            Command::new("kill").args(["-KILL", &pid]).status().unwrap();
+            Command::new("sh")
+                .args(["-c", "kill -KILL $PPID"])
+                .status()
+                .unwrap();
             loop {
                 thread::park();
             }

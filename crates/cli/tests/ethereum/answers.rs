@@ -37,11 +37,13 @@ fn pbft_stores_of_format_2() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_and_postgresql_of_format_1() {
     on_servers("d9aad8f-cluster.tar.gz");
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_and_postgresql_of_format_2() {
     on_servers("8165bff-cluster.tar.gz");
 }
@@ -57,6 +59,7 @@ fn pbft_stores_of_format_3() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_and_postgresql_of_format_3() {
     on_servers("e773596-cluster.tar.gz");
 }
@@ -72,6 +75,7 @@ fn pbft_stores_of_format_4() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_and_postgresql_of_format_4() {
     on_servers("e47e296-cluster.tar.gz");
 }

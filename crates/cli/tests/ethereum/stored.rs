@@ -143,6 +143,7 @@ fn a_cluster_that_changed_its_rules_goes_on() {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn a_cluster_that_paid_on_ethereum_goes_on() {
     let home = unpack("ethereum.tar.gz");
     let dev = Dev::start(&home, &["--chain", "anvil", "--seed", "stored"]);

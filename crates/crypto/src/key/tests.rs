@@ -93,6 +93,7 @@ fn a_seed_gives_the_key_that_the_standard_says() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn openssl_reads_the_key_file_and_agrees_on_the_public_key() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.key");

@@ -7,7 +7,7 @@ use quorate_protocol::wire::{DecisionProof, Proof};
 use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, tx};
 
-use crate::kit::*;
+use crate::adversary::kit::*;
 
 /// Insists that the proof holds, and that nothing one step away from it does: one
 /// bit changed, one byte more or less anywhere, or cut short.

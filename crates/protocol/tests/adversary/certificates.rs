@@ -8,7 +8,7 @@ use quorate_protocol::{Choice, Domain, Rules, TxId, Value};
 use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, data, number, tx};
 
-use crate::kit::*;
+use crate::adversary::kit::*;
 
 #[test]
 fn a_good_certificate_says_what_was_decided() {

@@ -10,7 +10,7 @@ use quorate_protocol::{ClusterId, Rules, TxId};
 use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, FakeVerifier, Options, data, number, tx};
 
-use crate::kit::*;
+use crate::adversary::kit::*;
 
 /// Four members, then six of whom five decide.
 fn two() -> (Cluster, Cluster) {

@@ -10,7 +10,7 @@ use quorate_protocol::wire::{self, AbortReason, AccusationKind, ChainOutcome, Op
 use quorate_protocol::{Address, Domain, NodeId};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, tx};
 
-use crate::kit::{cluster, record, say_as};
+use crate::adversary::kit::{cluster, record, say_as};
 
 const DOMAINS: [Domain; 16] = [
     Domain::Vote,
@@ -104,7 +104,7 @@ fn one_key_and_one_domain<B: Body>(cluster: &Cluster, body: &B) {
 #[test]
 fn every_kind_has_one_key_and_one_domain() {
     let cluster = cluster();
-    let reservation = crate::kit::reservation(cluster.rules(), &tx("a"), &number(1), 7);
+    let reservation = crate::adversary::kit::reservation(cluster.rules(), &tx("a"), &number(1), 7);
     one_key_and_one_domain(&cluster, &vote());
     let decision = DecisionBody {
         tx_id: tx("a"),
@@ -304,7 +304,7 @@ fn numbers_and_kinds_have_limits() {
     ] {
         wrong_field(c, &address(), "address", |m| m.address = text.into());
     }
-    let reservation = crate::kit::reservation(c.rules(), &tx("a"), &number(1), 7);
+    let reservation = crate::adversary::kit::reservation(c.rules(), &tx("a"), &number(1), 7);
     let seen = c.seen(&tx("a"), &reservation, ChainOutcome::Confirmed);
     wrong_field(c, &seen, "tx_hash", |m| m.tx_hash = vec![0; 65]);
     wrong_field(c, &seen, "block_hash", |m| m.block_hash = vec![0; 65]);

@@ -10,7 +10,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Choice, Domain, NodeId};
 use quorate_testkit::{Cluster, NOW, Options, number, tx};
 
-use crate::kit::*;
+use crate::adversary::kit::*;
 
 fn check_aborts(cluster: &Cluster, aborts: Vec<SignedStatement>) -> Result<Verified, ProofError> {
     check(&proof::abort_proof(chain(cluster), aborts), cluster)

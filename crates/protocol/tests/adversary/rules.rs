@@ -9,7 +9,7 @@ use quorate_protocol::{Domain, NodeId, Rules};
 use quorate_testkit::CHAINS;
 use quorate_testkit::{Cluster, FakeVerifier, Options, data, fake_key, fake_signature, number, tx};
 
-use crate::kit::{cluster, document, record, sign_record};
+use crate::adversary::kit::{cluster, document, record, sign_record};
 
 fn read(document: &RulesDocument) -> Result<Rules, RulesError> {
     Rules::genesis(&document.encode_to_vec(), CHAINS, &FakeVerifier)

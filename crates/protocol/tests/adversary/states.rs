@@ -9,7 +9,7 @@ use quorate_protocol::wire::{AbortReason, AccusationKind, BallotState, BoardOp, 
 use quorate_protocol::{Choice, TxId};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, ops, tx};
 
-use crate::kit::*;
+use crate::adversary::kit::*;
 
 struct World {
     cluster: Cluster,

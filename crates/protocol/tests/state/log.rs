@@ -21,7 +21,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Choice, segment};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, tx};
 
-use crate::support::kinds;
+use crate::state::support::kinds;
 
 /// A log, and the state that reads it.
 struct Log {

@@ -8,7 +8,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Choice, NodeId};
 use quorate_testkit::{FakeVerifier, Options, number, ops, tx};
 
-use crate::support::{World, kinds};
+use crate::state::support::{World, kinds};
 use ViolationType::{DoubleVoting, InvalidSignature, MinorityVote as Minority};
 
 fn double(first: SignedStatement, second: SignedStatement) -> Misbehaviour {

@@ -10,7 +10,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Choice, Domain};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, data, number, ops, tx};
 
-use crate::support::{World, kinds};
+use crate::state::support::{World, kinds};
 use BallotState::{AbortedSplit, Collecting, Confirmed, Submitted, ThresholdReached};
 
 #[test]

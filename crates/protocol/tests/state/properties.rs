@@ -13,7 +13,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Choice, NodeId, TxId, Value};
 use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, ops, tx};
 
-use crate::support::World;
+use crate::state::support::World;
 
 fn choice(k: u8) -> Choice {
     match k {

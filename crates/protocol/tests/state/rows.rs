@@ -5,7 +5,7 @@ use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{BallotState, ChainOutcome, DissentPolicy, ViolationType};
 use quorate_testkit::{Options, number, ops, tx};
 
-use crate::support::{World, kinds};
+use crate::state::support::{World, kinds};
 use BallotState::{
     AbortedByzantine, AbortedSplit, AbortedTimeout, Collecting, Confirmed, Failed, Submitted,
     ThresholdReached,

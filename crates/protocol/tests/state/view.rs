@@ -4,7 +4,7 @@ use quorate_protocol::Choice;
 use quorate_protocol::wire::{self, BallotState, ChainOutcome, Standing};
 use quorate_testkit::{Options, data, number, ops};
 
-use crate::support::World;
+use crate::state::support::World;
 
 fn standings(view: &wire::Ballot) -> Vec<Standing> {
     view.trustees.iter().map(|t| t.standing()).collect()

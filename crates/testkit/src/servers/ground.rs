@@ -132,6 +132,7 @@ pub(super) fn find_tool(program: &str) -> Option<PathBuf> {
 /// A file that `tools/setup` may have made: in `$QUORATE_TOOLS_DIR`, else in the
 /// workspace's `target/tools`.
 pub(super) fn find_installed(file: &str) -> Option<PathBuf> {
+    must_be_declared(file);
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools");
     let cache = std::env::var_os("QUORATE_TOOLS_DIR").map(PathBuf::from);
     let installed = cache.into_iter().chain([workspace]);
@@ -142,8 +143,17 @@ pub(super) fn find_installed(file: &str) -> Option<PathBuf> {
 /// A program by its name: in PATH, or else in the last of the directories given (the
 /// newest version).
 pub(super) fn find(program: &str, elsewhere: &[PathBuf]) -> Option<PathBuf> {
+    must_be_declared(program);
     let path = std::env::var_os("PATH").unwrap_or_default();
     let in_path = std::env::split_paths(&path).map(|dir| dir.join(program));
     let mut all = in_path.chain(elsewhere.iter().rev().map(|dir| dir.join(program)));
     all.find(|file| file.is_file())
+}
+
+/// Fails a test of `make test` that uses an outside program, even if this machine has the program.
+fn must_be_declared(program: &str) {
+    assert!(
+        std::env::var_os("QUORATE_TEST_PLAIN").is_none(),
+        "this test uses {program}, so mark it with #[ignore = \"needs PROGRAM\"]"
+    );
 }

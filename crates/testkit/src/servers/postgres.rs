@@ -368,6 +368,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs PostgreSQL"]
     fn databases_are_apart_and_outlive_stop_and_kill() {
         let server = Postgres::start(Durability::Kept);
         let (one, other) = (server.database(), server.database());
@@ -403,6 +404,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs PostgreSQL"]
     fn it_dies_with_its_process() {
         use std::io::{BufRead, BufReader};
         use std::process::Stdio;

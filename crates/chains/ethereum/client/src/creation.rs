@@ -414,6 +414,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs anvil"]
     async fn a_transaction_is_reported_although_its_receipt_comes_late() {
         let anvil = Anvil::start(&AnvilOptions::default());
         let (proxy, mut options) = (Misbehaving::before(&anvil), options(&anvil, 0));
@@ -424,6 +425,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs anvil"]
     async fn an_account_is_made_once() {
         let anvil = Anvil::start(&AnvilOptions::default());
         anvil.set_code(COURIER.address, &[]);

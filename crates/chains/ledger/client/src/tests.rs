@@ -681,8 +681,10 @@ fn child_process() {
     if let Some(last_step) = last_step {
         ledger.step = Some(Arc::new(move |now| {
             if now == last_step {
-                let pid = std::process::id().to_string();
-                Command::new("kill").args(["-KILL", &pid]).status().unwrap();
+                Command::new("sh")
+                    .args(["-c", "kill -KILL $PPID"])
+                    .status()
+                    .unwrap();
                 loop {
                     thread::park();
                 }

@@ -124,6 +124,7 @@ fn the_descriptor_gives_the_account() {
 }
 
 #[tokio::test]
+#[ignore = "needs btcd"]
 async fn a_node_outlasts_a_restart_of_its_endpoint_and_refuses_another_network() {
     let mut rig = Rig::new();
     let client = rig.open().await;
@@ -238,7 +239,7 @@ async fn neither_a_flood_nor_history_makes_the_scan_grow() {
 
 /// The peak includes the server, which runs in the same process.
 #[tokio::test]
-#[ignore = "it reads 30 full blocks"]
+#[ignore = "make test-full"]
 async fn a_scan_leaves_half_of_200_mb_to_the_node_at_full_size() {
     for (count, per_transaction, witness) in
         [(1, 1, 3_990_000), (6_000, 1, 107), (23_000, 23_000, 1)]

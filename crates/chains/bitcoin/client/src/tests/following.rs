@@ -12,6 +12,7 @@ use crate::chain::Bitcoin;
 use crate::store;
 
 #[tokio::test]
+#[ignore = "needs btcd"]
 async fn a_payment_is_final_in_the_block_that_survives() {
     let mut rig = Rig::new();
     rig.proxy.set_estimate(Some(10));
@@ -91,6 +92,7 @@ async fn a_payment_is_final_in_the_block_that_survives() {
 }
 
 #[tokio::test]
+#[ignore = "needs btcd"]
 async fn an_unknown_transaction_is_reported_and_a_duplicate_is_not() {
     let mut rig = Rig::new();
     rig.settings.remote.endpoints = vec![rig.chain.endpoint().parse().unwrap()];
@@ -121,6 +123,7 @@ async fn an_unknown_transaction_is_reported_and_a_duplicate_is_not() {
 }
 
 #[tokio::test]
+#[ignore = "needs btcd"]
 async fn a_replaced_final_block_stops_the_node_until_an_operator_has_looked() {
     let mut rig = Rig::new();
     rig.chain.fund(&rig.account, 70_000);
@@ -172,6 +175,7 @@ async fn a_replaced_final_block_stops_the_node_until_an_operator_has_looked() {
 }
 
 #[tokio::test]
+#[ignore = "needs btcd"]
 async fn coins_in_pruned_blocks_are_found_once_something_names_them() {
     let mut rig = Rig::new();
     let known = rig.chain.fund(&rig.account, 10_000);
@@ -218,6 +222,7 @@ async fn coins_in_pruned_blocks_are_found_once_something_names_them() {
 }
 
 #[tokio::test]
+#[ignore = "needs btcd"]
 async fn a_deposit_can_precede_the_rules_that_name_its_address() {
     let mut rig = Rig::new();
     let first = Cluster::with(1, 1, options(&rig.work.rules.chain().start));
@@ -246,6 +251,7 @@ async fn a_deposit_can_precede_the_rules_that_name_its_address() {
 }
 
 #[tokio::test]
+#[ignore = "needs btcd"]
 async fn checks_name_what_is_wrong() {
     let mut rig = Rig::new();
     let foreign = rig

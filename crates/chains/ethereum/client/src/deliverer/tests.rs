@@ -188,6 +188,7 @@ fn kinds(node: &Deliverer) -> Vec<TroubleKind> {
 mod refusals;
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn what_comes_while_one_block_is_made_travels_together() {
     let bench = Bench::new();
     let node = bench.node(0, 0);
@@ -207,6 +208,7 @@ async fn what_comes_while_one_block_is_made_travels_together() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn what_a_transaction_has_no_gas_for_is_in_the_next() {
     let mut bench = Bench::new();
     bench.safe.call_gas = 1_000_000;
@@ -258,6 +260,7 @@ async fn underestimating(endpoint: &str, approves_all: bool) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn estimates_that_are_too_low_are_believed_once() {
     let bench = Bench::new();
     let node = bench.node_at(&underestimating(&bench.anvil.endpoint(), false).await, 0, 0);
@@ -283,6 +286,7 @@ async fn estimates_that_are_too_low_are_believed_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn dropped_transactions_are_sent_again_as_they_were() {
     let bench = Bench::new();
     let endpoint = Misbehaving::before(&bench.anvil);
@@ -301,6 +305,7 @@ async fn dropped_transactions_are_sent_again_as_they_were() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn what_was_given_up_is_not_sent_again() {
     let bench = Bench::new();
     let endpoint = Misbehaving::before(&bench.anvil);
@@ -318,6 +323,7 @@ async fn what_was_given_up_is_not_sent_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn an_endpoints_words_decide_nothing() {
     let bench = Bench::new();
     let endpoint = Misbehaving::before(&bench.anvil);
@@ -343,6 +349,7 @@ async fn an_endpoints_words_decide_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn what_waits_for_a_lower_fee_pays_more_until_the_ceiling() {
     let bench = Bench::new();
     let endpoint = Misbehaving::before(&bench.anvil);
@@ -385,6 +392,7 @@ async fn what_waits_for_a_lower_fee_pays_more_until_the_ceiling() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn a_wallet_that_others_use_is_told_and_goes_on() {
     let bench = Bench::new();
     let node = bench.node(0, 0);
@@ -402,6 +410,7 @@ async fn a_wallet_that_others_use_is_told_and_goes_on() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn two_nodes_with_one_wallet_pay_once_and_say_so() {
     let bench = Bench::new();
     let endpoint = Misbehaving::before(&bench.anvil);
@@ -421,6 +430,7 @@ async fn two_nodes_with_one_wallet_pay_once_and_say_so() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn a_node_that_starts_anew_finds_what_it_had_sent() {
     let bench = Bench::new();
     let endpoint = Misbehaving::before(&bench.anvil);
@@ -452,6 +462,7 @@ mod code {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn greedy_and_failing_payees_hold_up_nobody() {
     let bench = Bench::new();
     let node = bench.node(0, 0);
@@ -474,6 +485,7 @@ async fn greedy_and_failing_payees_hold_up_nobody() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn an_empty_wallet_leaves_it_to_the_next_node() {
     let bench = Bench::new();
     let (poor, rich) = (bench.node(0, 0), bench.node(1, 1));
@@ -513,6 +525,7 @@ async fn an_empty_wallet_leaves_it_to_the_next_node() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn too_little_gas_uses_nothing_up() {
     let bench = Bench::new();
     let payment = bench.payment("a", fresh(), 1, 0);
@@ -532,6 +545,7 @@ async fn too_little_gas_uses_nothing_up() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn third_parties_may_deliver_first() {
     let bench = Bench::new();
     let node = bench.node(0, 0);
@@ -573,6 +587,7 @@ async fn third_parties_may_deliver_first() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn a_payee_that_calls_back_is_paid_once() {
     let bench = Bench::new();
     let node = bench.node(0, 0);
@@ -606,6 +621,7 @@ async fn a_payee_that_calls_back_is_paid_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn what_a_reorganisation_undoes_is_sent_again() {
     let bench = Bench::new();
     let node = bench.node(0, 0);
@@ -625,6 +641,7 @@ async fn what_a_reorganisation_undoes_is_sent_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn a_missing_approval_is_named() {
     let bench = Bench::new();
     let node = bench.node(0, 0);

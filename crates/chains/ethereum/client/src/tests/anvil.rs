@@ -150,6 +150,7 @@ impl Chained {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn payments_are_observed_as_they_ended() {
     let chained = Chained::start();
     let url = chained.anvil.endpoint();
@@ -268,6 +269,7 @@ async fn payments_are_observed_as_they_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn nothing_is_approved_while_the_account_is_not_as_it_must_be() {
     let chained = Chained::start();
     chained.make_account();
@@ -328,6 +330,7 @@ async fn nothing_is_approved_while_the_account_is_not_as_it_must_be() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn one_endpoint_that_misbehaves_keeps_nothing_from_being_observed() {
     let chained = Chained::start();
     chained.make_account();
@@ -367,6 +370,7 @@ async fn one_endpoint_that_misbehaves_keeps_nothing_from_being_observed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn a_node_with_a_wallet_pays_by_itself() {
     let chained = Chained::start();
     chained.make_account();

@@ -115,16 +115,19 @@ async fn everything_is_delivered(fork: Fork) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs geth"]
 async fn everything_is_delivered_over_the_whole_range_of_call_gas_under_osaka() {
     everything_is_delivered(Fork::Osaka).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs geth"]
 async fn everything_is_delivered_over_the_whole_range_of_call_gas_under_amsterdam() {
     everything_is_delivered(Fork::Amsterdam).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs geth"]
 async fn certificates_can_be_sent_by_hand_with_the_gas_that_is_printed() {
     for fork in [Fork::Osaka, Fork::Amsterdam] {
         let geth = Geth::start(fork, 0);
@@ -164,6 +167,7 @@ async fn certificates_can_be_sent_by_hand_with_the_gas_that_is_printed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs geth"]
 async fn signed_gas_that_is_too_small_is_named_beforehand() {
     for (fork, call_gas, is_too_small) in [
         (Fork::Osaka, 100_000, false),
@@ -210,6 +214,7 @@ async fn signed_gas_that_is_too_small_is_named_beforehand() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs geth"]
 async fn balances_are_read_in_ether_and_in_tokens() {
     let geth = Geth::start(Fork::Osaka, 0);
     let rig = account(&geth, 100_000).await;
@@ -235,6 +240,7 @@ async fn balances_are_read_in_ether_and_in_tokens() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs geth"]
 async fn an_old_payment_and_its_time_are_found_after_a_restart() {
     let geth = Geth::start(Fork::Osaka, 0);
     let rig = account(&geth, 100_000).await;

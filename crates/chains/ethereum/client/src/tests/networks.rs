@@ -172,15 +172,23 @@ macro_rules! profiles {
 }
 
 profiles! {
+    #[ignore = "needs anvil"]
     payments_work_on_mainnet_through_a_full_node: Profile::MAINNET;
+    #[ignore = "needs anvil"]
     payments_work_through_infura: Profile::INFURA;
+    #[ignore = "needs anvil"]
     payments_work_through_alchemy: Profile::ALCHEMY;
+    #[ignore = "needs anvil"]
     payments_work_through_quicknode: Profile::QUICKNODE;
+    #[ignore = "needs anvil"]
     payments_work_on_base_whose_final_state_is_pruned: Profile::BASE;
+    #[ignore = "needs anvil"]
     payments_work_on_arbitrum: Profile { finality_lag: Some(340), ..Profile::ARBITRUM };
-    #[ignore = "anvil needs a minute to mine 6,800 blocks: make test-full"]
+    #[ignore = "make test-full"]
     payments_work_on_arbitrum_at_full_size: Profile::ARBITRUM;
+    #[ignore = "needs anvil"]
     payments_work_on_polygon: Profile::POLYGON;
+    #[ignore = "needs anvil"]
     payments_work_on_a_pruned_arbitrum_node_with_logs_of_five_blocks: Profile {
         finality_lag: Some(300),
         keeps_states: Some(128),
@@ -190,6 +198,7 @@ profiles! {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn failures_during_an_outage_are_found_with_logs_of_five_blocks_on_a_pruned_node() {
     let profile = Profile {
         log_range: Profile::QUICKNODE.log_range,
@@ -256,6 +265,7 @@ async fn failures_during_an_outage_are_found_with_logs_of_five_blocks_on_a_prune
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn log_queries_that_keep_failing_are_named_and_then_continued() {
     let net = Net::start(Profile::LOCAL, Blocks::OnDemand);
     let late = Complaint {
@@ -287,6 +297,7 @@ async fn log_queries_that_keep_failing_are_named_and_then_continued() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn a_strict_rate_limit_slows_the_account_check_and_is_named() {
     let limit = Complaint {
         status: 200,
@@ -310,6 +321,7 @@ async fn a_strict_rate_limit_slows_the_account_check_and_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn a_rate_limit_on_sending_is_shown_and_does_not_stop_payments() {
     let net = Net::start(Profile::LOCAL, Blocks::Every(Duration::from_secs(1)));
     let limit = Complaint {
@@ -333,6 +345,7 @@ async fn a_rate_limit_on_sending_is_shown_and_does_not_stop_payments() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn chain_check_names_whatever_a_payment_would_lack() {
     let net = Net::start(Profile::LOCAL, Blocks::OnDemand);
     type Change = fn(&mut Misbehaviour);
@@ -391,6 +404,7 @@ async fn chain_check_names_whatever_a_payment_would_lack() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn an_endpoint_that_has_stopped_following_the_chain_is_not_healthy() {
     let mut net = Net::start(Profile::LOCAL, Blocks::OnDemand);
     net.rig.requests = EAGER;
@@ -403,6 +417,7 @@ async fn an_endpoint_that_has_stopped_following_the_chain_is_not_healthy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn an_idle_node_soon_sees_that_an_endpoint_has_caught_up_after_its_start() {
     let net = Net::start(Profile::LOCAL, Blocks::OnDemand);
     net.proxy
@@ -416,6 +431,7 @@ async fn an_idle_node_soon_sees_that_an_endpoint_has_caught_up_after_its_start()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn an_account_that_was_migrated_to_safe_l2_keeps_paying() {
     let net = Net::start(Profile::LOCAL, Blocks::OnDemand);
     // This is the only word that the migration in the Safe's app writes.
@@ -436,6 +452,7 @@ async fn an_account_that_was_migrated_to_safe_l2_keeps_paying() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn other_owners_raise_no_alert_before_the_node_has_read_the_log() {
     let net = Net::start(Profile::LOCAL, Blocks::OnDemand);
     // A change of rules has raised the threshold, and this node knows only the genesis.
@@ -491,6 +508,7 @@ async fn idle_requests(profile: Profile, faster: u32, time: Duration) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn an_idle_node_stays_below_ten_thousand_requests_a_day_on_the_fastest_network() {
     let profile = Profile {
         finality_lag: Some(200),
@@ -501,7 +519,7 @@ async fn an_idle_node_stays_below_ten_thousand_requests_a_day_on_the_fastest_net
 }
 
 #[test]
-#[ignore = "measures in real time for a quarter of an hour: make bench-idle"]
+#[ignore = "make bench-idle"]
 fn idle_requests_of_every_profile() {
     std::thread::scope(|scope| {
         for profile in Profile::ALL {

@@ -3,6 +3,7 @@
 use super::*;
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn payments_go_on_after_many_refusals_and_the_words_are_shown_meanwhile() {
     let bench = Bench::new();
     let endpoint = Misbehaving::before(&bench.anvil);
@@ -37,6 +38,7 @@ async fn payments_go_on_after_many_refusals_and_the_words_are_shown_meanwhile() 
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn a_bundle_that_is_too_large_for_the_endpoint_is_split() {
     let bench = Bench::new();
     let endpoint = Misbehaving::before(&bench.anvil);
@@ -57,6 +59,7 @@ async fn a_bundle_that_is_too_large_for_the_endpoint_is_split() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn no_transaction_may_cost_more_than_the_one_ether_that_geth_allows() {
     let mut bench = Bench::new();
     bench.safe.call_gas = 10_000_000;
@@ -81,6 +84,7 @@ async fn no_transaction_may_cost_more_than_the_one_ether_that_geth_allows() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn a_wallet_that_cannot_pay_the_l1_fee_is_named_before_anything_is_sent() {
     let bench = Bench::new();
     let endpoint = Misbehaving::before(&bench.anvil);
@@ -103,6 +107,7 @@ async fn a_wallet_that_cannot_pay_the_l1_fee_is_named_before_anything_is_sent() 
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn nothing_is_sent_that_could_not_be_simulated() {
     let bench = Bench::new();
     let endpoint = Misbehaving::before(&bench.anvil);
@@ -131,6 +136,7 @@ async fn nothing_is_sent_that_could_not_be_simulated() {
 }
 
 #[tokio::test]
+#[ignore = "needs anvil"]
 async fn a_delivery_that_moved_nothing_is_never_repeated_unchanged() {
     let bench = Bench::new();
     let endpoint = Misbehaving::before(&bench.anvil);
