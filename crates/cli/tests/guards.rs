@@ -249,6 +249,7 @@ fn prepare(home: &Home, command: &str) {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn the_command_line_the_pages_and_the_api_have_the_same_guards() {
     let home = &Home::new();
     let dev = Dev::start(

@@ -38,6 +38,7 @@ fn confirm(voters: &[Trustee], tx_id: &str, what: &str) {
 }
 
 #[test]
+#[ignore = "needs SoftHSM"]
 fn keys_in_a_token_and_in_kms_pay_before_and_after_call_gas_changes() {
     let anvil = Anvil::start(&AnvilOptions {
         blocks: Blocks::Every(std::time::Duration::from_secs(1)),
@@ -143,6 +144,7 @@ fn doctor_on(trustee: &Trustee, key: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs moto"]
 fn keys_in_key_vault_and_a_vote_key_in_kms_pay_and_doctor_asks_the_running_node() {
     let anvil = Anvil::start(&AnvilOptions {
         blocks: Blocks::Every(std::time::Duration::from_secs(1)),
@@ -205,6 +207,7 @@ fn keys_in_key_vault_and_a_vote_key_in_kms_pay_and_doctor_asks_the_running_node(
 }
 
 #[test]
+#[ignore = "needs SoftHSM"]
 fn a_node_finds_a_token_that_arrives_after_its_start() {
     let (me, hsm) = with_token("me");
     me.run("setup invite --cluster club --trustees me -t 1 --chain-id none");
@@ -222,6 +225,7 @@ fn a_node_finds_a_token_that_arrives_after_its_start() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM"]
 fn slow_and_failing_tokens_are_named_and_do_not_block_a_node() {
     let (all, tokens): (Vec<_>, Vec<_>) = ["a", "b", "c", "d"].into_iter().map(with_token).unzip();
     all[0].run("setup invite --cluster club --trustees a,b,c,d -t 3 --chain-id none");
@@ -271,6 +275,7 @@ fn slow_and_failing_tokens_are_named_and_do_not_block_a_node() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM"]
 fn a_wrong_pin_is_tried_once_across_restarts_until_the_operator_acts() {
     let (me, hsm) = with_token("me");
     me.run("setup invite --cluster club --trustees me -t 1 --chain-id none");
@@ -337,6 +342,7 @@ fn a_wrong_pin_is_tried_once_across_restarts_until_the_operator_acts() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM"]
 fn the_single_commands_enrol_keys_that_are_in_a_token() {
     let (me, hsm) = with_token("me");
     let [token, vote, node, chain, gas] =

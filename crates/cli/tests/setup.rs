@@ -350,6 +350,7 @@ pub(crate) fn answer(trustee: &Trustee, words: &str, lines: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_terminal_is_asked_for_what_the_flags_do_not_say() {
     let me = &Trustee::new("me");
     let said = answer(me, "setup invite", "me\nclub\none\n1\nnone");
@@ -439,6 +440,7 @@ fn a_revocation_covers_the_whole_key_and_keeps_the_life_of_the_list() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn an_invitation_names_a_protocol_only_on_request_and_only_one_that_the_trustee_speaks() {
     let alice = &Trustee::new("alice");
     let said = answer(alice, INVITE, "");
@@ -457,6 +459,7 @@ fn an_invitation_names_a_protocol_only_on_request_and_only_one_that_the_trustee_
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn the_latest_protocol_pays_a_request_although_one_trustee_never_starts() {
     let anvil = Anvil::start(&AnvilOptions {
         blocks: Blocks::Every(std::time::Duration::from_secs(1)),

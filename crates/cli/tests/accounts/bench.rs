@@ -28,7 +28,7 @@ fn times(act: impl Fn()) -> [Duration; 2] {
 }
 
 #[test]
-#[ignore = "takes three minutes: make bench-accounts"]
+#[ignore = "make bench-accounts"]
 fn the_joint_inbox_is_quick_and_an_idle_account_is_small() {
     let home = &Home::new();
     let dev = Dev::start(

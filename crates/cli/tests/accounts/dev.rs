@@ -316,6 +316,7 @@ fn a_stopped_account_is_named_and_stops_no_other(home: &Home, ui: &Ui) {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn one_trustee_pays_on_four_chains() {
     let home = &Home::new();
     let dev = &Dev::start(home, &["--chain", &ALL.join(","), "--nodes", "1"]);
@@ -328,6 +329,7 @@ fn one_trustee_pays_on_four_chains() {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn members_change_while_one_chain_stands_still() {
     let home = &Home::new();
     let dev = Dev::start(

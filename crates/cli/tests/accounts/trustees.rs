@@ -131,6 +131,7 @@ fn race(all: &[Trustee], chain: Devnet) {
 }
 
 #[test]
+#[ignore = "needs Cosmos"]
 fn trustees_add_an_account_and_pay_no_id_twice() {
     let (node, all) = (
         DevnetNode::start(Devnet::Cosmos, 250, ""),

@@ -42,7 +42,7 @@ fn mine_full_block(chain: &Bitcoin, script: &Script, account: &str) {
 }
 
 #[test]
-#[ignore = "takes several minutes: make bench-bitcoin"]
+#[ignore = "make bench-bitcoin"]
 fn batches_are_small_and_full_blocks_fit_in_memory() {
     let chain = &Bitcoin::start();
     let mut club = Club::found_with(chain, &NAMES, "--threshold 4");

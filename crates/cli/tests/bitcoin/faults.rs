@@ -72,12 +72,13 @@ fn check_statements(chain: &Bitcoin, club: &Club, invoices: u32) {
 }
 
 #[test]
+#[ignore = "needs btcd"]
 fn five_trustees_pay_ten_invoices_once() {
     pay(10, false);
 }
 
 #[test]
-#[ignore = "takes several minutes: make test-full"]
+#[ignore = "make test-full"]
 fn five_trustees_pay_two_hundred_invoices_once_at_full_size() {
     pay(200, true);
 }
@@ -97,7 +98,7 @@ fn until_failed(chain: &Bitcoin, club: &Club, id: &str) -> String {
 }
 
 #[test]
-#[ignore = "takes a minute: make test-full"]
+#[ignore = "make test-full"]
 fn payments_are_given_up_and_go_on_from_a_new_root_at_full_size() {
     let chain = &Bitcoin::start();
     let club = &Club::found(chain, &NAMES[..2], 2);
@@ -150,7 +151,7 @@ fn payments_are_given_up_and_go_on_from_a_new_root_at_full_size() {
 }
 
 #[test]
-#[ignore = "takes a minute: make test-full"]
+#[ignore = "make test-full"]
 fn nodes_stop_when_final_blocks_are_undone_and_then_pay_once_at_full_size() {
     let chain = &Bitcoin::start();
     let mut club = Club::found_with(chain, &NAMES[..2], "--threshold 2");

@@ -13,6 +13,7 @@ fn is_refused(home: &Home, flags: &str, why: &str) {
 }
 
 #[test]
+#[ignore = "needs btcd"]
 fn a_local_cluster_pays_and_keeps_its_chain() {
     let (home, payee) = (Home::new(), Bitcoin::payee(1));
     is_refused(&home, "--chain bitcoin --nodes 21", "at most 20");

@@ -256,6 +256,7 @@ impl People {
 }
 
 #[test]
+#[ignore = "needs btcd"]
 fn people_request_follow_and_replace_payments() {
     let home = Home::new();
     let (dev, chain) = dev(&home, &["--nodes", "1", "--threshold", "1"]);
@@ -273,6 +274,7 @@ fn people_request_follow_and_replace_payments() {
 }
 
 #[test]
+#[ignore = "needs btcd"]
 fn an_operator_reconciles_after_broken_finality() {
     let (chain, payee) = (Bitcoin::start(), Bitcoin::payee(1));
     let mut club = Club::found(&chain, &["alice"], 1);

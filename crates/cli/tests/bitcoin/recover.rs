@@ -85,6 +85,7 @@ impl Scene {
 }
 
 #[test]
+#[ignore = "needs btcd"]
 fn an_independent_library_spends_from_the_descriptor() {
     let (it, to) = (Scene::new(), Bitcoin::payee(1));
     let shown = it.desk.run("rules show rules");
@@ -106,6 +107,7 @@ fn an_independent_library_spends_from_the_descriptor() {
 }
 
 #[test]
+#[ignore = "needs btcd"]
 fn a_recovery_spends_the_anchor_first_and_continues_after_a_part_was_mined() {
     let (it, to) = (Scene::new(), Bitcoin::payee(1));
     let (chain, account) = (&it.chain, text(&it.rules["account"]));
@@ -183,6 +185,7 @@ fn a_recovery_spends_the_anchor_first_and_continues_after_a_part_was_mined() {
 }
 
 #[test]
+#[ignore = "needs btcd"]
 fn a_signer_without_an_endpoint_verifies_the_amounts_the_recipient_and_the_fee() {
     let (it, to) = (Scene::new(), Bitcoin::payee(1));
     refused(

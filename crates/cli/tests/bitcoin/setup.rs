@@ -28,6 +28,7 @@ fn cookie(core: &BitcoinProxy) -> String {
 }
 
 #[test]
+#[ignore = "needs btcd"]
 fn keys_in_a_token_and_in_kms_name_a_root_pay_and_recover_from_an_old_address() {
     let (chain, moto) = (Bitcoin::start(), Moto::start());
     let mut all = ["alice", "bob"].map(hasty);
@@ -183,6 +184,7 @@ fn add_a_trustee_without_a_handover(chain: &Bitcoin, all: &[Trustee; 2], id: &st
 }
 
 #[test]
+#[ignore = "needs btcd"]
 fn a_terminal_is_asked_for_the_network_and_mistakes_are_named() {
     let (chain, me) = (Bitcoin::start(), &Trustee::new("me"));
     let (url, core) = (chain.endpoint(), BitcoinProxy::core(&chain));
@@ -260,6 +262,7 @@ fn a_terminal_is_asked_for_the_network_and_mistakes_are_named() {
 }
 
 #[test]
+#[ignore = "needs btcd"]
 fn a_dry_run_waits_for_a_deposit_and_pays_from_it() {
     let (chain, home, payee) = (Bitcoin::start(), Home::new(), Bitcoin::payee(1));
     let core = BitcoinProxy::core(&chain);

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use quorate_protocol::wire::Payload;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 /// Long enough for a loaded machine.
@@ -254,12 +255,17 @@ impl Drop for Dev {
 
 /// Sends a signal to one process.
 pub(crate) fn signal(pid: u64, name: &str) {
-    let status = Command::new("kill")
-        .arg(format!("-{name}"))
-        .arg(pid.to_string())
-        .status()
-        .expect("kill runs");
-    assert!(status.success(), "no signal to {pid}");
+    let signal = match name {
+        "CONT" => Signal::CONT,
+        "HUP" => Signal::HUP,
+        "INT" => Signal::INT,
+        "KILL" => Signal::KILL,
+        "STOP" => Signal::STOP,
+        "TERM" => Signal::TERM,
+        _ => panic!("{name} is not a known signal"),
+    };
+    let process = pid.try_into().ok().and_then(Pid::from_raw).expect("a pid");
+    kill_process(process, signal).unwrap_or_else(|error| panic!("no signal to {pid}: {error}"));
 }
 
 /// Whether there is such a process. One that has ended and that nobody has waited for

@@ -14,6 +14,7 @@ use crate::common::{has, until};
 const REVERTS: [u8; 3] = [0x5f, 0x5f, 0xfd];
 
 #[test]
+#[ignore = "needs geth"]
 fn the_page_moves_a_safe_of_version_1_3_0_on_geth_and_back() {
     let geth = Geth::start(Fork::Osaka, 0);
     let mut team = Team::with_safe(geth.endpoint(), Geth::CHAIN_ID, &["1.3.0"]);
@@ -179,12 +180,13 @@ fn on_demand() -> Anvil {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn modules_and_guards_are_removed_only_on_request_and_a_wrong_key_reverts_everything() {
     adopt_and_leave(&on_demand(), "1.5.0-l2");
 }
 
 #[test]
-#[ignore = "make test-full runs it"]
+#[ignore = "make test-full"]
 fn every_version_is_adopted_and_left_at_full_size() {
     for version in [
         "1.3.0", "1.3.0-l2", "1.4.1", "1.4.1-l2", "1.5.0", "1.5.0-l2",
@@ -194,6 +196,7 @@ fn every_version_is_adopted_and_left_at_full_size() {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn other_code_and_a_nonce_that_has_moved_are_refused() {
     let chain = on_demand();
     let mut team = Team::with_safe(chain.endpoint(), 31337, &["1.4.1-l2"]);

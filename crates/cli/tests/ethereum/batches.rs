@@ -113,6 +113,7 @@ fn approve(all: [&Trustee; 2], id: &str) {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn a_batch_is_reviewed_call_by_call_and_runs_whole_or_not_at_all() {
     let (chain, team, _nodes) = start(None);
     let ([alice, bob, carol], token, acme) = (&team.trustees, team.token, PAYEE.parse().unwrap());
@@ -354,6 +355,7 @@ fn a_batch_is_reviewed_call_by_call_and_runs_whole_or_not_at_all() {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn a_policy_sees_every_call_of_a_batch() {
     let policy = format!(
         "[[limit]]\nname = \"daily\"\namount = \"250 TOK\"\nwindow = \"1d\"\n\

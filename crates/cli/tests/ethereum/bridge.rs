@@ -77,6 +77,7 @@ pub(super) fn configure(dir: &Path, endpoints: [String; 2], policy: &str) {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn the_example_pays_deposits_in_both_directions_and_no_top_up() {
     let home = Home::new();
     let mut example = home.command_of(concat!(
@@ -94,6 +95,7 @@ fn the_example_pays_deposits_in_both_directions_and_no_top_up() {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn only_final_deposits_are_paid_despite_reorganisations_lying_endpoints_and_kill_9() {
     let (home, source) = (&Home::new(), &source(&[]));
     let target = start_anvil(Duration::from_millis(500));
@@ -250,7 +252,7 @@ fn only_final_deposits_are_paid_despite_reorganisations_lying_endpoints_and_kill
 }
 
 #[test]
-#[ignore = "takes minutes; `make bridge-load` runs it"]
+#[ignore = "make bridge-load"]
 fn a_watcher_catches_up_on_100_000_blocks_and_pays_1_000_events_of_one_block() {
     // From Prague on, anvil takes longer for each further block.
     let (home, source) = (

@@ -26,6 +26,7 @@ fn payee(number: u8) -> ChainAddress {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
     let home = &Home::new();
     let chain = start_anvil(Duration::from_millis(250));

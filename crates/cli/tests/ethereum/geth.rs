@@ -126,18 +126,19 @@ fn pay_through_kills(invoices: u128) {
 }
 
 #[test]
+#[ignore = "needs geth"]
 fn five_trustees_pay_each_invoice_once_through_kills_under_amsterdam() {
     pay_through_kills(20);
 }
 
 #[test]
-#[ignore = "takes several minutes: make invoices"]
+#[ignore = "make invoices"]
 fn two_hundred_invoices() {
     pay_through_kills(200);
 }
 
 #[test]
-#[ignore = "needs the program of an earlier commit: make upgrade-test"]
+#[ignore = "make upgrade-test"]
 fn a_first_payment_that_an_old_version_left_stuck_is_paid_after_the_upgrade() {
     let old = super::rolling::OLD.program();
     let (geth, home) = (Geth::start(Fork::Amsterdam, 1), Home::new());
@@ -217,6 +218,7 @@ fn dry_run(fork: Fork) {
 }
 
 #[test]
+#[ignore = "needs geth"]
 fn the_dry_run_is_confirmed_under_both_forks() {
     std::thread::scope(|scope| {
         scope.spawn(|| dry_run(Fork::Osaka));
@@ -225,6 +227,7 @@ fn the_dry_run_is_confirmed_under_both_forks() {
 }
 
 #[test]
+#[ignore = "needs geth"]
 fn a_local_cluster_pays_on_geth_and_keeps_its_chain() {
     let home = Home::new();
     let one = ["--nodes", "1", "--threshold", "1", "--chain", "geth"];

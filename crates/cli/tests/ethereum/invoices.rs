@@ -119,12 +119,13 @@ fn pay(invoices: u32, awaits_quarantine: bool) {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn five_trustees_pay_ten_invoices_once() {
     pay(10, false);
 }
 
 #[test]
-#[ignore = "takes several minutes: make test-full"]
+#[ignore = "make test-full"]
 fn five_trustees_pay_two_hundred_invoices_once_at_full_size() {
     pay(200, true);
 }

@@ -8,6 +8,7 @@ use super::cluster::{Cluster, Common, run};
 use crate::common::Home;
 
 #[test]
+#[ignore = "needs anvil"]
 fn a_key_that_a_start_refuses_fails_the_checks_too() {
     let anvil = Anvil::start(&AnvilOptions {
         blocks: Blocks::Every(std::time::Duration::from_secs(1)),

@@ -56,6 +56,7 @@ fn is_empty(home: &Home, node: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn five_trustees_become_the_owners_of_an_account() {
     let home = Home::new();
     put(&home, "pass", "correct horse\n");

@@ -144,6 +144,7 @@ fn refused(run: Run, code: i32, words: &str) -> Run {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn keys_in_a_file_a_token_and_kms_empty_a_safe_that_was_never_created() {
     let moto = Moto::start();
     let it = Scene::new(&moto);

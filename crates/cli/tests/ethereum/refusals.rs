@@ -14,6 +14,7 @@ const TOKEN: &str = "0xfB6916095ca1df60bB79Ce92cE3Ea74c37c5d359";
 const WORDS: &str = "sending is not in your plan";
 
 #[test]
+#[ignore = "needs anvil"]
 fn an_endpoints_refusal_is_shown_wherever_people_look_until_it_ends() {
     let anvil = start_anvil(Duration::from_secs(1));
     let (endpoint, home) = (Misbehaving::before(&anvil), Home::new());

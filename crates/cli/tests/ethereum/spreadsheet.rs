@@ -213,12 +213,13 @@ fn pay_a_spreadsheet(rows: u128) {
 }
 
 #[test]
+#[ignore = "needs geth"]
 fn five_trustees_pay_only_the_rows_that_match_their_own_copies() {
     pay_a_spreadsheet(12);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "make spreadsheet"]
 fn two_hundred_rows() {
     pay_a_spreadsheet(200);
 }

@@ -14,6 +14,7 @@ use crate::common::{Home, change_rules, until, until_status};
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
 #[test]
+#[ignore = "needs anvil"]
 fn five_trustees_that_share_no_file_pay_once_and_hand_their_account_over() {
     let etcd = Etcd::shared();
     let (endpoints, prefix) = (etcd.endpoints(), etcd.fresh_prefix());
@@ -23,6 +24,7 @@ fn five_trustees_that_share_no_file_pay_once_and_hand_their_account_over() {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn the_same_with_pbft() {
     pay_and_hand_over("coordinator = \"pbft\"");
 }
@@ -154,6 +156,7 @@ fn recover_as_if_the_last_epoch_had_not_begun(home: &Home) {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn the_dry_run_script_of_a_checkout_ends_well() {
     let anvil = start_anvil(Duration::from_secs(1));
     let home = Home::new();

@@ -134,6 +134,7 @@ impl Bridge {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn a_watcher_that_cannot_see_a_deposit_says_why() {
     let bridge = Bridge::start();
     let hash = bridge.deposit(1, AMOUNT);
@@ -243,6 +244,7 @@ fn a_watcher_that_cannot_see_a_deposit_says_why() {
 }
 
 #[test]
+#[ignore = "needs anvil"]
 fn no_deposit_is_lost_or_holds_up_later_ones() {
     let bridge = Bridge::start();
     bridge.watch("", "");

@@ -47,13 +47,13 @@ fn measure(kind: fn(u16) -> Devnet) {
 }
 
 #[test]
-#[ignore = "takes five minutes: make bench-chains"]
+#[ignore = "make bench-chains"]
 fn cosmos_is_fast_and_frugal() {
     measure(Devnet::Cosmos);
 }
 
 #[test]
-#[ignore = "takes five minutes: make bench-chains"]
+#[ignore = "make bench-chains"]
 fn solana_is_fast_and_frugal() {
     measure(Devnet::Solana);
 }

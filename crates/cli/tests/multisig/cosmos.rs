@@ -169,6 +169,7 @@ impl People {
 }
 
 #[test]
+#[ignore = "needs Cosmos"]
 fn people_pay_with_memos_and_any_denomination() {
     let it = People::start(Home::new(), Devnet::Cosmos);
     let ([acme, exchange], account) = ([1, 2].map(|number| it.chain.payee(number)), it.account());
@@ -220,6 +221,7 @@ fn respelled(raw: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs Cosmos"]
 fn whoever_sees_the_signatures_can_fail_a_payment_once_but_never_double_it() {
     let node = start(Devnet::Cosmos);
     let (club, chain) = (
@@ -308,6 +310,7 @@ fn whoever_sees_the_signatures_can_fail_a_payment_once_but_never_double_it() {
 }
 
 #[test]
+#[ignore = "needs Cosmos"]
 fn a_payment_with_padded_gas_survives_padding() {
     let (node, mut alice) = (start(Devnet::Cosmos), Trustee::new("alice"));
     alice.set("chain.pad_gas", "true");
@@ -338,6 +341,7 @@ fn a_payment_with_padded_gas_survives_padding() {
 }
 
 #[test]
+#[ignore = "needs Cosmos"]
 fn an_endpoint_without_results_ends_no_payment() {
     let node = DevnetNode::start(Devnet::Cosmos, 250, "-no-index");
     let (club, payee) = (

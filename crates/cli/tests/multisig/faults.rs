@@ -238,23 +238,25 @@ fn pay_on_solana(invoices: u32, awaits_quarantine: bool) {
 }
 
 #[test]
+#[ignore = "needs Cosmos"]
 fn five_trustees_pay_ten_invoices_once_on_cosmos() {
     pay_on_cosmos(10, false);
 }
 
 #[test]
+#[ignore = "needs Solana"]
 fn five_trustees_pay_ten_invoices_once_on_solana() {
     pay_on_solana(10, false);
 }
 
 #[test]
-#[ignore = "takes several minutes: make test-full"]
+#[ignore = "make test-full"]
 fn five_trustees_pay_two_hundred_invoices_once_on_cosmos_at_full_size() {
     pay_on_cosmos(200, true);
 }
 
 #[test]
-#[ignore = "takes several minutes: make test-full"]
+#[ignore = "make test-full"]
 fn five_trustees_pay_two_hundred_invoices_once_on_solana_at_full_size() {
     pay_on_solana(200, true);
 }

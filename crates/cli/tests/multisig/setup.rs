@@ -168,18 +168,21 @@ fn use_keys_in_hardware(kind: fn(u16) -> Devnet, in_kms: &str, env: Vec<(String,
 }
 
 #[test]
+#[ignore = "needs Cosmos"]
 fn keys_in_a_token_and_in_kms_pay_hand_over_and_recover_on_cosmos() {
     let moto = Moto::start();
     use_keys_in_hardware(Devnet::Cosmos, &moto.uri("chain"), moto.env());
 }
 
 #[test]
+#[ignore = "needs Solana"]
 fn keys_in_a_token_and_in_kms_pay_hand_over_and_recover_on_solana() {
     let clouds = Clouds::start();
     use_keys_in_hardware(Devnet::Solana, VOTE_KEY, clouds.env());
 }
 
 #[test]
+#[ignore = "needs Cosmos"]
 fn terms_that_could_lose_money_are_refused_before_anybody_joins() {
     let (nodes, me) = (
         [start(Devnet::Cosmos), start(Devnet::Solana)],
@@ -252,6 +255,7 @@ fn terms_that_could_lose_money_are_refused_before_anybody_joins() {
 }
 
 #[test]
+#[ignore = "needs Cosmos"]
 fn a_cluster_can_be_set_up_by_hand() {
     for node in [start(Devnet::Cosmos), start(Devnet::Solana)] {
         let (me, name, url) = (Trustee::new("a"), facts(node.chain).0, node.chain.url());
@@ -324,11 +328,13 @@ fn dry_run(kind: fn(u16) -> Devnet, units: u128) {
 }
 
 #[test]
+#[ignore = "needs Cosmos"]
 fn a_dry_run_pays_from_a_deposit_on_cosmos() {
     dry_run(Devnet::Cosmos, 1);
 }
 
 #[test]
+#[ignore = "needs Solana"]
 fn a_dry_run_pays_from_a_deposit_on_solana() {
     dry_run(Devnet::Solana, 1_000_000);
 }

@@ -48,6 +48,7 @@ impl People {
 }
 
 #[test]
+#[ignore = "needs Solana"]
 fn people_pay_sol_and_tokens_and_see_the_rent() {
     let it = People::start(Home::new(), Devnet::Solana);
     let [acme, frozen] = [1, 2].map(|number| it.chain.payee(number));
@@ -306,6 +307,7 @@ fn set_up(chain: Devnet) -> (Club, Arc<Rules>) {
 }
 
 #[test]
+#[ignore = "needs Solana"]
 fn an_account_that_a_stranger_has_prepared_is_never_shown() {
     let node = start(Devnet::Solana);
     let thief = Stranger::new(node.chain);
@@ -359,6 +361,7 @@ fn an_account_that_a_stranger_has_prepared_is_never_shown() {
 }
 
 #[test]
+#[ignore = "needs Solana"]
 fn only_a_frozen_marker_counts_and_only_one_attempt_pays() {
     let node = start(Devnet::Solana);
     let (chain, stranger, (club, rules)) =
