@@ -3,6 +3,7 @@
 #[path = "../../signer/tests/clouds/mod.rs"]
 pub(crate) mod clouds;
 
+use quorate_engine::PROTOCOL_VERSION;
 use quorate_testkit::servers::{
     Anvil, AnvilOptions, Blocks, Certificates, Moto, SoftHsm, TokenFault,
 };
@@ -95,7 +96,7 @@ fn keys_in_a_token_and_in_kms_pay_before_and_after_call_gas_changes() {
     let payee = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
     confirm(&all, "first", &format!("--call {payee} --amount 5wei"));
 
-    alice.until("info --json", "\"protocol\": 9");
+    alice.until("info --json", &format!("\"protocol\": {PROTOCOL_VERSION}"));
     alice.home.vote(&[
         "rules",
         "propose",

@@ -1,6 +1,7 @@
 //! Tests `quorate people` and `quorate cancel`. The node's own tests cover the assertions of
 //! passkeys, and `tools/browser/people.mjs` covers the pages.
 
+use quorate_engine::PROTOCOL_VERSION;
 use serde_json::Value;
 
 use crate::accounts::says;
@@ -95,8 +96,8 @@ fn people_are_managed_and_only_its_maker_cancels_a_request() {
         );
         format!("--cert cluster/node1/{name}.crt --key cluster/node1/{name}.key")
     });
-    until("protocol 9", || {
-        (run(home, "info")["nodes"][0]["answer"]["protocol"] == 9).then_some(())
+    until("the newest protocol", || {
+        (run(home, "info")["nodes"][0]["answer"]["protocol"] == PROTOCOL_VERSION).then_some(())
     });
     let request = |value: &str| home.vote(&["request", "a", "--value", value]);
     request("1");

@@ -1,4 +1,4 @@
-//! Upgrades clusters of two earlier releases one node at a time, while they pay invoices.
+//! Upgrades clusters of earlier releases one node at a time, while they pay invoices.
 //! `make upgrade-test` builds those releases from git and runs these tests.
 
 use std::collections::BTreeSet;
@@ -36,6 +36,14 @@ pub(super) const LAST: Release = Release {
     protocol: 8,
 };
 
+/// Commit e47e296.
+const E47E296: Release = Release {
+    variable: "E47E296_QUORATE",
+    protocol: 9,
+};
+
+const RELEASES: [Release; 3] = [OLD, LAST, E47E296];
+
 impl Release {
     pub(super) fn program(self) -> String {
         std::env::var(self.variable).expect(self.variable)
@@ -45,7 +53,7 @@ impl Release {
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_etcd_no_ballot_is_lost_or_doubled_after_the_upgrade() {
-    for release in [OLD, LAST] {
+    for release in RELEASES {
         roll_on_ethereum(release, &in_etcd());
     }
 }
@@ -53,7 +61,7 @@ fn on_etcd_no_ballot_is_lost_or_doubled_after_the_upgrade() {
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_pbft_no_ballot_is_lost_or_doubled_after_the_upgrade() {
-    for release in [OLD, LAST] {
+    for release in RELEASES {
         roll_on_ethereum(release, PBFT);
     }
 }
@@ -61,7 +69,7 @@ fn on_pbft_no_ballot_is_lost_or_doubled_after_the_upgrade() {
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_etcd_the_ledger_has_each_ballot_once_after_the_upgrade() {
-    for release in [OLD, LAST] {
+    for release in RELEASES {
         roll_on_the_ledger(release, &in_etcd());
     }
 }
@@ -69,7 +77,7 @@ fn on_etcd_the_ledger_has_each_ballot_once_after_the_upgrade() {
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_pbft_the_ledger_has_each_ballot_once_after_the_upgrade() {
-    for release in [OLD, LAST] {
+    for release in RELEASES {
         roll_on_the_ledger(release, PBFT);
     }
 }
@@ -77,6 +85,12 @@ fn on_pbft_the_ledger_has_each_ballot_once_after_the_upgrade() {
 #[test]
 #[ignore = "make upgrade-test"]
 fn a_request_a_pause_a_limit_and_a_cursor_are_the_same_after_the_upgrade() {
+    for release in [LAST, E47E296] {
+        roll_with_open_work(release);
+    }
+}
+
+fn roll_with_open_work(release: Release) {
     let (home, source) = (&Home::new(), &bridge::source(&[]));
     let anvil = start_anvil(Duration::from_secs(1));
     let cluster = Cluster::on_anvil(home, &anvil, anvil.endpoint(), PBFT);
@@ -87,10 +101,10 @@ fn a_request_a_pause_a_limit_and_a_cursor_are_the_same_after_the_upgrade() {
     for member in &cluster.trustees[..5] {
         let urls = endpoints.each_ref().map(Misbehaving::endpoint);
         bridge::configure(&home.path().join(member.name).join("data"), urls, &policy);
-        nodes.push(member.start_with(&LAST.program(), &[]));
+        nodes.push(member.start_with(&release.program(), &[]));
     }
     for name in NAMES {
-        until_info(home, name, |it| it["protocol"] == LAST.protocol);
+        until_info(home, name, |it| it["protocol"] == release.protocol);
     }
     let act = |words: &str| home.vote(&words.split(' ').collect::<Vec<_>>());
     let deposit = |to| {
@@ -141,7 +155,7 @@ fn a_request_a_pause_a_limit_and_a_cursor_are_the_same_after_the_upgrade() {
             assert_eq!(after[field], before[field], "{field} at {name}");
         }
         until_status(home, name, "rent", |it| request(it) == open);
-        names_the_old_members(home, LAST, name, &NAMES[at + 1..]);
+        names_the_old_members(home, release, name, &NAMES[at + 1..]);
     }
     let refused = home.run(&["approve", "rent", "--yes", "--node", "erin", "--json"]);
     assert_eq!(refused.expect(1).error()["reason"], "PAUSED");
@@ -335,6 +349,12 @@ fn until_info(home: &Home, node: &str, is_so: impl Fn(&Value) -> bool) -> Value 
 
 /// Checks what `info` and `doctor` say at an upgraded node while `older` have not been upgraded.
 fn names_the_old_members(home: &Home, release: Release, node: &str, older: &[&str]) {
+    // A release that speaks the newest protocol version holds nothing back.
+    let older = if release.protocol < PROTOCOL_VERSION {
+        older
+    } else {
+        &[]
+    };
     let info = until_info(home, node, |it| it["holding_back"] == json!(older));
     let in_force = if older.is_empty() {
         PROTOCOL_VERSION

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_engine::PROTOCOL_VERSION;
 use quorate_ethereum_rules::ChainAddress;
 
 use super::cluster::{Cluster, ETHER, PBFT, start_anvil};
@@ -92,8 +93,9 @@ fn no_row_is_paid_under_a_second_id_during_or_after_the_upgrade() {
 
     (1..5).for_each(upgrade);
     for node in NAMES {
-        until("protocol 9", || {
-            (run(home, &format!("info --node {node}"))["nodes"][0]["answer"]["protocol"] == 9)
+        until("the newest protocol", || {
+            (run(home, &format!("info --node {node}"))["nodes"][0]["answer"]["protocol"]
+                == PROTOCOL_VERSION)
                 .then_some(())
         });
     }
