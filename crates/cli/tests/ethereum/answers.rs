@@ -15,9 +15,8 @@ use quorate_testkit::servers::etcd::EtcdOptions;
 use quorate_testkit::servers::{Durability, Etcd, Postgres, free_port};
 use serde_json::Value;
 
-use super::cluster::run;
 use super::stored::unpack;
-use crate::common::{Home, Running, until, until_status};
+use crate::common::{Home, Running, run, until, until_status};
 
 const ALL: &str = "node1,node2,node3,node4,node5";
 
