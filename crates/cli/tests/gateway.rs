@@ -123,7 +123,7 @@ fn requests_are_made_answered_listed_and_exported_over_http() {
     let _dev = Dev::start(&home, &["--nodes", "1", "--threshold", "1"]);
     let ui = Ui::start(&home);
     let text = |method: &str, path: &str, body: &str| {
-        let (mut answer, head) = ui.send(method, path, &ui.bearer(), body);
+        let (mut answer, head) = ui.send(method, path, &ui.bearer(), body.as_bytes());
         let mut text = String::new();
         answer.read_to_string(&mut text).expect("a body");
         assert!(is_ok(&head), "{path}: {head}{text}");

@@ -4,15 +4,12 @@
 pub(crate) mod clouds;
 
 use quorate_engine::PROTOCOL_VERSION;
-use quorate_testkit::servers::{
-    Anvil, AnvilOptions, Blocks, Certificates, Moto, SoftHsm, TokenFault,
-};
+use quorate_testkit::servers::{Certificates, Moto, SoftHsm, TokenFault};
 
+use crate::common::test_chain::{ETHER, address, start_anvil};
 use crate::common::trustee::{CONFIG, Trustee, finish};
 use crate::common::{signal, until};
 use clouds::{Clouds, VOTE_KEY};
-
-const READY: &str = "\"ready\":true";
 
 fn with_token(name: &'static str) -> (Trustee, SoftHsm) {
     let mut trustee = Trustee::new(name);
@@ -41,11 +38,7 @@ fn confirm(voters: &[Trustee], tx_id: &str, what: &str) {
 #[test]
 #[ignore = "needs SoftHSM"]
 fn keys_in_a_token_and_in_kms_pay_before_and_after_call_gas_changes() {
-    let anvil = Anvil::start(&AnvilOptions {
-        blocks: Blocks::Every(std::time::Duration::from_secs(1)),
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
+    let anvil = start_anvil(std::time::Duration::from_secs(1));
     let (moto, (alice, hsm), mut bob) = (Moto::start(), with_token("alice"), Trustee::new("bob"));
     bob.home.env.extend(moto.env());
     let url = anvil.endpoint();
@@ -79,12 +72,7 @@ fn keys_in_a_token_and_in_kms_pay_before_and_after_call_gas_changes() {
     }
     let all = [alice, bob];
     let ([alice, bob], accepted) = (&all, finish(&all));
-    let fund = |address: &serde_json::Value, ether: u128| {
-        anvil.set_balance(
-            address.as_str().expect("text").parse().expect("an address"),
-            ether * 10_u128.pow(18),
-        )
-    };
+    let fund = |to, ether: u128| anvil.set_balance(address(to), ether * ETHER);
     // The wallet in KMS creates the account, and the wallet in the token sends the payments.
     fund(&accepted[1]["gas_wallet"], 10);
     bob.run(&format!("safe create --config {CONFIG}"));
@@ -92,7 +80,7 @@ fn keys_in_a_token_and_in_kms_pay_before_and_after_call_gas_changes() {
     fund(&accepted[0]["gas_wallet"], 10);
     fund(&accepted[0]["account"], 1);
     let _nodes = all.each_ref().map(Trustee::start);
-    all.iter().for_each(|it| drop(it.until_ready_says(READY)));
+    all.iter().for_each(Trustee::until_ready);
     let payee = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
     confirm(&all, "first", &format!("--call {payee} --amount 5wei"));
 
@@ -147,11 +135,7 @@ fn doctor_on(trustee: &Trustee, key: &str) -> String {
 #[test]
 #[ignore = "needs moto"]
 fn keys_in_key_vault_and_a_vote_key_in_kms_pay_and_doctor_asks_the_running_node() {
-    let anvil = Anvil::start(&AnvilOptions {
-        blocks: Blocks::Every(std::time::Duration::from_secs(1)),
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
+    let anvil = start_anvil(std::time::Duration::from_secs(1));
     let (clouds, mut me, url) = (Clouds::start(), Trustee::new("me"), anvil.endpoint());
     me.home.env.extend(clouds.env());
     me.run(&format!(
@@ -161,8 +145,7 @@ fn keys_in_key_vault_and_a_vote_key_in_kms_pay_and_doctor_asks_the_running_node(
     me.join(&me, &format!("--rpc-url {url} --vote-key-uri {VOTE_KEY} --chain-key-uri {chain} --wallet-key-uri {gas}"));
     let accepted = finish(std::slice::from_ref(&me)).remove(0);
     for name in ["gas_wallet", "account"] {
-        let address = accepted[name].as_str().expect("text").parse();
-        anvil.set_balance(address.expect("an address"), 10_u128.pow(19));
+        anvil.set_balance(address(&accepted[name]), 10 * ETHER);
     }
     me.run(&format!("safe create --config {CONFIG}"));
     for words in [
@@ -193,7 +176,7 @@ fn keys_in_key_vault_and_a_vote_key_in_kms_pay_and_doctor_asks_the_running_node(
     expect(&me, "warn", "cannot be asked");
     me.home.env.pop();
     clouds.write("refused", "shell");
-    me.until_ready_says(READY);
+    me.until_ready();
     expect(&me, "warn", "fails for this command");
     clouds.write("refused", "");
     expect(&me, "good", "also for the running node");
@@ -221,7 +204,7 @@ fn a_node_finds_a_token_that_arrives_after_its_start() {
     let _node = all[0].start();
     all[0].until_ready_says("the token is not present");
     std::fs::rename(&away, &tokens).expect("the token");
-    all[0].until_ready_says(READY);
+    all[0].until_ready();
     confirm(&all, "late", "--value 1");
 }
 
@@ -236,7 +219,7 @@ fn slow_and_failing_tokens_are_named_and_do_not_block_a_node() {
     }
     finish(&all);
     let mut nodes: Vec<_> = all.iter().map(Trustee::start).collect();
-    all.iter().for_each(|it| drop(it.until_ready_says(READY)));
+    all.iter().for_each(Trustee::until_ready);
     confirm(&all, "slow", "--value 1");
     let (first, hsm) = (&all[0], &tokens[0]);
     first.until_ready_says("signer_slow");
@@ -258,7 +241,7 @@ fn slow_and_failing_tokens_are_named_and_do_not_block_a_node() {
         first.until("doctor", why);
         first.until("status slow", "CONFIRMED");
         hsm.set(fault, false);
-        first.until_ready_says(READY);
+        first.until_ready();
         confirm(&all[..3], &format!("after-{fault:?}"), "--value 3");
     }
 

@@ -5,8 +5,9 @@ use std::io::Write as _;
 use std::process::Stdio;
 
 use quorate_engine::PROTOCOL_VERSION;
-use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks};
 
+use crate::common::club::Club;
+use crate::common::test_chain::{Ethereum, TestChain as _, start_anvil};
 use crate::common::trustee::{CONFIG, Trustee, finish};
 use crate::common::{Home, Run, until};
 
@@ -461,29 +462,15 @@ fn an_invitation_names_a_protocol_only_on_request_and_only_one_that_the_trustee_
 #[test]
 #[ignore = "needs anvil"]
 fn the_latest_protocol_pays_a_request_although_one_trustee_never_starts() {
-    let anvil = Anvil::start(&AnvilOptions {
-        blocks: Blocks::Every(std::time::Duration::from_secs(1)),
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
-    let all = ["alice", "bob", "carol", "dave"].map(Trustee::new);
-    let ([alice, bob, ..], running) = (&all, &all[..3]);
-    let rpc = format!("--rpc-url {}", anvil.endpoint());
-    alice.run(&format!(
-        "setup invite --cluster club --trustees alice,bob,carol,dave -t 3 --protocol latest \
-         --chain-id 31337 {rpc}"
-    ));
-    all.iter().for_each(|it| drop(it.join(alice, &rpc)));
-    for accepted in finish(&all) {
-        for field in ["gas_wallet", "account"] {
-            let address = accepted[field].as_str().expect("text");
-            anvil.set_balance(address.parse().expect("an address"), 10_u128.pow(19));
-        }
-    }
-    alice.run(&format!("safe create --config {CONFIG}"));
+    let anvil = start_anvil(std::time::Duration::from_secs(1));
+    let all = ["alice", "bob", "carol", "dave"].map(|it| (Trustee::new(it), String::new()));
+    let chain = Ethereum::Anvil(&anvil, anvil.endpoint());
+    let club = Club::set_up(chain, all.into(), "-t 3 --protocol latest");
+    let (alice, bob, running) = (&club.trustees[0], &club.trustees[1], &club.trustees[..3]);
+    club.chain.create_account(alice);
     let _nodes = Vec::from_iter(running.iter().map(Trustee::start));
     for trustee in running {
-        trustee.until_ready_says("\"ready\":true");
+        trustee.until_ready();
     }
     let payee = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
     alice.run(&format!("request first --pay {payee} --amount 1ETH --yes"));
@@ -504,7 +491,7 @@ fn the_latest_protocol_pays_a_request_although_one_trustee_never_starts() {
     );
     alice.run("setup invite --trustees erin");
     let erin = Trustee::new("erin");
-    erin.join(alice, &rpc);
+    erin.join(alice, &format!("--rpc-url {}", anvil.endpoint()));
     let warnings = &alice.run("rules propose --remove dave --add erin.enrolment")["warnings"];
     let text = warnings.to_string();
     assert!(

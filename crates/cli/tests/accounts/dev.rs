@@ -7,16 +7,12 @@ use serde_json::{Value, json};
 use super::{says, try_run};
 use crate::common::chain::Chain;
 use crate::common::ui::Ui;
-use crate::common::{Dev, Home, has, run, until};
+use crate::common::{Dev, Home, has, run, text, until};
 
 pub(super) const ALL: [&str; 4] = ["anvil", "bitcoin", "cosmos", "solana"];
 
 const SHEET: &str = "id,Account,payee,amount,asset\n\
     a,anvil,acme,1.5,ETH\nb,Bitcoin,acme,0.25,BTC\nc,cosmos,acme,12,ATOM\nd,solana,acme,2,SOL\n";
-
-fn text(value: &Value) -> &str {
-    value.as_str().expect("a text")
-}
 
 fn write(home: &Home, file: &str, text: &str) {
     std::fs::write(home.path().join(file), text).expect(file);

@@ -12,6 +12,7 @@ use quorate_testkit::servers::Bitcoin;
 use super::Club;
 use super::network::Net;
 use crate::common::invoices::{NAMES, Network as _, approve, confirm};
+use crate::common::trustee::Trustee;
 use crate::common::{peak_mb, until};
 
 const PAYMENTS: u32 = 500;
@@ -45,15 +46,9 @@ fn mine_full_block(chain: &Bitcoin, script: &Script, account: &str) {
 #[ignore = "make bench-bitcoin"]
 fn batches_are_small_and_full_blocks_fit_in_memory() {
     let chain = &Bitcoin::start();
-    let mut club = Club::found_with(chain, &NAMES, "--threshold 4");
-    club.nodes.clear();
-    for it in &mut club.trustees {
-        it.home
-            .env
-            .retain(|(name, _)| name != "QUORATE_CHAIN_GATHER_MS");
-        club.nodes.push(Some(it.start()));
-    }
-    let (net, all) = (&Net(chain, &club.proxies), &club.trustees);
+    let members = NAMES.map(|it| (Trustee::new(it), String::new()));
+    let club = Club::set_up(chain, members.into(), "--threshold 4").open();
+    let (net, all) = (&Net(chain, &club.endpoints), &club.trustees);
     let (began, mut paid, mut sizes) = (Instant::now(), 0, Vec::new());
     approve(net, &all[..4], 0..PAYMENTS);
     // Mining at once is the worst case, because no payments collect while a transaction waits.
@@ -74,11 +69,11 @@ fn batches_are_small_and_full_blocks_fit_in_memory() {
     confirm(net, &all[4], PAYMENTS);
     net.assert_paid_once(0..PAYMENTS);
     // The export must not ask for the block's time once for each payment.
-    assert!(club.proxies[4].calls("getblockheader") < PAYMENTS as usize / 2);
+    assert!(club.endpoints[4].calls("getblockheader") < PAYMENTS as usize / 2);
 
     // One node finds all full blocks at once, as it does after an outage.
     let (before, account, height) = (peak_mb(&club.nodes), club.account(), chain.height());
-    club.proxies.iter().for_each(|it| it.set_down(true));
+    club.endpoints.iter().for_each(|it| it.set_down(true));
     let padding = PushBytesBuf::try_from(vec![7; 520]).expect("a push");
     for pushes in [0, 19].repeat(6) {
         let script = (0..pushes).fold(Builder::new(), |it, _| {
@@ -88,12 +83,12 @@ fn batches_are_small_and_full_blocks_fit_in_memory() {
     }
     chain.fund(&account, 2_000_000_000);
     chain.mine(6);
-    let read = club.proxies[4].calls("getblock");
-    club.proxies[4].set_down(false);
+    let read = club.endpoints[4].calls("getblock");
+    club.endpoints[4].set_down(false);
     // Each block has its own time limit, because a debug build reads them slowly.
     for count in read..read + (chain.height() - height) as usize {
         until("the next block to be read", || {
-            (club.proxies[4].calls("getblock") > count).then_some(())
+            (club.endpoints[4].calls("getblock") > count).then_some(())
         });
     }
     until("the deposit after the full blocks", || {

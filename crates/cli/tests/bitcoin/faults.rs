@@ -8,13 +8,14 @@ use super::network::{Net, satoshis};
 use super::{Club, mine_until};
 use crate::common::invoices::{NAMES, Network as _, RULES, approve, confirm, pay_through_faults};
 use crate::common::statement::{ALL, Statement};
-use crate::common::trustee::CONFIG;
+use crate::common::test_chain::TestChain as _;
+use crate::common::trustee::{CONFIG, Trustee};
 use crate::common::until;
 
 fn pay(invoices: u32, awaits_quarantine: bool) {
     let chain = Bitcoin::start();
-    let mut club = Club::found_with(&chain, &NAMES, RULES);
-    let net = Net(&chain, &club.proxies);
+    let mut club = Club::found(&chain, &NAMES, RULES);
+    let net = Net(&chain, &club.endpoints);
     pay_through_faults(
         &net,
         &mut club.trustees,
@@ -26,8 +27,8 @@ fn pay(invoices: u32, awaits_quarantine: bool) {
 }
 
 /// The account got 10 BTC, has paid the invoices, and has moved to a new address.
-fn check_statements(chain: &Bitcoin, club: &Club, invoices: u32) {
-    let (bob, proxy) = (&club.trustees[1], &club.proxies[1]);
+fn check_statements(chain: &Bitcoin, club: &Club<&Bitcoin>, invoices: u32) {
+    let (bob, proxy) = (&club.trustees[1], &club.endpoints[1]);
     let paid = i128::from((0..invoices).map(satoshis).sum::<u64>());
     let last = chain.transactions().pop().expect("a payment");
     let change = i128::from(last.output[0].value.to_sat());
@@ -83,13 +84,13 @@ fn five_trustees_pay_two_hundred_invoices_once_at_full_size() {
     pay(200, true);
 }
 
-fn give_up(club: &Club, id: &str) {
+fn give_up(club: &Club<&Bitcoin>, id: &str) {
     for it in &club.trustees {
         it.run(&format!("give-up {id}"));
     }
 }
 
-fn until_failed(chain: &Bitcoin, club: &Club, id: &str) -> String {
+fn until_failed(chain: &Bitcoin, club: &Club<&Bitcoin>, id: &str) -> String {
     let status = || club.trustees[0].run(&format!("status {id}"));
     mine_until(chain, "a failure", || {
         Some(status()).filter(|it| it["state"] == "FAILED")
@@ -101,8 +102,8 @@ fn until_failed(chain: &Bitcoin, club: &Club, id: &str) -> String {
 #[ignore = "make test-full"]
 fn payments_are_given_up_and_go_on_from_a_new_root_at_full_size() {
     let chain = &Bitcoin::start();
-    let club = &Club::found(chain, &NAMES[..2], 2);
-    let (net, all) = (&Net(chain, &club.proxies), &club.trustees);
+    let club = &Club::found(chain, &NAMES[..2], "--threshold 2 --confirmations 2");
+    let (net, all) = (&Net(chain, &club.endpoints), &club.trustees);
     let send = |invoice| {
         approve(net, all, invoice..invoice + 1);
         until("a transaction", || chain.mempool().pop())
@@ -140,7 +141,8 @@ fn payments_are_given_up_and_go_on_from_a_new_root_at_full_size() {
     let status = until_failed(chain, club, "inv-2");
     assert!(status.contains("NONCE_TAKEN"), "{status}");
 
-    club.name_root(chain);
+    chain.open_account(all);
+    all.iter().for_each(Trustee::until_ready);
     send(3);
     confirm(net, bob, 2);
     let received = [0, 1, 2, 3].map(|it| chain.received(&Bitcoin::payee(it)));
@@ -154,8 +156,8 @@ fn payments_are_given_up_and_go_on_from_a_new_root_at_full_size() {
 #[ignore = "make test-full"]
 fn nodes_stop_when_final_blocks_are_undone_and_then_pay_once_at_full_size() {
     let chain = &Bitcoin::start();
-    let mut club = Club::found_with(chain, &NAMES[..2], "--threshold 2");
-    let (net, all, fork) = (&Net(chain, &club.proxies), &club.trustees, chain.height());
+    let mut club = Club::found(chain, &NAMES[..2], "--threshold 2");
+    let (net, all, fork) = (&Net(chain, &club.endpoints), &club.trustees, chain.height());
     for invoice in 0..2 {
         approve(net, all, invoice..invoice + 1);
         confirm(net, &all[0], invoice + 1);

@@ -2,8 +2,7 @@
 
 use quorate_testkit::servers::Bitcoin;
 
-use super::dev;
-use crate::common::{Home, run, until_status};
+use crate::common::{Dev, Home, run, text, until_status};
 
 #[track_caller]
 fn is_refused(home: &Home, flags: &str, why: &str) {
@@ -18,7 +17,8 @@ fn a_local_cluster_pays_and_keeps_its_chain() {
     let (home, payee) = (Home::new(), Bitcoin::payee(1));
     is_refused(&home, "--chain bitcoin --nodes 21", "at most 20");
     for (id, times) in [("inv-17", 1), ("inv-18", 2)] {
-        let (dev, chain) = dev(&home, &["--nodes", "1"]);
+        let dev = Dev::start(&home, &["--chain", "bitcoin", "--nodes", "1"]);
+        let chain = Bitcoin::at(text(&dev.ready()["chain"]["rpc_url"]));
         assert_eq!(
             dev.ready()["chain"]["account"],
             run(&home, "rules show")["account"]

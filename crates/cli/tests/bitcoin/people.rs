@@ -1,14 +1,11 @@
 //! Tests what requesters, approvers and operators see of payments in bitcoin.
 
-use std::io::Read as _;
-
 use quorate_testkit::servers::Bitcoin;
-use serde_json::Value;
 
-use super::{Club, dev, mine_until};
+use super::{Club, mine_until};
+use crate::common::people::People;
 use crate::common::trustee::CONFIG;
-use crate::common::ui::Ui;
-use crate::common::{Dev, Home, metrics, run, until, until_status};
+use crate::common::{Home, metrics, run, until};
 use crate::policy::{data_dir, until_policy};
 
 const BASE58: &str = "mipcBbFg9gMiCh81Kj8tqqdgoZub1ZJRfn";
@@ -20,10 +17,7 @@ rule = [{ name = "all", up_to = "7000000000 sat", result = "approve" }]"#;
 /// Checks that a text has these parts, and none of Ethereum's words.
 #[track_caller]
 fn has(text: &str, parts: &[&str]) {
-    assert!(
-        parts.iter().all(|it| text.contains(it)),
-        "{parts:?} in {text}"
-    );
+    crate::common::has(text, parts);
     let is_foreign = |it: &&str| {
         it.starts_with("0x")
             || ["wei", "gwei", "ETH", "ether", "gas", "wallet", "Safe"].contains(it)
@@ -34,39 +28,10 @@ fn has(text: &str, parts: &[&str]) {
     assert_eq!(foreign, None, "{text}");
 }
 
-struct People {
-    ui: Ui,
-    dev: Dev,
-    chain: Bitcoin,
-    home: Home,
-}
-
-impl People {
-    /// Everything that a command prints, whether or not it succeeds.
-    fn says(&self, words: &str) -> String {
-        let run = self.home.run(&Vec::from_iter(words.split(' ')));
-        run.stdout + &run.stderr
-    }
-
+impl People<Bitcoin> {
     #[track_caller]
-    fn until_says(&self, words: &str, part: &str) {
-        has(
-            &until(part, || {
-                Some(self.says(words)).filter(|it| it.contains(part))
-            }),
-            &[],
-        );
-    }
-
-    #[track_caller]
-    fn until_state(&self, id: &str, state: &str) -> Value {
-        until_status(&self.home, "node1", id, |it| it["state"] == state)
-    }
-
-    fn page(&self, path: &str) -> String {
-        let (mut body, mut text) = (self.ui.get(path, &self.ui.bearer()).0, String::new());
-        body.read_to_string(&mut text).expect("a page");
-        text
+    fn until_has(&self, words: &str, part: &str) {
+        has(&self.until_says(words, part), &[]);
     }
 
     fn mistakes_are_refused_by_name(&self) {
@@ -96,7 +61,7 @@ impl People {
             payee.to_uppercase()
         );
         std::fs::write(self.home.path().join("pay.csv"), rows).expect("a file");
-        self.until_says("addresses", " 50 ");
+        self.until_has("addresses", " 50 ");
         has(
             &self.says("request --file pay.csv --yes"),
             &[
@@ -128,15 +93,15 @@ impl People {
         for text in [
             self.says("status b"),
             self.says("export"),
-            self.page("/payment?tx_id=b"),
-            self.page("/ballot?tx_id=b"),
+            self.ui.page("/payment?tx_id=b"),
+            self.ui.page("/ballot?tx_id=b"),
         ] {
             has(&text, &[txid, BASE58, "0.00007"]);
         }
         for text in [
             self.says("info"),
-            self.page("/health"),
-            self.page("/balances"),
+            self.ui.page("/health"),
+            self.ui.page("/balances"),
         ] {
             has(&text, &["49.949", "BTC"]);
         }
@@ -150,7 +115,7 @@ impl People {
             &["for the fee"],
         );
         run(&self.home, "approve all --yes");
-        self.until_says("status all", "after fees");
+        self.until_has("status all", "after fees");
         run(&self.home, "decline all");
     }
 
@@ -160,15 +125,15 @@ impl People {
             &self.home,
             &format!("vote big --pay {payee} --amount 60BTC --yes"),
         );
-        self.until_says("status big", "send a deposit");
+        self.until_has("status big", "send a deposit");
         run(
             &self.home,
             &format!("vote behind --pay {BASE58} --amount 800sat --yes"),
         );
-        self.until_says("status behind", "which belongs to big");
-        self.until_says("info --json", "QuorateSubmissionStuck");
+        self.until_has("status behind", "which belongs to big");
+        self.until_has("info --json", "QuorateSubmissionStuck");
         has(&self.says("doctor"), &["payment_stuck", "big"]);
-        has(&self.page("/health"), &["send a deposit"]);
+        has(&self.ui.page("/health"), &["send a deposit"]);
         let stuck = metrics(&self.dev.node(1))[r#"quorate_chain_trouble{trouble="payment_stuck"}"#];
         assert!(stuck > 0.0);
         has(
@@ -189,7 +154,7 @@ impl People {
             &self.says("request replace:big --pay acme --amount 60BTC --yes --json"),
             &["NOT_FAILED"],
         );
-        has(&self.page("/payment?tx_id=big"), &["Replace…"]);
+        has(&self.ui.page("/payment?tx_id=big"), &["Replace…"]);
         let review = self.ui.post(
             "/new",
             "application/x-www-form-urlencoded",
@@ -238,7 +203,7 @@ impl People {
                 &format!("chain recover {step} --config {config}"),
             );
         }
-        self.until_says("info --json", "QuorateOrphanSubmission");
+        self.until_has("info --json", "QuorateOrphanSubmission");
         for command in ["request", "vote"] {
             has(
                 &self.says(&format!(
@@ -258,14 +223,7 @@ impl People {
 #[test]
 #[ignore = "needs btcd"]
 fn people_request_follow_and_replace_payments() {
-    let home = Home::new();
-    let (dev, chain) = dev(&home, &["--nodes", "1", "--threshold", "1"]);
-    let people = People {
-        ui: Ui::start(&home),
-        dev,
-        chain,
-        home,
-    };
+    let people = People::on(Home::new(), "bitcoin", Bitcoin::at);
     people.mistakes_are_refused_by_name();
     people.a_spreadsheet_is_paid_and_exported();
     people.the_whole_balance_leaves_nothing_for_the_fee();
@@ -277,9 +235,9 @@ fn people_request_follow_and_replace_payments() {
 #[ignore = "needs btcd"]
 fn an_operator_reconciles_after_broken_finality() {
     let (chain, payee) = (Bitcoin::start(), Bitcoin::payee(1));
-    let mut club = Club::found(&chain, &["alice"], 1);
+    let mut club = Club::found(&chain, &["alice"], "--threshold 1 --confirmations 2");
     let (alice, node) = (&club.trustees[0], &mut club.nodes[0]);
-    alice.until_ready_says(r#""ready":true"#);
+    alice.until_ready();
     alice.run(&format!("request a --pay {payee} --amount 1BTC --yes"));
     alice.run("approve a --yes");
     has(

@@ -7,9 +7,8 @@ use bitcoin::{Amount, OutPoint, Psbt};
 use quorate_testkit::servers::{Bitcoin, BitcoinProxy};
 use serde_json::{Value, json};
 
-use super::setup::{refused, text};
-use crate::common::Run;
 use crate::common::trustee::Trustee;
+use crate::common::{Run, refused, text};
 
 const ROOT: u64 = 20_000;
 

@@ -4,23 +4,12 @@ use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 
 use quorate_testkit::servers::{Bitcoin, BitcoinProxy, Moto, SoftHsm};
-use serde_json::Value;
 
-use super::{hasty, mine_until};
+use super::mine_until;
+use crate::common::test_chain::TestChain as _;
 use crate::common::trustee::{CONFIG, Trustee, finish};
-use crate::common::{Home, Run, Running, run, until};
+use crate::common::{Home, Running, refused, run, text, until};
 use crate::setup::answer;
-
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().expect("text")
-}
-
-#[track_caller]
-pub(super) fn refused(run: Run, code: i32, words: &str) -> Run {
-    let run = run.expect(code);
-    assert!(run.stderr.contains(words), "{}", run.stderr);
-    run
-}
 
 /// Returns the path of the cookie file of this endpoint.
 fn cookie(core: &BitcoinProxy) -> String {
@@ -31,7 +20,7 @@ fn cookie(core: &BitcoinProxy) -> String {
 #[ignore = "needs btcd"]
 fn keys_in_a_token_and_in_kms_name_a_root_pay_and_recover_from_an_old_address() {
     let (chain, moto) = (Bitcoin::start(), Moto::start());
-    let mut all = ["alice", "bob"].map(hasty);
+    let mut all = ["alice", "bob"].map(|it| (&chain).trustee(it));
     let hsm = SoftHsm::create(&all[0].home.path().join("hsm"));
     all[0].home.env.extend(hsm.env());
     all[1].home.env.extend(moto.env());
@@ -100,7 +89,7 @@ fn name_the_root(chain: &Bitcoin, all @ [alice, bob]: &[Trustee; 2], account: &s
     }
     for it in all {
         it.until("rules show", &root);
-        it.until_ready_says("\"ready\":true");
+        it.until_ready();
     }
 }
 

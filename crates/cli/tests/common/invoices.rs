@@ -157,7 +157,7 @@ pub(crate) fn pay_through_faults(
     all[4].until("info", "signing_stopped");
     check(&all[4], 4, "a lost disk");
     if awaits_quarantine {
-        all[4].until_ready_says(r#""ready":true"#);
+        all[4].until_ready();
         all.swap(3, 4);
         nodes.swap(3, 4);
     }
@@ -165,7 +165,7 @@ pub(crate) fn pay_through_faults(
     let frank = replace_the_last(network, all);
     nodes[4] = Some(frank.start());
     all[4] = frank;
-    all[4].until_ready_says(r#""ready":true"#);
+    all[4].until_ready();
     // Without Alice, every transaction needs the newcomer's signature.
     nodes[0] = None;
     approve(network, &all[1..], part(5));

@@ -2,15 +2,18 @@
 //! process. They never sleep for a fixed time, but poll a condition until it holds.
 #![allow(dead_code)]
 
+pub(crate) mod by_hand;
 pub(crate) mod chain;
+pub(crate) mod club;
+pub(crate) mod http;
 pub(crate) mod invoices;
+pub(crate) mod people;
 pub(crate) mod statement;
+pub(crate) mod test_chain;
 pub(crate) mod trustee;
 pub(crate) mod ui;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -81,6 +84,16 @@ impl Home {
         let dir = tempfile::tempdir().expect("a directory");
         Self {
             dir,
+            env: Vec::new(),
+        }
+    }
+
+    /// Another user's home, in the directory `name` of this home.
+    pub(crate) fn nested(&self, name: &str) -> Self {
+        let mut builder = tempfile::Builder::new();
+        let dir = builder.prefix(name).rand_bytes(0).tempdir_in(self.path());
+        Self {
+            dir: dir.expect("a directory"),
             env: Vec::new(),
         }
     }
@@ -159,6 +172,21 @@ pub(crate) fn has(text: &str, parts: &[&str]) {
         parts.iter().all(|it| text.contains(it)),
         "{parts:?} in {text}"
     );
+}
+
+#[track_caller]
+pub(crate) fn text(value: &Value) -> &str {
+    value
+        .as_str()
+        .unwrap_or_else(|| panic!("{value} is not a text"))
+}
+
+/// Asserts that a command has ended with this code, and has these words in its error output.
+#[track_caller]
+pub(crate) fn refused(run: Run, code: i32, words: &str) -> Run {
+    let run = run.expect(code);
+    has(&run.stderr, &[words]);
+    run
 }
 
 /// Runs a command whose words have no spaces, and returns its JSON.
@@ -289,11 +317,7 @@ pub(crate) fn until_gone(pid: u64) {
 /// What a node tells about itself, by series.
 pub(crate) fn metrics(node: &Value) -> BTreeMap<String, f64> {
     let address = node["health"].as_str().expect("an address");
-    let mut stream = TcpStream::connect(address).expect("a node");
-    let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    stream.write_all(request.as_bytes()).expect("a request");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
+    let answer = http::get(address, "/metrics").expect("an answer");
     let lines = answer.lines().filter(|line| line.starts_with("quorate_"));
     let read = |line: &str| {
         let (series, value) = line.rsplit_once(' ').expect("a value");

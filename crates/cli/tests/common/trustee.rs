@@ -1,13 +1,11 @@
-//! Trustees that set themselves up with `quorate setup`, each in a home of its own.
+//! A trustee with a home of its own, and its steps of `quorate setup`.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use quorate_testkit::servers::free_port;
 use serde_json::Value;
 
-use super::{Home, Run, Running, until};
+use super::{Home, Run, Running, http, text, until};
 
 pub(crate) const CONFIG: &str = "own/config.toml";
 
@@ -15,22 +13,34 @@ pub(crate) struct Trustee {
     pub(crate) name: &'static str,
     pub(crate) home: Home,
     pub(crate) address: String,
-    health: String,
+    pub(super) health: String,
+    /// The path of the configuration within the home.
+    pub(super) config: &'static str,
 }
 
 impl Trustee {
+    /// A trustee that will use `quorate setup`.
     pub(crate) fn new(name: &'static str) -> Self {
+        let mut it = Self::living_in(Home::new(), name, CONFIG);
+        it.home.env.push(("QUORATE_SETUP_DIR".into(), "own".into()));
+        it.set("node.health_addr", &it.health.clone());
+        it
+    }
+
+    pub(super) fn living_in(home: Home, name: &'static str, config: &'static str) -> Self {
         let [address, health] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
-        let mut home = Home::new();
-        home.env.push(("QUORATE_SETUP_DIR".into(), "own".into()));
-        home.env
-            .push(("QUORATE_NODE_HEALTH_ADDR".into(), health.clone()));
         Self {
             name,
             home,
             address,
             health,
+            config,
         }
+    }
+
+    /// The absolute path of the configuration.
+    pub(crate) fn config(&self) -> String {
+        self.home.path().join(self.config).display().to_string()
     }
 
     /// Overrides a configuration key from the node's next start on.
@@ -76,50 +86,90 @@ impl Trustee {
         });
     }
 
-    /// Answers the founder's invitation to the cluster `club`.
+    /// Repeats a command until its JSON is as wanted.
     #[track_caller]
+    pub(crate) fn until_json(&self, words: &str, is_so: impl Fn(&Value) -> bool) -> Value {
+        until(&format!("`{words}` at {}", self.name), || {
+            let run = self.try_run(&format!("{words} --json"));
+            (run.code == 0).then(|| run.json()).filter(&is_so)
+        })
+    }
+
+    /// Answers the founder's invitation to the cluster `club`.
     pub(crate) fn join(&self, founder: &Self, flags: &str) -> Value {
-        founder.send("club.invitation", self);
         let Self { name, address, .. } = self;
-        let joined = self.run(&format!(
-            "setup join club.invitation --name {name} --address {address} \
-             --listen-addr {address} {flags}"
-        ));
-        self.send(&format!("{name}.enrolment"), founder);
+        let own = format!("--name {name} --address {address} --listen-addr {address}");
+        self.join_with(founder, "club", || {
+            self.run(&format!("setup join club.invitation {own} {flags}"))
+        })
+    }
+
+    /// The same for any cluster, where `join` runs the command.
+    pub(crate) fn join_with<T>(&self, founder: &Self, cluster: &str, join: impl Fn() -> T) -> T {
+        founder.send(&format!("{cluster}.invitation"), self);
+        let joined = join();
+        self.send(&format!("{}.enrolment", self.name), founder);
         joined
     }
 
-    /// Starts the node. Dropping the result kills it with SIGKILL.
+    /// Starts the node from `/`, as systemd does. Dropping the result kills it with SIGKILL.
     pub(crate) fn start(&self) -> Running {
-        self.start_at(CONFIG, &self.health)
+        self.spawn(self.home.command().current_dir("/"), &self.config(), &[])
     }
 
-    /// The same with another configuration and another address for health.
+    /// Starts a node from the home, with another configuration and another address for health.
     pub(crate) fn start_at(&self, config: &str, health: &str) -> Running {
-        let log = std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(self.home.path().join("log"));
         let mut command = self.home.command();
-        command
-            .args(["run", "--config", config])
-            .env("QUORATE_NODE_HEALTH_ADDR", health)
-            .stdout(Stdio::null())
-            .stderr(log.expect("a file"));
+        self.spawn(command.env("QUORATE_NODE_HEALTH_ADDR", health), config, &[])
+    }
+
+    /// Starts the node from the home, with this program and further arguments.
+    pub(crate) fn start_with(&self, program: &str, more: &[&str]) -> Running {
+        self.spawn(&mut self.home.command_of(program), &self.config(), more)
+    }
+
+    fn spawn(&self, command: &mut Command, config: &str, more: &[&str]) -> Running {
+        let log = self.home.path().join("log");
+        let log = std::fs::File::options().create(true).append(true).open(log);
+        command.args(["run", "--config", config]).args(more);
+        command.stdout(Stdio::null()).stderr(log.expect("a file"));
         Running(command.spawn().expect("the binary runs"))
+    }
+
+    /// Counts the lines with all these words that the node has logged in all its runs.
+    pub(crate) fn logged(&self, words: &[&str]) -> usize {
+        let has_all = |line: &&str| words.iter().all(|word| line.contains(word));
+        self.read("log").lines().filter(has_all).count()
+    }
+
+    /// A page of the node's health port, or nothing while the node does not answer.
+    pub(crate) fn get(&self, path: &str) -> String {
+        http::get(&self.health, path).unwrap_or_default()
     }
 
     /// The value of a metric, which is named with its labels.
     pub(crate) fn metric(&self, name: &str) -> Option<f64> {
-        let all = get(&self.health, "/metrics")?;
-        all.lines()
+        self.get("/metrics")
+            .lines()
             .find_map(|it| it.strip_prefix(name)?.trim().parse().ok())
     }
 
     /// Waits until `/ready` contains `wanted`, and returns the whole answer.
     #[track_caller]
     pub(crate) fn until_ready_says(&self, wanted: &str) -> String {
-        until_ready_says(&self.health, wanted)
+        until(wanted, || {
+            Some(self.get("/ready")).filter(|it| it.contains(wanted))
+        })
+    }
+
+    #[track_caller]
+    pub(crate) fn until_ready(&self) {
+        self.until_ready_says(r#""ready":true"#);
+    }
+
+    /// The address of the current epoch, as the running node knows it.
+    pub(crate) fn account(&self) -> String {
+        text(&self.run("rules show")["account"]).into()
     }
 }
 
@@ -135,21 +185,6 @@ impl Drop for Trustee {
             );
         }
     }
-}
-
-/// Waits until `/ready` at this address contains `wanted`, and returns the whole answer.
-#[track_caller]
-pub(crate) fn until_ready_says(address: &str, wanted: &str) -> String {
-    until(wanted, || {
-        get(address, "/ready").filter(|it| it.contains(wanted))
-    })
-}
-
-fn get(address: &str, path: &str) -> Option<String> {
-    let (mut stream, mut answer) = (TcpStream::connect(address).ok()?, String::new());
-    write!(stream, "GET {path} HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n").ok()?;
-    stream.read_to_string(&mut answer).ok()?;
-    Some(answer)
 }
 
 /// The first trustee proposes other rules, and the first t vote for them. Calls `meanwhile` until
@@ -178,9 +213,18 @@ pub(crate) fn finish(all: &[Trustee]) -> Vec<Value> {
         .collect();
     let finished = all[0].run(&format!("setup finish {files}"));
     let id = finished["cluster_id"].as_str().expect("an id");
-    let accept = |it| {
-        all[0].send("club.cluster", it);
+    accept_with(all, "club", |it| {
         it.run(&format!("setup accept club.cluster --cluster-id {id}"))
-    };
+    })
+}
+
+/// The first trustee sends the cluster file to all, and `accept` runs each trustee's command.
+pub(crate) fn accept_with<T>(
+    all: &[Trustee],
+    cluster: &str,
+    accept: impl Fn(&Trustee) -> T,
+) -> Vec<T> {
+    let file = format!("{cluster}.cluster");
+    all.iter().for_each(|it| all[0].send(&file, it));
     all.iter().map(accept).collect()
 }

@@ -1,12 +1,12 @@
 //! Runs the web pages and the HTTP API for a test.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::{BufRead as _, BufReader, read_to_string};
 use std::process::Stdio;
 
 use serde_json::Value;
 
-use super::{Home, PATIENCE, Running};
+use super::http::{self, Answer};
+use super::{Home, Running};
 
 /// `quorate ui` for the first node.
 pub(crate) struct Ui {
@@ -40,58 +40,23 @@ impl Ui {
         }
     }
 
-    /// Sends a request, and returns the connection and the head of the answer.
-    pub(crate) fn get(&self, path: &str, headers: &str) -> (BufReader<TcpStream>, String) {
-        self.send("GET", path, headers, "")
+    pub(crate) fn get(&self, path: &str, headers: &str) -> Answer {
+        self.send("GET", path, headers, &[])
     }
 
-    pub(crate) fn send(
-        &self,
-        method: &str,
-        path: &str,
-        headers: &str,
-        body: impl AsRef<[u8]>,
-    ) -> (BufReader<TcpStream>, String) {
-        let mut stream = TcpStream::connect(&self.address).expect("the gateway");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
-        let (host, length) = (&self.address, body.as_ref().len());
-        write!(
-            stream,
-            "{method} {path} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {length}\r\n{headers}\r\n"
-        )
-        .expect("a request");
-        stream.write_all(body.as_ref()).expect("a body");
-        let (mut stream, mut head) = (BufReader::new(stream), String::new());
-        while !head.ends_with("\r\n\r\n") {
-            assert!(
-                stream.read_line(&mut head).expect("an answer") > 0,
-                "{head}"
-            );
-        }
-        (stream, head)
+    pub(crate) fn send(&self, method: &str, path: &str, headers: &str, body: &[u8]) -> Answer {
+        http::send(&self.address, &format!("{method} {path}"), headers, body).expect("an answer")
     }
 
     /// Returns the body of a page.
     pub(crate) fn page(&self, path: &str) -> String {
-        let mut text = String::new();
-        self.get(path, &self.bearer())
-            .0
-            .read_to_string(&mut text)
-            .expect("a page");
-        text
+        read_to_string(self.get(path, &self.bearer()).0).expect("a page")
     }
 
     /// Posts a body of a content type, and returns the body of the answer.
     pub(crate) fn post(&self, path: &str, kind: &str, body: impl AsRef<[u8]>) -> String {
-        let (headers, mut text) = (
-            format!("{}Content-Type: {kind}\r\n", self.bearer()),
-            String::new(),
-        );
-        self.send("POST", path, &headers, body)
-            .0
-            .read_to_string(&mut text)
-            .expect("a body");
-        text
+        let headers = format!("{}Content-Type: {kind}\r\n", self.bearer());
+        read_to_string(self.send("POST", path, &headers, body.as_ref()).0).expect("a body")
     }
 
     pub(crate) fn bearer(&self) -> String {

@@ -5,8 +5,8 @@ use quorate_ethereum_rules::{ChainAddress, Mark};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Fork, Geth};
 use serde_json::{Value, json};
 
-use super::cluster::ETHER;
 use super::team::{PAYEE, Team, commands};
+use crate::common::test_chain::ETHER;
 use crate::common::trustee::{CONFIG, Trustee, change_rules};
 use crate::common::{has, until};
 

@@ -7,9 +7,9 @@ use quorate_ethereum_rules::{Call, ChainAddress};
 use quorate_testkit::servers::Anvil;
 use serde_json::{Value, json};
 
-use super::cluster::{ETHER, start_anvil};
 use super::team::{PAYEE, Team};
 use crate::common::statement::{ALL, Statement};
+use crate::common::test_chain::{ETHER, start_anvil};
 use crate::common::trustee::{CONFIG, Trustee};
 use crate::common::ui::Ui;
 use crate::common::{Running, has, until};

@@ -9,8 +9,9 @@ use quorate_ethereum_rules::{ChainAddress, abi};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving, Profile};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, ETHER, PBFT, start_anvil};
+use crate::common::by_hand::{Cluster, PBFT};
 use crate::common::chain::Chain;
+use crate::common::test_chain::{ETHER, start_anvil};
 use crate::common::{Dev, Home, run, until, until_status};
 use crate::policy::{data_dir, until_policy};
 use crate::requests::until_requests_work;
@@ -242,7 +243,7 @@ fn only_final_deposits_are_paid_despite_reorganisations_lying_endpoints_and_kill
     for number in 1..=7 {
         assert_eq!(target.balance(payee(number)), AMOUNT, "payee {number}");
     }
-    assert_eq!(target.balance(cluster.account), 100 * ETHER - 7 * AMOUNT);
+    assert_eq!(target.balance(cluster.account()), 100 * ETHER - 7 * AMOUNT);
     for hash in [dropped, invented] {
         assert_eq!(
             run(home, &format!("status {} --node erin", id(&hash)))["requests"][0]["approved_by"],

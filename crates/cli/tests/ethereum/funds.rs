@@ -7,7 +7,8 @@ use quorate_crypto::file;
 use quorate_ethereum_rules::{Amount, Call, ChainAddress, abi};
 use quorate_testkit::servers::Misbehaving;
 
-use super::cluster::{Cluster, ETHER, PBFT, start_anvil};
+use crate::common::by_hand::{Cluster, PBFT};
+use crate::common::test_chain::{ETHER, start_anvil};
 use crate::common::{Dev, Home, run, until, until_status};
 use crate::policy::{install, until_policy};
 use crate::requests::until_requests_work;
@@ -73,7 +74,7 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
     let doctor = || home.run(&["doctor", "--node", "alice"]).stdout;
     let alice = &cluster.trustees[0];
 
-    chain.set_balance(cluster.account, 5 * ETHER);
+    chain.set_balance(cluster.account(), 5 * ETHER);
     chain.set_code(payee(5), &REVERTS);
     pay("large", 1, 6);
     pay("one", 2, 3);
@@ -105,12 +106,7 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
             "UNSPECIFIED"
         );
     }
-    until("the warning", || {
-        alice
-            .get("/ready")
-            .contains("large waits for money")
-            .then_some(())
-    });
+    alice.until_ready_says("large waits for money");
     until("the metric", || {
         let metrics = alice.get("/metrics");
         metrics
@@ -135,7 +131,7 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
     act("withdraw other --node bob");
     waits("alice", "large", "can read the account's balance");
     endpoint.set(|it| it.down = false);
-    chain.set_balance(cluster.account, 20 * ETHER);
+    chain.set_balance(cluster.account(), 20 * ETHER);
     chain.set_code(payee(5), &[0]);
     let again = "request --again reverts --yes --node alice";
     assert_eq!(run(home, again)["payments"][0]["tx_id"], "reverts.2");

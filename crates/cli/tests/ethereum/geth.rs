@@ -6,9 +6,10 @@ use quorate_ethereum_rules::ChainAddress;
 use quorate_testkit::servers::{Database, Fork, Geth, Postgres};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Common, ETHER, run};
+use crate::common::by_hand::{Cluster, PBFT};
 use crate::common::chain::Chain;
-use crate::common::{Dev, Home, until, until_status};
+use crate::common::test_chain::{ETHER, Ethereum};
+use crate::common::{Dev, Home, run, until, until_status};
 
 const THREE: &str = "alice,bob,carol";
 
@@ -20,17 +21,9 @@ fn payee(number: u128) -> ChainAddress {
 }
 
 /// Five trustees on PBFT and PostgreSQL.
-fn cluster<'a>(home: &'a Home, geth: &Geth, database: &Database) -> Cluster<'a> {
-    let common = Common {
-        endpoint: geth.endpoint(),
-        chain_id: Geth::CHAIN_ID,
-        storage: format!(
-            "coordinator = \"pbft\"\npostgres_url = {:?}",
-            database.url()
-        ),
-        fund: &|to, wei| geth.send(to, wei, &[]),
-    };
-    Cluster::set_up(home, &common)
+fn cluster(home: &Home, geth: &Geth, database: &Database) -> Cluster {
+    let storage = format!("{PBFT}\npostgres_url = {:?}", database.url());
+    Cluster::set_up(home, &Ethereum::Geth(geth), &storage)
 }
 
 /// Three trustees vote to pay invoice `number`, which is for that many gwei.
@@ -101,7 +94,7 @@ fn pay_through_kills(invoices: u128) {
         transactions.insert(hash);
     }
     let paid = invoices * (invoices + 1) / 2 * 1_000_000_000;
-    assert_eq!(geth.balance(cluster.account), 100 * ETHER - paid);
+    assert_eq!(geth.balance(cluster.account()), 100 * ETHER - paid);
     until("every transaction in the audit record", || {
         let joined =
             "SELECT count(*) FROM blockchain_submissions JOIN chain_transactions USING (tx_hash)";
@@ -112,11 +105,7 @@ fn pay_through_kills(invoices: u128) {
             .ok()
     });
     run(&home, "audit verify --config dave/node.toml");
-    let sent: u64 = cluster
-        .trustees
-        .iter()
-        .map(|it| nonce(&geth, it.wallet))
-        .sum();
+    let sent: u64 = cluster.wallets.iter().map(|it| nonce(&geth, *it)).sum();
     println!(
         "{invoices} invoices were each paid exactly once, in {} transactions of {} sent, through {kills} kills",
         transactions.len(),
@@ -147,7 +136,7 @@ fn a_first_payment_that_an_old_version_left_stuck_is_paid_after_the_upgrade() {
     let members = &cluster.trustees[..5];
     let nodes: Vec<_> = members.iter().map(|it| it.start_with(&old, &[])).collect();
     vote(&home, 1);
-    let useless = || nonce(&geth, members[0].wallet) - 1;
+    let useless = || nonce(&geth, cluster.wallets[0]) - 1;
     until("the old version to send in vain", || {
         (useless() >= 5).then_some(())
     });
@@ -171,12 +160,7 @@ fn a_first_payment_that_an_old_version_left_stuck_is_paid_after_the_upgrade() {
     nodes.push(members[2].start_with(&old, &[]));
     vote(&home, 2);
     confirmed(&home, "erin", 2);
-    until("the old node to be ready", || {
-        members[2]
-            .get("/ready")
-            .contains("\"ready\":true")
-            .then_some(())
-    });
+    members[2].until_ready();
 }
 
 fn dry_run(fork: Fork) {

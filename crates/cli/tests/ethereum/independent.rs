@@ -6,8 +6,9 @@ use std::time::Duration;
 use quorate_testkit::servers::Anvil;
 use serde_json::{Value, json};
 
-use super::cluster::{ETHER, start_anvil};
-use super::hosts::{Host, lower_the_threshold, set_up, start, until_state};
+use crate::common::by_hand::{Cluster, with_etcd};
+use crate::common::test_chain::{ETHER, Ethereum, start_anvil};
+use crate::common::trustee::Trustee;
 use crate::common::{Running, signal, until};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
@@ -16,21 +17,23 @@ const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 #[ignore = "needs anvil"]
 fn trustees_with_only_their_own_files_can_run_every_joint_command() {
     let anvil = start_anvil(Duration::from_secs(1));
-    let hosts = set_up(Some(&anvil));
-    let nodes = start(&hosts);
-    pay_and_find_the_missing_vote(&hosts);
-    lock_out_and_lift_the_bans(&hosts);
-    ban_by_hand_and_lift_that(&hosts, &nodes);
-    give_up_a_payment_that_no_node_can_send(&hosts, &anvil, nodes);
-    let _nodes = start(&hosts);
-    change_the_rules_and_move_the_log(&hosts);
+    let chain = Ethereum::Anvil(&anvil, anvil.endpoint());
+    let cluster = Cluster::apart(&chain, &with_etcd("pbft"));
+    let hosts = cluster.members();
+    let nodes = start(hosts);
+    pay_and_find_the_missing_vote(hosts);
+    lock_out_and_lift_the_bans(hosts);
+    ban_by_hand_and_lift_that(hosts, &nodes);
+    give_up_a_payment_that_no_node_can_send(&cluster, &anvil, nodes);
+    let _nodes = start(hosts);
+    change_the_rules_and_move_the_log(hosts);
     // The restart has not logged the payment a second time.
     let paid = ["ballot.state_changed", r#""first""#, r#""to":"CONFIRMED""#];
     assert_eq!(hosts[0].logged(&paid), 1);
     revoke_a_client_of_a_node_without_a_list(&hosts[0]);
 }
 
-fn vote<'a>(hosts: impl IntoIterator<Item = &'a Host>, tx_id: &str, amount: &str) {
+fn vote<'a>(hosts: impl IntoIterator<Item = &'a Trustee>, tx_id: &str, amount: &str) {
     for host in hosts {
         host.run(&format!(
             "vote {tx_id} --call {PAYEE} --amount {amount} --yes"
@@ -38,17 +41,17 @@ fn vote<'a>(hosts: impl IntoIterator<Item = &'a Host>, tx_id: &str, amount: &str
     }
 }
 
-fn until_banned(hosts: &[Host], name: &str, banned: bool) {
+fn until_banned(hosts: &[Trustee], name: &str, banned: bool) {
     let is_so = |it: &Value| it.to_string().contains(r#""banned":true"#) == banned;
     for host in hosts {
-        host.until(&format!("reputation {name}"), is_so);
+        host.until_json(&format!("reputation {name}"), is_so);
     }
 }
 
-fn pay_and_find_the_missing_vote(hosts: &[Host; 5]) {
+fn pay_and_find_the_missing_vote(hosts: &[Trustee; 5]) {
     let [alice, bob, carol, dave, erin] = hosts;
     vote([alice], "first", "1gwei");
-    bob.until("list --unvoted", |it| it["ballots"][0]["tx_id"] == "first");
+    bob.until_json("list --unvoted", |it| it["ballots"][0]["tx_id"] == "first");
     let listed = bob.home.run(&["list"]).expect(0).stdout;
     assert!(
         listed.contains("0x5aAeb6") && listed.contains("missing"),
@@ -76,7 +79,7 @@ fn pay_and_find_the_missing_vote(hosts: &[Host; 5]) {
 }
 
 /// Two wrong late votes leave three trustees, and a ballot needs four.
-fn lock_out_and_lift_the_bans(hosts: &[Host; 5]) {
+fn lock_out_and_lift_the_bans(hosts: &[Trustee; 5]) {
     let [alice, bob, carol, dave, erin] = hosts;
     let wrong = ["vote", "first", "--call", PAYEE, "--amount", "9gwei"];
     let warned = dave.home.run(&wrong).expect(2).stderr;
@@ -112,7 +115,7 @@ fn lock_out_and_lift_the_bans(hosts: &[Host; 5]) {
             .stdout
             .contains("too_few_trustees")
     );
-    alice.until("info", |it| {
+    alice.until_json("info", |it| {
         it.to_string().contains("QuorateTooFewTrustees")
     });
     let third = [
@@ -143,7 +146,7 @@ fn lock_out_and_lift_the_bans(hosts: &[Host; 5]) {
     until_state(hosts, "third", "CONFIRMED");
 }
 
-fn ban_by_hand_and_lift_that(hosts: &[Host; 5], nodes: &[Running; 5]) {
+fn ban_by_hand_and_lift_that(hosts: &[Trustee; 5], nodes: &[Running; 5]) {
     let [alice, bob, carol, _, erin] = hosts;
     for host in &hosts[..4] {
         host.run("ban erin");
@@ -168,23 +171,20 @@ fn ban_by_hand_and_lift_that(hosts: &[Host; 5], nodes: &[Running; 5]) {
     until_banned(hosts, "erin", false);
 }
 
-fn give_up_a_payment_that_no_node_can_send(hosts: &[Host; 5], anvil: &Anvil, nodes: [Running; 5]) {
-    let fund = |wei| {
-        hosts
-            .iter()
-            .for_each(|host| anvil.set_balance(host.wallet, wei))
-    };
+fn give_up_a_payment_that_no_node_can_send(cluster: &Cluster, anvil: &Anvil, nodes: [Running; 5]) {
+    let (hosts, wallets) = (cluster.members(), &cluster.wallets);
+    let fund = |wei| wallets.iter().for_each(|it| anvil.set_balance(*it, wei));
     fund(0);
     vote(&hosts[..4], "stuck", "4gwei");
     for host in hosts {
-        host.until("status stuck", |it| it["submission"]["certified"] == true);
+        host.until_json("status stuck", |it| it["submission"]["certified"] == true);
     }
     let command = "certificate stuck --transaction";
     let online = hosts[4].run(command);
     for host in &hosts[1..] {
         host.run("give-up stuck");
     }
-    hosts[0].until("status stuck", |it| it["submission"]["given_up"] == true);
+    hosts[0].until_json("status stuck", |it| it["submission"]["given_up"] == true);
 
     // With all nodes killed, a trustee still gets the transaction from its own journal.
     drop(nodes);
@@ -205,15 +205,15 @@ fn give_up_a_payment_that_no_node_can_send(hosts: &[Host; 5], anvil: &Anvil, nod
     fund(ETHER);
 }
 
-fn change_the_rules_and_move_the_log(hosts: &[Host; 5]) {
+fn change_the_rules_and_move_the_log(hosts: &[Trustee; 5]) {
     let is_over = |it: &Value| it["state"] == "FAILED" || it["state"] == "CONFIRMED";
-    hosts[0].until("status stuck", is_over);
+    hosts[0].until_json("status stuck", is_over);
     lower_the_threshold(hosts);
     for host in &hosts[2..] {
         host.run("cluster move --to etcd");
     }
     for host in hosts {
-        host.until("info", |it| {
+        host.until_json("info", |it| {
             it.to_string().contains(r#""coordinator":"etcd""#)
         });
     }
@@ -221,7 +221,7 @@ fn change_the_rules_and_move_the_log(hosts: &[Host; 5]) {
     until_state(hosts, "last", "CONFIRMED");
 }
 
-fn revoke_a_client_of_a_node_without_a_list(host: &Host) {
+fn revoke_a_client_of_a_node_without_a_list(host: &Trustee) {
     assert!(
         host.home
             .run(&["doctor"])
@@ -234,5 +234,37 @@ fn revoke_a_client_of_a_node_without_a_list(host: &Host) {
     for doctor in [&["doctor"][..], &["doctor", "--config", "node.toml"]] {
         let said = host.home.run(doctor).expect(1).stdout;
         assert!(said.contains("alice-clients-ca.crl"), "{said}");
+    }
+}
+
+/// Starts all nodes, and waits until they are connected to each other.
+pub(super) fn start(hosts: &[Trustee; 5]) -> [Running; 5] {
+    let nodes = hosts.each_ref().map(Trustee::start);
+    for host in hosts {
+        host.until_json("peers", |it| {
+            let peers = it["peers"].as_array().expect("peers");
+            peers.iter().all(|peer| peer["connected"] == true)
+        });
+    }
+    nodes
+}
+
+/// Waits until each of these nodes shows a ballot in a state.
+pub(super) fn until_state(hosts: &[Trustee], tx_id: &str, state: &str) {
+    for host in hosts {
+        host.until_json(&format!("status {tx_id}"), |it| it["state"] == state);
+    }
+}
+
+/// Changes the rules to t = 3, and waits until every node has the new rules.
+pub(super) fn lower_the_threshold(hosts: &[Trustee; 5]) {
+    let proposed = hosts[0].run("rules propose --threshold 3");
+    let tx_id = proposed["tx_id"].as_str().expect("a ballot");
+    for host in &hosts[1..] {
+        host.until_json("rules diff", |it| it.to_string().contains(tx_id));
+        host.run(&format!("rules vote {tx_id}"));
+    }
+    for host in hosts {
+        host.until_json("rules show", |it| it["threshold"] == 3);
     }
 }

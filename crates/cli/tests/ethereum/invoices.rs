@@ -7,8 +7,10 @@ use quorate_ethereum_rules::ChainAddress;
 use quorate_testkit::servers::{Anvil, AnvilOptions, Misbehaving, Sending};
 use serde_json::Value;
 
+use crate::common::club::Club;
 use crate::common::invoices::{NAMES, Network, RULES, pay_through_faults};
-use crate::common::trustee::{CONFIG, Trustee, finish};
+use crate::common::test_chain::Ethereum;
+use crate::common::trustee::Trustee;
 use crate::common::until;
 
 const GWEI: u128 = 1_000_000_000;
@@ -95,26 +97,10 @@ fn pay(invoices: u32, awaits_quarantine: bool) {
         ..AnvilOptions::default()
     });
     let net = Net(&anvil, Misbehaving::before(&anvil), Cell::new(0));
-    let (mut all, rpc) = (NAMES.map(Trustee::new), net.join_flags());
-    all[0].run(&format!("setup invite --cluster club --trustees {} --protocol latest --chain-id 31337 {rpc} {RULES}", NAMES.join(",")));
-    all.iter().for_each(|it| drop(it.join(&all[0], &rpc)));
-    for accepted in finish(&all) {
-        net.welcome(&accepted);
-        anvil.set_balance(
-            accepted["account"]
-                .as_str()
-                .expect("text")
-                .parse()
-                .expect("an address"),
-            GWEI * GWEI,
-        );
-    }
-    all[0].run(&format!("safe create --config {CONFIG}"));
-    anvil.mine(3);
-    let mut nodes = all.each_ref().map(|it| Some(it.start()));
-    all.iter()
-        .for_each(|it| drop(it.until_ready_says(r#""ready":true"#)));
-    pay_through_faults(&net, &mut all, &mut nodes, invoices, awaits_quarantine);
+    let chain = Ethereum::Anvil(&anvil, net.1.endpoint());
+    let mut club = Club::found(chain, &NAMES, &format!("--protocol latest {RULES}"));
+    let all = &mut club.trustees;
+    pay_through_faults(&net, all, &mut club.nodes, invoices, awaits_quarantine);
     super::statement::check(&anvil, &net.1, &all[4], invoices);
 }
 

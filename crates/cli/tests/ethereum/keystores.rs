@@ -2,27 +2,16 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks};
-
-use super::cluster::{Cluster, Common, run};
-use crate::common::Home;
+use crate::common::by_hand::{Cluster, PBFT};
+use crate::common::test_chain::start_anvil;
+use crate::common::{Home, run};
 
 #[test]
 #[ignore = "needs anvil"]
 fn a_key_that_a_start_refuses_fails_the_checks_too() {
-    let anvil = Anvil::start(&AnvilOptions {
-        blocks: Blocks::Every(std::time::Duration::from_secs(1)),
-        slots_in_an_epoch: 1,
-        ..AnvilOptions::default()
-    });
+    let anvil = start_anvil(std::time::Duration::from_secs(1));
     let home = Home::new();
-    let common = Common {
-        endpoint: anvil.endpoint(),
-        chain_id: 31337,
-        storage: "coordinator = \"pbft\"".into(),
-        fund: &|to, wei| anvil.set_balance(to, wei),
-    };
-    let _cluster = Cluster::set_up(&home, &common);
+    let _cluster = Cluster::on_anvil(&home, &anvil, anvil.endpoint(), PBFT);
     for password in ["right", "wrong"] {
         let file = home.path().join(password);
         std::fs::write(&file, password).expect("a file");
@@ -43,13 +32,13 @@ fn a_key_that_a_start_refuses_fails_the_checks_too() {
         (&*format!("{keystore}wrong"), "wrong"),
         (keystore, "gas.json"),
         (
-            "keys.chain_key_path=bob/bob-chain.key",
+            "keys.chain_key_path=bob/certs/bob-chain.key",
             "keys.chain_key_path",
         ),
-        ("keys.vote_key_path=bob/bob-vote.key", "vote key"),
-        ("mtls.node_key_path=bob/bob.key", "bob.key"),
+        ("keys.vote_key_path=bob/certs/bob-vote.key", "vote key"),
+        ("mtls.node_key_path=bob/certs/bob.key", "bob.key"),
         (
-            "mtls.node_key_path=bob/bob.key mtls.node_cert_path=bob/bob.crt",
+            "mtls.node_key_path=bob/certs/bob.key mtls.node_cert_path=bob/certs/bob.crt",
             "of bob",
         ),
     ] {

@@ -5,20 +5,24 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::hosts::{Host, lower_the_threshold, set_up, start, until_state};
+use super::independent::{lower_the_threshold, start, until_state};
+use crate::common::by_hand::{Cluster, PBFT};
+use crate::common::test_chain::Serverless;
+use crate::common::trustee::Trustee;
 use crate::common::until_audited;
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
 #[test]
 fn independent_trustees_issue_certificates_without_a_chain() {
-    let hosts = set_up(None);
-    let nodes = start(&hosts);
-    let [alice, bob, .., erin] = &hosts;
+    let cluster = Cluster::apart(&Serverless("none"), PBFT);
+    let hosts = cluster.members();
+    let nodes = start(hosts);
+    let [alice, bob, .., erin] = hosts;
     // These ballots are open together, so they may take their nonces in any order.
     let early = ["one", "two", "three", "four", "five"];
     vote(&hosts[..4], &early);
-    let issued = early.map(|tx_id| certificate(&hosts, tx_id));
+    let issued = early.map(|tx_id| certificate(hosts, tx_id));
     let mut nonces = issued.each_ref().map(|it| it.nonce);
     nonces.sort_unstable();
     assert_eq!(nonces, [0, 1, 2, 3, 4]);
@@ -26,15 +30,15 @@ fn independent_trustees_issue_certificates_without_a_chain() {
     // Two of the four votes that this ballot needs are cast before all nodes are killed.
     vote(&hosts[..2], &["open"]);
     drop(nodes);
-    let _nodes = start(&hosts);
+    let _nodes = start(hosts);
     vote(&hosts[2..4], &["open"]);
-    assert_eq!(certificate(&hosts, "open").nonce, 5);
-    assert_eq!(early.map(|tx_id| certificate(&hosts, tx_id)), issued);
+    assert_eq!(certificate(hosts, "open").nonce, 5);
+    assert_eq!(early.map(|tx_id| certificate(hosts, tx_id)), issued);
 
     // A change of rules takes no nonce.
-    lower_the_threshold(&hosts);
+    lower_the_threshold(hosts);
     vote(&hosts[2..], &["later"]);
-    let later = certificate(&hosts, "later");
+    let later = certificate(hosts, "later");
     assert_eq!((later.nonce, later.epoch), (6, 2));
 
     refuses_what_needs_a_chain(alice);
@@ -42,14 +46,14 @@ fn independent_trustees_issue_certificates_without_a_chain() {
     bob.run("doctor --config node.toml");
     let shown = erin.home.run(&["rules", "show"]).expect(0).stdout;
     assert!(shown.contains("when it has its certificate"), "{shown}");
-    for host in &hosts {
+    for host in hosts {
         assert!(has_file(host.home.path(), "audit.db"), "{}", host.name);
         assert!(!has_file(host.home.path(), "ledger.db"), "{}", host.name);
         assert!(!has_file(host.home.path(), "board.db"), "{}", host.name);
     }
 }
 
-fn vote(hosts: &[Host], tx_ids: &[&str]) {
+fn vote(hosts: &[Trustee], tx_ids: &[&str]) {
     for host in hosts {
         for tx_id in tx_ids {
             host.run(&format!("vote {tx_id} --value 42"));
@@ -66,7 +70,7 @@ struct Certificate {
 }
 
 /// Waits until a ballot is CONFIRMED at every node, and verifies its certificate.
-fn certificate(hosts: &[Host; 5], tx_id: &str) -> Certificate {
+fn certificate(hosts: &[Trustee; 5], tx_id: &str) -> Certificate {
     until_state(hosts, tx_id, "CONFIRMED");
     let [alice, .., erin] = hosts;
     let rules = alice.run("rules show genesis.rules");
@@ -83,7 +87,7 @@ fn certificate(hosts: &[Host; 5], tx_id: &str) -> Certificate {
     }
 }
 
-fn refuses_what_needs_a_chain(host: &Host) {
+fn refuses_what_needs_a_chain(host: &Trustee) {
     let pay = format!("vote rent --call {PAYEE} --amount 1gwei --yes");
     let with_key = "run --config node.toml --set chain.key_path=chain.key";
     host.run("keygen --kind chain -o chain.key");
@@ -99,9 +103,9 @@ fn refuses_what_needs_a_chain(host: &Host) {
     }
 }
 
-fn is_well(host: &Host) {
+fn is_well(host: &Trustee) {
     until_audited(&host.home, "node.toml");
-    let mut info = host.until("info", |it| {
+    let mut info = host.until_json("info", |it| {
         let info = &it["nodes"][0]["answer"];
         info["ready"] == true && info["warnings"] == json!([]) && info["alerts"] == json!([])
     });
@@ -110,7 +114,7 @@ fn is_well(host: &Host) {
     assert_eq!(info["holding_back"], json!([]));
     // These trustees have made no revocation list, which is the only warning.
     let is_fine = |it: &Value| it["level"] == "good" || it["check"] == "revocation";
-    host.until("doctor", |report| {
+    host.until_json("doctor", |report| {
         let findings = report["findings"].as_array().expect("findings");
         findings.iter().all(is_fine)
     });

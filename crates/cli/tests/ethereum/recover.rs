@@ -6,9 +6,9 @@ use quorate_ethereum_rules::{ChainAddress, abi};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Moto, SoftHsm};
 use serde_json::{Value, json};
 
-use super::cluster::ETHER;
-use crate::common::Run;
+use crate::common::test_chain::ETHER;
 use crate::common::trustee::{Trustee, finish};
+use crate::common::{Run, refused};
 
 const TO: ChainAddress = ChainAddress([0xab; 20]);
 const TOKENS: [ChainAddress; 3] = [
@@ -134,13 +134,6 @@ impl Scene {
         let tokens = TOKENS.map(|it| self.anvil.storage(it, &abi::address(&TO))[31]);
         (self.anvil.balance(TO), tokens)
     }
-}
-
-#[track_caller]
-fn refused(run: Run, code: i32, words: &str) -> Run {
-    let run = run.expect(code);
-    assert!(run.stderr.contains(words), "{}", run.stderr);
-    run
 }
 
 #[test]

@@ -6,8 +6,10 @@ use std::time::Duration;
 use quorate_testkit::servers::{Complaint, Misbehaving, Sending};
 use serde_json::json;
 
-use super::cluster::{Cluster, run, start_anvil};
-use crate::common::{Home, until, until_status};
+use crate::common::by_hand::Cluster;
+use crate::common::test_chain::start_anvil;
+use crate::common::trustee::Trustee;
+use crate::common::{Home, run, until, until_status};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 const TOKEN: &str = "0xfB6916095ca1df60bB79Ce92cE3Ea74c37c5d359";
@@ -25,13 +27,10 @@ fn an_endpoints_refusal_is_shown_wherever_people_look_until_it_ends() {
         &format!("embedded_dir = {:?}", home.path().join("shared")),
     );
     let explorer = ["--set", "chain.explorer_url=https://explorer.example/"];
-    let start =
-        |it: &super::cluster::Trustee<'_>| it.start_with(env!("CARGO_BIN_EXE_quorate"), &explorer);
+    let start = |it: &Trustee| it.start_with(env!("CARGO_BIN_EXE_quorate"), &explorer);
     let _nodes: Vec<_> = cluster.trustees[..3].iter().map(start).collect();
     let alice = &cluster.trustees[0];
-    until("a node that is ready", || {
-        alice.get("/ready").contains("\"ready\":true").then_some(())
-    });
+    alice.until_ready();
 
     // No context names an endpoint, so the node simulates. This token returns 32 zeros.
     anvil.set_code(
@@ -122,9 +121,7 @@ fn an_endpoints_refusal_is_shown_wherever_people_look_until_it_ends() {
         said.contains(&format!("https://explorer.example/tx/{hash}")),
         "{said}"
     );
-    until("the node to be ready again", || {
-        alice.get("/ready").contains("\"ready\":true").then_some(())
-    });
+    alice.until_ready();
     assert!(
         alice
             .get("/metrics")

@@ -10,16 +10,17 @@ use quorate_ethereum_rules::{Mark, abi};
 use quorate_testkit::servers::Anvil;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, ETHER, run, start_anvil};
+use crate::common::by_hand::Cluster;
+use crate::common::test_chain::{ETHER, start_anvil};
 use crate::common::ui::Ui;
-use crate::common::{Home, Run, change_rules, paid_once, until, until_status};
+use crate::common::{Home, Run, change_rules, paid_once, run, until, until_status};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
 /// After this change, fewer than the first epoch's three trustees are left.
 const SHRINK: [&str; 4] = ["--remove", "alice,bob,carol", "--threshold", "2"];
 
-fn on_anvil(home: &Home) -> (Anvil, Cluster<'_>) {
+fn on_anvil(home: &Home) -> (Anvil, Cluster) {
     let anvil = start_anvil(Duration::from_secs(1));
     let cluster = Cluster::on_anvil(
         home,
@@ -31,7 +32,7 @@ fn on_anvil(home: &Home) -> (Anvil, Cluster<'_>) {
 }
 
 /// Undoes all blocks after this one, and lets the stopped nodes forget their final block.
-fn undo_after(block: u64, anvil: &Anvil, home: &Home, cluster: &Cluster<'_>) {
+fn undo_after(block: u64, anvil: &Anvil, home: &Home, cluster: &Cluster) {
     anvil.reorg(anvil.height("latest") - block);
     for trustee in &cluster.trustees[..5] {
         home.run(&["reconcile", "--config", &trustee.config()]);
@@ -116,7 +117,7 @@ fn an_undone_handover_is_sent_again_or_repaired_if_its_nonce_is_taken() {
     // This time other transactions take the nonces of the first payment and of the handover.
     drop(nodes);
     undo_after(block, &anvil, &home, &cluster);
-    anvil.set_storage(cluster.account, &abi::number(5_u8), &abi::number(2_u8));
+    anvil.set_storage(cluster.account(), &abi::number(5_u8), &abi::number(2_u8));
     let _nodes = remaining();
     until_advised(&home);
     until_state(&home, "first", "FAILED");
@@ -145,7 +146,7 @@ fn an_undone_handover_is_sent_again_or_repaired_if_its_nonce_is_taken() {
     // This handover succeeds only if the owners are in the order that the rules expect.
     change_rules(
         &home,
-        &["--add", "frank/frank.member", "--remove", "erin"],
+        &["--add", "frank/certs/frank.member", "--remove", "erin"],
         "dave,erin",
     );
     assert_eq!(paid(), 1);
@@ -183,7 +184,6 @@ fn shows_what_was_undone(home: &Home) {
 
     let said = |words: &[&str]| home.run(&[words, &["--node", "dave"]].concat()).stdout;
     let ui = Ui::start_with(home, &["--node", "dave"]);
-    let page = |path| std::io::read_to_string(ui.get(path, &ui.bearer()).0).expect("a page");
     let note = format!("\nUNDONE first,{PAYEE},,ETH,,,");
     for (text, expected) in [
         (said(&["status", "first"]), "vote --again first"),
@@ -194,10 +194,10 @@ fn shows_what_was_undone(home: &Home) {
         ),
         (said(&["list"]), "(was undone)"),
         (said(&["export"]), &note),
-        (page("/v1/export"), &note),
-        (page("/payment?tx_id=first"), "It then ended as FAILED"),
-        (page("/ballot?tx_id=second"), "It was paid again"),
-        (page("/history"), "was undone"),
+        (ui.page("/v1/export"), &note),
+        (ui.page("/payment?tx_id=first"), "It then ended as FAILED"),
+        (ui.page("/ballot?tx_id=second"), "It was paid again"),
+        (ui.page("/history"), "was undone"),
         (
             request(home, &["FIRST"]).stdout,
             "no proof that it is unpaid) has the same id",
@@ -243,18 +243,14 @@ fn refuses_edited_files(home: &Home) {
 fn the_new_owners_cancel_what_waits_behind_a_revived_handover() {
     let home = Home::new();
     let (anvil, cluster) = on_anvil(&home);
-    let fund = |wei| {
-        cluster
-            .trustees
-            .iter()
-            .for_each(|it| anvil.set_balance(it.wallet, wei))
-    };
+    let wallets = &cluster.wallets;
+    let fund = |wei| wallets.iter().for_each(|it| anvil.set_balance(*it, wei));
     let attempt = |tx_id: &str| {
         home.vote(&[
             "rules",
             "propose",
             "--add",
-            "frank/frank.member",
+            "frank/certs/frank.member",
             "--threshold",
             "4",
             "--node",
@@ -287,12 +283,12 @@ fn the_new_owners_cancel_what_waits_behind_a_revived_handover() {
     let nodes = cluster.start();
     let first = attempt("rules:2:1");
     // A marker that is already set makes the first attempt fail.
-    let marker = Mark::named(b"rules:2", [0; 32]).slot(&cluster.account);
+    let marker = Mark::named(b"rules:2", [0; 32]).slot(&cluster.account());
     anvil.set_storage(COURIER.address, &marker, &abi::number(1_u8));
     let data = hex::decode(&first["transaction"]["data"].as_str().unwrap()[2..]).unwrap();
     let send = || {
         anvil
-            .send(&Anvil::wallet(0), cluster.account, 0, &data)
+            .send(&Anvil::wallet(0), cluster.account(), 0, &data)
             .unwrap()
     };
     send();

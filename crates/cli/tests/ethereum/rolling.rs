@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use quorate_engine::PROTOCOL_VERSION;
 use quorate_ethereum_rules::ChainAddress;
-use quorate_testkit::servers::{Etcd, Misbehaving, Postgres};
+use quorate_testkit::servers::{Misbehaving, Postgres};
 use serde_json::{Value, json};
 
 use super::bridge;
-use super::cluster::{Cluster, ETHER, PBFT, Trustee, run, start_anvil};
-use crate::common::{Home, Running, paid_once, until, until_audited, until_status};
+use crate::common::by_hand::{Cluster, PBFT, with_etcd};
+use crate::common::test_chain::{ETHER, start_anvil};
+use crate::common::trustee::Trustee;
+use crate::common::{Home, Running, paid_once, run, until, until_audited, until_status};
 use crate::policy::until_policy;
 
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
@@ -54,7 +56,7 @@ impl Release {
 #[ignore = "make upgrade-test"]
 fn on_etcd_no_ballot_is_lost_or_doubled_after_the_upgrade() {
     for release in RELEASES {
-        roll_on_ethereum(release, &in_etcd());
+        roll_on_ethereum(release, &with_etcd("etcd"));
     }
 }
 
@@ -70,7 +72,7 @@ fn on_pbft_no_ballot_is_lost_or_doubled_after_the_upgrade() {
 #[ignore = "make upgrade-test"]
 fn on_etcd_the_ledger_has_each_ballot_once_after_the_upgrade() {
     for release in RELEASES {
-        roll_on_the_ledger(release, &in_etcd());
+        roll_on_the_ledger(release, &with_etcd("etcd"));
     }
 }
 
@@ -172,12 +174,6 @@ fn roll_with_open_work(release: Release) {
     assert_eq!(paid, [ETHER, ETHER, 2 * ETHER]);
 }
 
-fn in_etcd() -> String {
-    let etcd = Etcd::shared();
-    let (endpoints, prefix) = (etcd.endpoints(), etcd.fresh_prefix());
-    format!("coordinator = \"etcd\"\netcd_endpoints = {endpoints:?}\netcd_prefix = {prefix:?}")
-}
-
 fn invoice(number: u64) -> String {
     format!("invoice-{number}")
 }
@@ -277,7 +273,7 @@ impl Drop for Ends<'_> {
 fn roll(
     home: &Home,
     release: Release,
-    cluster: &Cluster<'_>,
+    cluster: &Cluster,
     voters: u64,
     vote: impl Fn(u64) + Sync,
 ) -> (Vec<Option<Running>>, u64) {
@@ -307,12 +303,7 @@ fn roll(
             *node = None;
             five_more_each();
             *node = Some(member.start());
-            until("the upgraded node", || {
-                member
-                    .get("/ready")
-                    .contains("\"ready\":true")
-                    .then_some(())
-            });
+            member.until_ready();
             let (upgraded, older) = NAMES.split_at(at + 1);
             for name in upgraded {
                 names_the_old_members(home, release, name, older);
@@ -381,13 +372,14 @@ fn names_the_old_members(home: &Home, release: Release, node: &str, older: &[&st
 
 /// Starts the old program for the last member on a new data directory, while the others pay more
 /// invoices after number `voted`. Returns the number of the last invoice.
-fn downgrade(home: &Home, member: &Trustee<'_>, voted: u64) -> u64 {
+fn downgrade(home: &Home, member: &Trustee, voted: u64) -> u64 {
     let (name, peers, data) = (member.name, &NAMES[..4], home.path().join("downgraded"));
     let setting = format!("node.data_dir={}", data.display());
     // It would derive other entries, so the shared audit database refuses it.
+    member.write("log", "");
     let mut refused = member.start_with(&OLD.program(), &["--set", &setting]);
     let ended = until("the old node to exit", || refused.0.try_wait().ok()?);
-    let said = std::fs::read_to_string(home.path().join(name).join("log")).expect("a log");
+    let said = member.read("log");
     assert!(
         !ended.success() && said.contains("schema version 4"),
         "{said}"

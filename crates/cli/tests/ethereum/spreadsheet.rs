@@ -8,7 +8,8 @@ use quorate_ethereum_rules::ChainAddress;
 use quorate_testkit::servers::{Fork, Geth};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, Common, ETHER};
+use crate::common::by_hand::{Cluster, PBFT};
+use crate::common::test_chain::{ETHER, Ethereum};
 use crate::common::{Home, run, until, until_status};
 use crate::requests::until_requests_work;
 
@@ -77,18 +78,12 @@ fn until_exported(home: &Home, name: &str, count: u128) -> Vec<Value> {
 
 fn pay_a_spreadsheet(rows: u128) {
     let (geth, home) = (&Geth::start(Fork::Amsterdam, 1), &Home::new());
-    let common = Common {
-        endpoint: geth.endpoint(),
-        chain_id: Geth::CHAIN_ID,
-        storage: "coordinator = \"pbft\"".into(),
-        fund: &|to, wei| geth.send(to, wei, &[]),
-    };
-    let cluster = Cluster::set_up(home, &common);
+    let cluster = Cluster::set_up(home, &Ethereum::Geth(geth), PBFT);
     let mut nodes = cluster.start();
     let token = geth.deploy(&hex::decode(TOKEN).expect("code"));
     let fund = format!(
         "a9059cbb{}{:064x}",
-        word(cluster.account),
+        word(cluster.account()),
         1_000_000_000_000_u64
     );
     geth.send(token, 0, &hex::decode(fund).expect("a call"));

@@ -5,9 +5,9 @@ use quorate_ethereum_rules::{ChainAddress, abi};
 use quorate_testkit::servers::{Anvil, Complaint, Misbehaving};
 use serde_json::{Value, json};
 
-use super::cluster::ETHER;
 use crate::common::has;
 use crate::common::statement::{ALL, Statement};
+use crate::common::test_chain::ETHER;
 use crate::common::trustee::Trustee;
 
 const DAY: u64 = 86_400;
@@ -27,7 +27,7 @@ fn quantity(it: &Value) -> i128 {
     i128::from_str_radix(&it.as_str().expect("a number")[2..], 16).expect("a number")
 }
 
-/// The account got one ether without a transaction, and has paid 1, 2, 3, … gwei.
+/// The account got 100 ether without a transaction, and has paid 1, 2, 3, … gwei.
 pub(super) fn check(chain: &Anvil, endpoint: &Misbehaving, who: &Trustee, invoices: u32) {
     let (home, ether) = (&who.home, ETHER.cast_signed());
     let paid = i128::from(invoices * (invoices + 1) / 2) * 1_000_000_000;
@@ -36,7 +36,14 @@ pub(super) fn check(chain: &Anvil, endpoint: &Misbehaving, who: &Trustee, invoic
     let checked: ChainAddress = account.parse().expect("an address");
     assert_eq!(account, checked.to_string());
     let opening = quantity(&chain.ask("eth_getBalance", json!([account, "0x0"])));
-    let totals = [opening, 0, paid, 0, ether - opening, ether - paid];
+    let totals = [
+        opening,
+        0,
+        paid,
+        0,
+        100 * ether - opening,
+        100 * ether - paid,
+    ];
     first.assert_totals(0, 18, totals);
     for it in first.lines("payment") {
         let receipt = chain.ask("eth_getTransactionReceipt", json!([it["transaction_hash"]]));
@@ -62,7 +69,7 @@ pub(super) fn check(chain: &Anvil, endpoint: &Misbehaving, who: &Trustee, invoic
         account.parse().expect("an address"),
         ChainAddress([0x70; 20]),
     );
-    let (sender, before) = (Anvil::wallet(0), ether - paid);
+    let (sender, before) = (Anvil::wallet(0), 100 * ether - paid);
     chain.set_code(token, &hex::decode(TOKEN).expect("code"));
     let hash = chain
         .send(&sender, account, 2 * ETHER, &[])

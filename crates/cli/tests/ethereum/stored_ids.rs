@@ -6,7 +6,8 @@ use std::time::Duration;
 use quorate_engine::PROTOCOL_VERSION;
 use quorate_ethereum_rules::ChainAddress;
 
-use super::cluster::{Cluster, ETHER, PBFT, start_anvil};
+use crate::common::by_hand::{Cluster, PBFT};
+use crate::common::test_chain::{ETHER, start_anvil};
 use crate::common::{Home, run, until, until_status};
 use crate::requests::until_requests_work;
 use crate::spreadsheets::save_workbook;
@@ -27,12 +28,7 @@ fn no_row_is_paid_under_a_second_id_during_or_after_the_upgrade() {
     let mut upgrade = |at: usize| {
         nodes[at] = None;
         nodes[at] = Some(cluster.trustees[at].start());
-        until("the upgraded node", || {
-            cluster.trustees[at]
-                .get("/ready")
-                .contains("\"ready\":true")
-                .then_some(())
-        });
+        cluster.trustees[at].until_ready();
     };
     until_requests_work(home, &NAMES);
     let payee = |number: u8| ChainAddress([number; 20]);

@@ -8,8 +8,9 @@ use std::process::Command;
 use quorate_ethereum_rules::ChainAddress;
 use serde_json::Value;
 
-use crate::common::trustee::{CONFIG, Trustee};
-use crate::common::{Run, until};
+use crate::common::test_chain::address;
+use crate::common::trustee::{CONFIG, Trustee, accept_with};
+use crate::common::{Run, text, until};
 
 const PAGE: &str = include_str!("../../../../docs/guides/move-from-a-safe.md");
 const NAMES: [&str; 3] = ["alice", "bob", "carol"];
@@ -60,20 +61,13 @@ impl Team {
     pub(crate) fn with_safe(endpoint: String, chain_id: u64, kind: &[&str]) -> Self {
         let made = owners(&endpoint, &[&["create"], kind].concat()).expect("a Safe");
         let made: Value = serde_json::from_str(&made).expect("JSON");
-        let address = |name: &str| {
-            made[name]
-                .as_str()
-                .expect(name)
-                .parse::<ChainAddress>()
-                .expect(name)
-        };
         let owners: Vec<String> = serde_json::from_value(made["owners"].clone()).expect("owners");
         let words = vec![
             ("TRUSTEES", NAMES.join(",")),
             ("THRESHOLD", "2".into()),
             ("CHAIN_ID", chain_id.to_string()),
             ("RPC_URL", endpoint.clone()),
-            ("SAFE", address("safe").to_string()),
+            ("SAFE", address(&made["safe"]).to_string()),
             ("CONFIG", CONFIG.into()),
             ("PAYEE", PAYEE.into()),
             ("OWNERS", owners.join(",")),
@@ -82,8 +76,8 @@ impl Team {
         let (trustees, typed) = (NAMES.map(Trustee::new), RefCell::default());
         Self {
             trustees,
-            safe: address("safe"),
-            token: address("token"),
+            safe: address(&made["safe"]),
+            token: address(&made["token"]),
             owners,
             endpoint,
             words,
@@ -138,30 +132,19 @@ impl Team {
         let founder = &self.trustees[0];
         let invited = self.types(founder, "setup invite", "").expect(0);
         for it in &self.trustees {
-            founder.send("treasury.invitation", it);
-            self.types(it, "setup join", "--listen-addr \"$ADDRESS\"")
-                .expect(0);
-            it.send(&format!("{}.enrolment", it.name), founder);
+            let join = || self.types(it, "setup join", "--listen-addr \"$ADDRESS\"");
+            it.join_with(founder, "treasury", || join().expect(0));
         }
         let finished = self
             .types(founder, "setup finish", "--json")
             .expect(0)
             .json();
-        self.words.push((
-            "CLUSTER_ID",
-            finished["cluster_id"].as_str().expect("an id").into(),
-        ));
-        for it in &self.trustees {
-            founder.send("treasury.cluster", it);
+        let id = text(&finished["cluster_id"]);
+        self.words.push(("CLUSTER_ID", id.into()));
+        accept_with(&self.trustees, "treasury", |it| {
             let accepted = self.types(it, "setup accept", "--json").expect(0).json();
-            fund(
-                accepted["gas_wallet"]
-                    .as_str()
-                    .expect("a wallet")
-                    .parse()
-                    .expect("an address"),
-            );
-        }
+            fund(address(&accepted["gas_wallet"]));
+        });
         invited
     }
 

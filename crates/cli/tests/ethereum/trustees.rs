@@ -5,22 +5,19 @@ use std::time::Duration;
 
 use prost::Message as _;
 use quorate_protocol::wire::RulesFile;
-use quorate_testkit::servers::{Etcd, Postgres};
+use quorate_testkit::servers::Postgres;
 use serde_json::json;
 
-use super::cluster::{Cluster, ETHER, start_anvil};
-use crate::common::{Home, change_rules, until, until_status};
+use crate::common::by_hand::{Cluster, with_etcd};
+use crate::common::test_chain::{ETHER, start_anvil};
+use crate::common::{Home, change_rules, text, until, until_status};
 
 const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
 
 #[test]
 #[ignore = "needs anvil"]
 fn five_trustees_that_share_no_file_pay_once_and_hand_their_account_over() {
-    let etcd = Etcd::shared();
-    let (endpoints, prefix) = (etcd.endpoints(), etcd.fresh_prefix());
-    pay_and_hand_over(&format!(
-        "coordinator = \"etcd\"\netcd_endpoints = {endpoints:?}\netcd_prefix = {prefix:?}"
-    ));
+    pay_and_hand_over(&with_etcd("etcd"));
 }
 
 #[test]
@@ -35,7 +32,7 @@ fn pay_and_hand_over(store: &str) {
     let storage = format!("{store}\npostgres_url = {:?}", database.url());
     let home = Home::new();
     let cluster = Cluster::on_anvil(&home, &anvil, anvil.endpoint(), &storage);
-    let (trustees, cluster_id) = (&cluster.trustees, &cluster.cluster_id);
+    let (trustees, cluster_id) = (&cluster.trustees, text(&cluster.genesis["cluster_id"]));
     let nodes = cluster.start();
     let call = [
         "vote",
@@ -80,7 +77,7 @@ fn pay_and_hand_over(store: &str) {
     // The first owner in the account's list, and one in its middle.
     let flags = [
         "--add",
-        "frank/frank.member",
+        "frank/certs/frank.member",
         "--remove",
         "alice,carol",
         "--threshold",

@@ -20,7 +20,7 @@ fn measure(kind: fn(u16) -> Devnet) {
     let club = Club::found(node.chain, &NAMES, "--threshold 4");
     let net = Net {
         chain: club.chain,
-        relays: &club.relays,
+        relays: &club.endpoints,
         sent: Default::default(),
         holds: false,
     };
@@ -39,9 +39,10 @@ fn measure(kind: fn(u16) -> Devnet) {
         "{name}: {rate:.0} payments a minute from the request to CONFIRMED, and at most {memory} MB in a node"
     );
 
-    let (before, began) = (club.relays[0].calls(), Instant::now());
+    let (before, began) = (club.endpoints[0].calls(), Instant::now());
     std::thread::sleep(IDLE);
-    let daily = (club.relays[0].calls() - before) as f64 * 86_400.0 / began.elapsed().as_secs_f64();
+    let daily =
+        (club.endpoints[0].calls() - before) as f64 * 86_400.0 / began.elapsed().as_secs_f64();
     println!("{name}: an idle node makes {daily:.0} requests a day");
     assert!(rate >= 500.0 && memory < 200 && daily <= 10_000.0);
 }

@@ -22,7 +22,7 @@ rule = [
     { name = "rest", result = "allow" },
 ]"#;
 
-impl People {
+impl People<Devnet> {
     fn mistakes_are_refused_on_cosmos(&self) {
         let payee = self.chain.payee(1);
         for (flags, why) in [
@@ -228,7 +228,7 @@ fn whoever_sees_the_signatures_can_fail_a_payment_once_but_never_double_it() {
         Club::found(node.chain, &["alice"], "-t 1 --yes"),
         node.chain,
     );
-    let (alice, relay, payee) = (&club.trustees[0], &club.relays[0], chain.payee(1));
+    let (alice, relay, payee) = (&club.trustees[0], &club.endpoints[0], chain.payee(1));
     fund(chain, &club.account(), 2_000_000);
     relay.set_swallowing(true);
     let intercept = |id: &str, flags: &str, change: &dyn Fn(&[u8]) -> Vec<u8>, state| {
@@ -303,7 +303,7 @@ fn whoever_sees_the_signatures_can_fail_a_payment_once_but_never_double_it() {
         || (),
     );
     fund(chain, &club.account(), 10);
-    alice.until_ready_says(r#""ready":true"#);
+    alice.until_ready();
     club.order("late", &pay("late", 3));
     club.until_state("late", "CONFIRMED");
     assert_eq!(chain.balance(&payee).ok(), Some(1_000_005_000_000));
@@ -318,7 +318,7 @@ fn a_payment_with_padded_gas_survives_padding() {
     let club = Club::set_up(node.chain, vec![(alice, String::new())], "-t 1 --yes").open();
     let check = club.trustees[0].run(&format!("chain check --config {CONFIG}"));
     has(&check.to_string(), &["0.006", "from chain.gas_price"]);
-    club.relays[0].set_swallowing(true);
+    club.endpoints[0].set_swallowing(true);
     club.order(
         "a",
         &format!(
@@ -327,7 +327,7 @@ fn a_payment_with_padded_gas_survives_padding() {
         ),
     );
     let raw = padded(
-        &until("a transaction", || club.relays[0].take_sent().pop()),
+        &until("a transaction", || club.endpoints[0].take_sent().pop()),
         4_500,
     );
     let sent = node.chain.ask(

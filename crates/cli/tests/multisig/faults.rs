@@ -150,7 +150,7 @@ fn pay(
     let mut club = Club::found(node.chain, &NAMES, RULES);
     let net = Net {
         chain: club.chain,
-        relays: &club.relays,
+        relays: &club.endpoints,
         sent: Mutex::default(),
         holds: true,
     };

@@ -18,7 +18,7 @@ use crate::common::{Home, run, until};
 
 const RENT: u64 = 5_000_000;
 
-impl People {
+impl People<Devnet> {
     /// Creates a token, of which the account gets 100.
     fn token(&self, options: Value) -> String {
         let mint = self
@@ -298,7 +298,7 @@ impl Stranger {
     }
 }
 
-fn set_up(chain: Devnet) -> (Club, Arc<Rules>) {
+fn set_up(chain: Devnet) -> (Club<Devnet>, Arc<Rules>) {
     let club = Club::set_up(chain, vec![(Trustee::new("alice"), String::new())], "-t 1");
     let rules = quorate_chains::genesis::read_rules(
         &club.trustees[0].home.path().join("own/cluster.rules"),
@@ -311,7 +311,7 @@ fn set_up(chain: Devnet) -> (Club, Arc<Rules>) {
 fn an_account_that_a_stranger_has_prepared_is_never_shown() {
     let node = start(Devnet::Solana);
     let thief = Stranger::new(node.chain);
-    let is_refused = |club: &Club, rules: &Rules, why| {
+    let is_refused = |club: &Club<Devnet>, rules: &Rules, why| {
         let said = club.trustees[0]
             .try_run(&format!("chain create --config {CONFIG}"))
             .expect(1)
@@ -380,15 +380,15 @@ fn only_a_frozen_marker_counts_and_only_one_attempt_pays() {
     )]);
 
     // The endpoint keeps two attempts, and a higher price makes the second come at once.
-    club.relays[0].set_swallowing(true);
-    club.relays[0].take_sent();
+    club.endpoints[0].set_swallowing(true);
+    club.endpoints[0].take_sent();
     club.order("a", &format!("a --pay {payee} --amount 1SOL"));
-    let first = until("an attempt", || club.relays[0].take_sent().pop());
+    let first = until("an attempt", || club.endpoints[0].take_sent().pop());
     chain
         .ask("test_setLeastPrice", json!([50_000]))
         .expect("a price");
     let second = until("another attempt", || {
-        club.relays[0]
+        club.endpoints[0]
             .take_sent()
             .into_iter()
             .find(|it| *it != first)
