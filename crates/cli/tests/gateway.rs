@@ -5,7 +5,7 @@ use std::io::{BufRead as _, Read as _};
 use serde_json::{Value, json};
 
 use crate::common::ui::Ui;
-use crate::common::{Dev, Home, PATIENCE, until_streams};
+use crate::common::{Dev, Home, until, until_streams};
 
 fn is_ok(head: &str) -> bool {
     head.split(' ').nth(1) == Some("200")
@@ -156,11 +156,11 @@ fn requests_are_made_answered_listed_and_exported_over_http() {
     );
     let declined = &get("/v1/payment?tx_id=web-3")["payments"][0];
     assert_eq!(declined["request"]["declines"][0]["reason"], "no");
-    let deadline = std::time::Instant::now() + PATIENCE;
     for tx_id in ["web-0", "web-1", "web-2"] {
-        while get(&format!("/v1/payments/{tx_id}"))["payments"][0]["status"] != "CONFIRMED" {
-            assert!(std::time::Instant::now() < deadline, "{tx_id} is not paid");
-        }
+        until(&format!("{tx_id} to be paid"), || {
+            let found = get(&format!("/v1/payments/{tx_id}"));
+            (found["payments"][0]["status"] == "CONFIRMED").then_some(())
+        });
     }
     let csv = text("GET", "/v1/export?page_size=1", "");
     let rows = csv.lines().filter(|line| line.starts_with("web-"));

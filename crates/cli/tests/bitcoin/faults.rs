@@ -6,7 +6,7 @@ use quorate_testkit::servers::Bitcoin;
 
 use super::network::{Net, satoshis};
 use super::{Club, mine_until};
-use crate::common::invoices::{NAMES, Network as _, RULES, approve, confirm, pay_through_faults};
+use crate::common::invoices::{NAMES, Network as _, approve, confirm, pay_through_faults, rules};
 use crate::common::statement::{ALL, Statement};
 use crate::common::test_chain::TestChain as _;
 use crate::common::trustee::{CONFIG, Trustee};
@@ -14,7 +14,7 @@ use crate::common::until;
 
 fn pay(invoices: u32, awaits_quarantine: bool) {
     let chain = Bitcoin::start();
-    let mut club = Club::found(&chain, &NAMES, RULES);
+    let mut club = Club::found(&chain, &NAMES, rules(awaits_quarantine));
     let net = Net(&chain, &club.endpoints);
     pay_through_faults(
         &net,

@@ -264,7 +264,7 @@ fn a_dry_run_waits_for_a_deposit_and_pays_from_it() {
         "--pay",
         &payee,
     ]);
-    command.args(["--rpc-cookie-path", &cookie(&core), "--minutes", "1"]);
+    command.args(["--rpc-cookie-path", &cookie(&core), "--minutes", "5"]);
     let child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
     let mut child = Running(child.expect("the binary runs"));
     let mut said = BufReader::new(child.0.stderr.take().expect("a pipe")).lines();

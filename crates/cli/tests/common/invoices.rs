@@ -12,8 +12,14 @@ use super::{Running, until};
 
 pub(crate) const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 
-/// Flags for `setup invite`. They shorten the quarantine after a lost disk to 100 s.
-pub(crate) const RULES: &str = "--threshold 4 --vote-timeout-ms 60000 --clock-skew-ms 10000";
+/// Flags for `setup invite`. A short vote timeout cuts the quarantine after a lost disk to 100 s,
+/// but could end a ballot on a busy machine, so only a test that `awaits_quarantine` gets it.
+pub(crate) fn rules(awaits_quarantine: bool) -> &'static str {
+    match awaits_quarantine {
+        true => "--threshold 4 --vote-timeout-ms 60000 --clock-skew-ms 10000",
+        false => "--threshold 4",
+    }
+}
 
 /// A chain that can keep transactions waiting.
 pub(crate) trait Network {

@@ -23,8 +23,8 @@ use quorate_protocol::wire::Payload;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-/// Long enough for a loaded machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
+/// Long enough for a machine that runs several tests on each core.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -206,7 +206,7 @@ pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
             return found;
         }
         assert!(began.elapsed() < PATIENCE, "waited in vain for {what}");
-        std::thread::sleep((began.elapsed() / 4).clamp(LOOK_EVERY, 8 * LOOK_EVERY));
+        std::thread::sleep((began.elapsed() / 4).clamp(LOOK_EVERY, 20 * LOOK_EVERY));
     }
 }
 

@@ -197,6 +197,13 @@ impl TestChain for Devnet {
         (relay, flags)
     }
 
+    /// Its node polls once in each block, and every 15 s while it is idle.
+    fn trustee(&self, name: &'static str) -> Trustee {
+        let mut trustee = Trustee::new(name);
+        trustee.set("chain.poll_ms", "250");
+        trustee
+    }
+
     fn fund_wallets(&self, wallets: &[&str]) {
         let amounts = wallets.iter().map(|&it| (it.into(), 100_000_000_000));
         self.fund(&Vec::from_iter(amounts)).expect("money");

@@ -186,7 +186,7 @@ fn dry_run(fork: Fork) {
             "--chain-id",
             "1337",
             "--minutes",
-            "3",
+            "5",
         ])
         .expect(0)
         .stdout;

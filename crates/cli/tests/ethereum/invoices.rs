@@ -8,7 +8,7 @@ use quorate_testkit::servers::{Anvil, AnvilOptions, Misbehaving, Sending};
 use serde_json::Value;
 
 use crate::common::club::Club;
-use crate::common::invoices::{NAMES, Network, RULES, pay_through_faults};
+use crate::common::invoices::{NAMES, Network, pay_through_faults, rules};
 use crate::common::test_chain::Ethereum;
 use crate::common::trustee::Trustee;
 use crate::common::until;
@@ -98,7 +98,8 @@ fn pay(invoices: u32, awaits_quarantine: bool) {
     });
     let net = Net(&anvil, Misbehaving::before(&anvil), Cell::new(0));
     let chain = Ethereum::Anvil(&anvil, net.1.endpoint());
-    let mut club = Club::found(chain, &NAMES, &format!("--protocol latest {RULES}"));
+    let flags = format!("--protocol latest {}", rules(awaits_quarantine));
+    let mut club = Club::found(chain, &NAMES, &flags);
     let all = &mut club.trustees;
     pay_through_faults(&net, all, &mut club.nodes, invoices, awaits_quarantine);
     super::statement::check(&anvil, &net.1, &all[4], invoices);

@@ -8,6 +8,7 @@ use quorate_testkit::servers::DevnetNode;
 use super::faults::Net;
 use super::{Club, facts};
 use crate::common::invoices::{NAMES, Network as _, approve};
+use crate::common::trustee::Trustee;
 use crate::common::{peak_mb, until};
 
 const PAYMENTS: u32 = 1_000;
@@ -17,7 +18,9 @@ const IDLE: Duration = Duration::from_secs(185);
 
 fn measure(kind: fn(u16) -> Devnet) {
     let node = DevnetNode::start(kind, 1_000, "");
-    let club = Club::found(node.chain, &NAMES, "--threshold 4");
+    // These trustees keep the default timers.
+    let members = NAMES.map(|it| (Trustee::new(it), String::new()));
+    let club = Club::set_up(node.chain, members.into(), "--threshold 4").open();
     let net = Net {
         chain: club.chain,
         relays: &club.endpoints,

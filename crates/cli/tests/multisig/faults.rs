@@ -10,7 +10,7 @@ use quorate_testkit::servers::Relay;
 use serde_json::{Value, json};
 
 use super::{Club, facts, fund, judge, start, text};
-use crate::common::invoices::{NAMES, Network, RULES, pay_through_faults};
+use crate::common::invoices::{NAMES, Network, pay_through_faults, rules};
 use crate::common::statement::{ALL, Statement};
 use crate::common::trustee::Trustee;
 
@@ -147,7 +147,7 @@ fn pay(
     awaits_quarantine: bool,
 ) -> (Vec<Vec<u8>>, Vec<Value>) {
     let node = start(kind);
-    let mut club = Club::found(node.chain, &NAMES, RULES);
+    let mut club = Club::found(node.chain, &NAMES, rules(awaits_quarantine));
     let net = Net {
         chain: club.chain,
         relays: &club.endpoints,

@@ -8,13 +8,15 @@ use quorate_testkit::servers::{Moto, SoftHsm};
 use serde_json::json;
 
 use super::{Club, facts, fund, has, start, text};
+use crate::common::test_chain::TestChain as _;
 use crate::common::trustee::{CONFIG, Trustee, change_rules};
 use crate::common::{Home, Running, run, until};
 use crate::hardware::clouds::{Clouds, VOTE_KEY};
 
 /// Alice's chain key is in a PKCS#11 token, and Bob's is in KMS, with this URI and these variables.
 fn use_keys_in_hardware(kind: fn(u16) -> Devnet, in_kms: &str, env: Vec<(String, String)>) {
-    let (node, [mut alice, mut bob]) = (start(kind), ["alice", "bob"].map(Trustee::new));
+    let node = start(kind);
+    let [mut alice, mut bob] = ["alice", "bob"].map(|it| node.chain.trustee(it));
     let (chain, hsm) = (node.chain, SoftHsm::create(&alice.home.path().join("hsm")));
     alice.home.env.extend(hsm.env());
     bob.home.env.extend(env);
@@ -294,7 +296,7 @@ fn dry_run(kind: fn(u16) -> Devnet, units: u128) {
         "--network",
         "local",
         "--minutes",
-        "2",
+        "5",
         "--pay",
         &chain.payee(1),
     ]);

@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 
 use super::{Club, People, fund, has, start, text};
 use crate::common::statement::{ALL, Statement};
-use crate::common::trustee::{CONFIG, Trustee};
+use crate::common::test_chain::TestChain as _;
+use crate::common::trustee::CONFIG;
 use crate::common::{Home, run, until};
 
 const RENT: u64 = 5_000_000;
@@ -299,7 +300,7 @@ impl Stranger {
 }
 
 fn set_up(chain: Devnet) -> (Club<Devnet>, Arc<Rules>) {
-    let club = Club::set_up(chain, vec![(Trustee::new("alice"), String::new())], "-t 1");
+    let club = Club::set_up(chain, vec![(chain.trustee("alice"), String::new())], "-t 1");
     let rules = quorate_chains::genesis::read_rules(
         &club.trustees[0].home.path().join("own/cluster.rules"),
     );
