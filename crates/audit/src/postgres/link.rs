@@ -28,8 +28,12 @@ const STATEMENT_MS: u32 = 8_000;
 /// The default timeout of a call, including the time to connect.
 pub(super) const LIMIT: Duration = Duration::from_secs(10);
 
-/// How soon an idle connection notices that its server is gone for good.
-const IDLE: Duration = Duration::from_secs(15);
+/// How long a connection may be silent before the kernel checks that the server's host is alive.
+const IDLE: Duration = Duration::from_secs(4);
+
+/// How often an unanswered check is repeated. Three checks fit into [`LIMIT`], after which even a
+/// long call gives up on a dead host. With the kernel's default, it would wait for 75 s more.
+const PROBE: Duration = Duration::from_secs(2);
 
 /// The error for an invalid URL. It never includes the URL, which may contain a password.
 const SHAPE: &str = "postgres_url is not a valid URL of the form \
@@ -68,7 +72,7 @@ impl Link {
             config.target_session_attrs(TargetSessionAttrs::ReadWrite);
         }
         config.connect_timeout(CONNECT);
-        config.keepalives_idle(IDLE);
+        config.keepalives_idle(IDLE).keepalives_interval(PROBE);
         config.tcp_user_timeout(LIMIT);
         if config.get_application_name().is_none() {
             config.application_name("quorate");

@@ -42,7 +42,11 @@ pub(super) async fn quarantine(
     let fork = divergence.fork(&taken, now_ms);
     let quarantined = shown.quarantine(divergence, &fork);
     let statements = writes::quarantine(divergence, &fork, &quarantined, &shown.page);
-    write::execute(&all, &statements).await.map_err(away)?;
+    // The server reads nothing while it runs a statement, and the kernel closes a connection whose
+    // data has waited for `link::LIMIT`. These statements can take longer, so none is sent ahead.
+    for statement in statements.chunks(1) {
+        write::execute(&all, statement).await.map_err(away)?;
+    }
     all.commit().await.map_err(away)?;
     Ok(fork)
 }

@@ -94,6 +94,8 @@ async fn run(all: &Transaction<'_>, sql: &str, params: &[&(dyn ToSql + Sync)]) -
 }
 
 /// Runs the statements in order, in one round trip. A statement without rows is not sent.
+///
+/// All but the last must end within [`super::link::LIMIT`], or the kernel may close the connection.
 pub(super) async fn execute(all: &Transaction<'_>, statements: &[Statement<'_>]) -> Done {
     let mut prepared = Vec::new();
     for statement in statements {
