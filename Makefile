@@ -39,7 +39,7 @@ help: ## List all targets
 build: ## Build the binary target/debug/quorate
 	@tools/setup build
 	@# Naming an example selects the features of the tests, so `make test` reuses this build.
-	cargo build $(WORKSPACE) --bin quorate --bin quorate-runner --example seeds
+	cargo build $(WORKSPACE) --bin quorate --example seeds
 
 .PHONY: demo
 demo: build ## Build, then run nine scenarios on five trustees; fails if any outcome is not the expected one
@@ -77,23 +77,23 @@ export RUST_TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 MORE_FILES := ulimit -Sn hard;
 
 # ONLY selects the tests whose names contain one of its words.
-RUN_TESTS = $(MORE_FILES) $(TARGET)/debug/quorate-runner --tests $(1) --times $(TARGET)/$@.tsv $(ONLY) -- $(WORKSPACE)
+RUN_TESTS = cargo build $(WORKSPACE) --bin quorate-runner --tests; $(MORE_FILES) \
+	$(TARGET)/debug/quorate-runner --tests $(1) --times $(TARGET)/$@.tsv $(ONLY) -- $(WORKSPACE)
 
 .PHONY: test
-test: build ## Run every test that needs no outside program (ONLY=TEXT selects tests by name)
+test: ## Run every test that needs no outside program (ONLY=TEXT selects tests by name)
+	@tools/setup build
 	@$(call RUN_TESTS,plain)
 
 .PHONY: test-all
-test-all: test-tools build ## Also install and test with etcd, PostgreSQL, the four chains and the signers
+test-all: ## Also install and test with etcd, PostgreSQL, the four chains and the signers
+	@tools/setup test
 	@$(call RUN_TESTS,all)
 
 .PHONY: test-outside
-test-outside: test-tools build ## Run only the tests that `make test-all` adds to `make test`
-	@$(call RUN_TESTS,outside)
-
-.PHONY: test-tools
-test-tools:
+test-outside: ## Run only the tests that `make test-all` adds to `make test`
 	@tools/setup test
+	@$(call RUN_TESTS,outside)
 
 .PHONY: test-full
 test-full: ## Run the long forms of the tests that `make test` and `make limits` shorten

@@ -109,7 +109,7 @@ async fn an_alert_that_is_refused_holds_up_no_other() {
     .await;
     soon("the count of what was refused", async {
         while Samples::of(&nodes[0]).await.value("alerts_dropped_total") == 0.0 {
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     })
     .await;
@@ -157,7 +157,7 @@ async fn an_abort_and_the_liar_reach_the_webhook_at_once() {
             if samples.value("alerts_delivered_total") >= delivered {
                 return samples;
             }
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     })
     .await;
@@ -183,7 +183,7 @@ async fn from_detection_to_the_webhook() {
             if samples.value("alert_delivery_duration_seconds_count") > 0.0 {
                 return samples;
             }
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     })
     .await;
@@ -222,7 +222,7 @@ async fn looked(node: &NodeHandle, times: f64) {
     let before = Samples::of(node).await.value_or(series, 0.0);
     soon("the node looks at the chain", async {
         while Samples::of(node).await.value_or(series, 0.0) < before + times {
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     })
     .await;
@@ -277,7 +277,7 @@ async fn a_webhook_that_never_answers_is_in_nobodys_way() {
     abort(&cluster, "bad").await;
     soon("it is asked", async {
         while manager.asked.load(Ordering::SeqCst) == 0 {
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     })
     .await;
@@ -319,7 +319,7 @@ async fn a_trustee_hears_once_of_ballots_that_wait_for_its_vote() {
     let all = format!("quorate_votes_wanted {MANY}");
     let gauge = async {
         while Samples::of(&nodes[0]).await.value("votes_wanted") < MANY as f64 {
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     };
     soon(&all, gauge).await;

@@ -300,7 +300,7 @@ async fn a_segment_that_no_member_has_signed_is_told_and_not_believed() {
     let mut counts = node.counts();
     soon("an alert", async {
         while counts.alerts == 0 {
-            tokio::task::yield_now().await;
+            next_poll().await;
             counts = node.counts();
         }
     })

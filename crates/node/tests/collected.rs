@@ -88,7 +88,7 @@ async fn what_ended_long_ago_is_collected_answered_for_and_never_starts_again() 
     let meanwhile = TxId::new("meanwhile").unwrap();
     soon("all is in the record", async {
         while audit.final_state(&meanwhile).await.unwrap().is_none() {
-            tokio::task::yield_now().await;
+            next_poll().await;
         }
     })
     .await;
@@ -127,7 +127,7 @@ async fn what_ended_long_ago_is_collected_answered_for_and_never_starts_again() 
         };
         soon("old rows are archived", async {
             while !is_archived().await {
-                tokio::task::yield_now().await;
+                next_poll().await;
             }
         })
         .await;

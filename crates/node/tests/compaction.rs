@@ -135,7 +135,7 @@ async fn what_is_old_leaves_etcd_and_who_comes_anew_has_it_from_its_peers() {
     let end = log_state.head().number;
     let read = async {
         while nodes[0].look(|engine| engine.position()).await.unwrap() < end {
-            tokio::task::yield_now().await;
+            next_poll().await;
         }
     };
     soon("the log's end", read).await;

@@ -98,7 +98,7 @@ async fn four_equal_votes_are_confirmed_once_and_proven() {
     let tx_id = TxId::new("tx_001").unwrap();
     soon("the audit row", async {
         while audit.final_state(&tx_id).await.unwrap() != Some(BallotState::Confirmed) {
-            tokio::task::yield_now().await;
+            next_poll().await;
         }
     })
     .await;

@@ -85,7 +85,7 @@ async fn a_dissenter_is_banned_on_every_node() {
 async fn alerted(node: &NodeHandle, before: u64) {
     soon("an alert", async {
         while node.counts().alerts <= before {
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     })
     .await;

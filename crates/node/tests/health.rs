@@ -146,7 +146,7 @@ async fn etcd_is_stopped_and_comes_back() {
     let all_up = async |wanted: f64| {
         soon(&format!("{wanted} members up"), async {
             while (members(&Samples::of(&node).await) - wanted).abs() > 0.5 {
-                tokio::task::yield_now().await;
+                crate::common::next_poll().await;
             }
         })
         .await;

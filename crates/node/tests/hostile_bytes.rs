@@ -381,7 +381,7 @@ async fn the_stream_takes_any_bytes() {
     }
     let accused = async {
         while nodes[0].look(look.clone()).await != Some(1) {
-            tokio::task::yield_now().await;
+            next_poll().await;
         }
     };
     soon("the one accusation", accused).await;

@@ -17,7 +17,7 @@ async fn reached(node: &NodeHandle, series: &str, value: f64) -> Samples {
             if samples.value(series) >= value {
                 return samples;
             }
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     })
     .await
@@ -201,7 +201,7 @@ async fn every_metric_of_the_list_is_filled_by_a_node() {
             if missing.is_empty() {
                 return;
             }
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     });
     let filled = filled.await;

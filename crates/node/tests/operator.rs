@@ -189,7 +189,7 @@ async fn violations_come_with_what_a_third_party_can_check() {
             if info.audit_revision >= info.board_revision {
                 return;
             }
-            tokio::task::yield_now().await;
+            next_poll().await;
         }
     })
     .await;

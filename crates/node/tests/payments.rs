@@ -264,7 +264,7 @@ async fn a_chain_key_that_does_not_sign_is_named() {
     soon("ready again", ready).await.unwrap();
     soon("the payment is handed over", async {
         while world.lock().unwrap().delivered.is_empty() {
-            tokio::task::yield_now().await;
+            next_poll().await;
         }
     })
     .await;

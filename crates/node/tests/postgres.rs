@@ -31,7 +31,7 @@ async fn confirmed(audit: &dyn AuditStore, tx_id: &str) {
         loop {
             match audit.final_state(&id).await {
                 Ok(Some(BallotState::Confirmed)) => return,
-                Ok(_) | Err(AuditError::Unavailable(_)) => tokio::task::yield_now().await,
+                Ok(_) | Err(AuditError::Unavailable(_)) => crate::common::next_poll().await,
                 Err(error) => panic!("{error}"),
             }
         }
@@ -72,7 +72,7 @@ async fn seen(cluster: &Cluster, i: usize, revision: u64) {
     };
     soon("the journal keeps it", async {
         while kept().cast_unsigned() < revision {
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     })
     .await;
@@ -317,7 +317,7 @@ async fn a_row_that_was_edited_behind_the_nodes_is_found() {
     let head = nodes[0].look(|engine| engine.state().revision()).await;
     soon("the whole log in the record", async {
         while audit.cursor().await.unwrap() < head.unwrap() {
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     })
     .await;
@@ -367,7 +367,7 @@ async fn a_running_node_archives_what_is_old() {
     soon("the archive", async {
         let sql = "SELECT tx_id FROM blockchain_submissions_archive";
         while database.sql(sql).as_deref() != Ok("old\n") {
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     })
     .await;
@@ -419,7 +419,7 @@ async fn an_older_backup_is_found_out_and_projected_anew() {
     // Whoever starts before the first has projected it anew sees it.
     soon("somebody notices", async {
         while nodes.iter().all(|node| node.counts().alerts == 0) {
-            tokio::task::yield_now().await;
+            crate::common::next_poll().await;
         }
     })
     .await;

@@ -210,7 +210,7 @@ fn with_a_short_window() -> Cluster {
 async fn ended(audit: &dyn AuditStore, tx_id: &TxId) {
     soon("the record has its end", async {
         while audit.final_state(tx_id).await.unwrap() != Some(BallotState::Confirmed) {
-            tokio::task::yield_now().await;
+            next_poll().await;
         }
     })
     .await;

@@ -172,7 +172,7 @@ async fn another_node_projects_when_the_one_that_did_is_cut_off_from_the_log() {
         let id = TxId::new(tx_id).unwrap();
         let ended = async {
             while audit.final_state(&id).await.unwrap() != Some(BallotState::Confirmed) {
-                tokio::task::yield_now().await;
+                next_poll().await;
             }
         };
         soon(&format!("{tx_id} in the record"), ended).await;

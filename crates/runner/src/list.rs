@@ -6,11 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
-use tempfile::TempDir;
 
-/// The programs that every Linux system with a C compiler has. A plain test finds no others.
-const BASE_PROGRAMS: &str = "as bash cat cc chmod chown cp dirname gzip ld ln ls mkdir mkfifo \
-    mktemp mv prlimit rm script sed seq setpriv sh stty tar touch";
+use crate::scratch::Scratch;
 
 /// The modules of the node's tests that run again on every store.
 const ON_EVERY_STORE: &str = "decide collected killed restart streams roles";
@@ -46,22 +43,8 @@ struct Program {
     dir: PathBuf,
 }
 
-/// Creates the PATH of plain tests. A test that needs another program and does not say so then
-/// fails on every machine, and not only on a newcomer's.
-pub(crate) fn bare_machine() -> Result<TempDir> {
-    let bare = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    for name in BASE_PROGRAMS.split(' ') {
-        let mut places = std::env::split_paths(&path).map(|dir| dir.join(name));
-        if let Some(file) = places.find(|it| it.is_file()) {
-            std::os::unix::fs::symlink(file, bare.path().join(name))?;
-        }
-    }
-    Ok(bare)
-}
-
 /// Lists all tests. Those that usually take longest come first, so that none runs alone at the end.
-pub(crate) fn all(cargo_flags: &[String], bare: &Path) -> Result<Vec<Test>> {
+pub(crate) fn all(cargo_flags: &[String], scratch: &Scratch) -> Result<Vec<Test>> {
     let cargo = |flags: &[&str]| {
         let mut command = Command::new("cargo");
         command.arg("test").args(cargo_flags).args(flags);
@@ -82,9 +65,9 @@ pub(crate) fn all(cargo_flags: &[String], bare: &Path) -> Result<Vec<Test>> {
     for program in programs {
         for (name, kind) in program.list()? {
             if program.package == "node" && program.is_integration {
-                tests.extend(program.on_other_stores(&name, &kind, bare));
+                tests.extend(program.on_other_stores(&name, &kind, scratch));
             }
-            tests.push(program.test(&name, kind, bare));
+            tests.push(program.test(&name, kind, scratch));
         }
     }
     tests.sort_by_key(|it| it.kind == Kind::Plain);
@@ -131,14 +114,11 @@ impl Program {
         Ok(tests)
     }
 
-    fn test(&self, name: &str, kind: Kind, bare: &Path) -> Test {
+    fn test(&self, name: &str, kind: Kind, scratch: &Scratch) -> Test {
         let mut command = Command::new(&self.file);
         command.args(["--include-ignored", "--nocapture", "--exact", name]);
-        // Every node would read the system's CAs a second time from this directory.
-        command.current_dir(&self.dir).env_remove("SSL_CERT_DIR");
-        if kind == Kind::Plain {
-            command.env("PATH", bare).env("QUORATE_TEST_PLAIN", "1");
-        }
+        command.current_dir(&self.dir);
+        scratch.prepare(&mut command, kind == Kind::Plain);
         Test {
             name: format!("{}::{name}", self.package),
             kind,
@@ -146,11 +126,11 @@ impl Program {
         }
     }
 
-    fn on_other_stores(&self, name: &str, kind: &Kind, bare: &Path) -> Vec<Test> {
+    fn on_other_stores(&self, name: &str, kind: &Kind, scratch: &Scratch) -> Vec<Test> {
         let module = name.split("::").next();
         let is_in = |modules: &str| modules.split(' ').any(|it| Some(it) == module);
         let on = |log: &str, audit: &str, least: Kind| {
-            let mut test = self.test(name, least.max(kind.clone()), bare);
+            let mut test = self.test(name, least.max(kind.clone()), scratch);
             test.name += &format!("@{log}");
             let stores = [("QUORATE_TEST_BOARD", log), ("QUORATE_TEST_AUDIT", audit)];
             test.command.envs(stores);

@@ -8,6 +8,7 @@
 mod list;
 mod report;
 mod schedule;
+mod scratch;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -67,8 +68,8 @@ impl Selection {
 }
 
 fn run(args: &Args) -> Result<bool> {
-    let bare = list::bare_machine()?;
-    let mut tests = list::all(&args.cargo, bare.path())?;
+    let scratch = scratch::Scratch::new()?;
+    let mut tests = list::all(&args.cargo, &scratch)?;
     for text in &args.only {
         let matches = tests.iter().any(|it| it.name.contains(text));
         ensure!(matches, "no test has {text:?} in its name");

@@ -132,7 +132,7 @@ async fn a_proxy_is_used_except_for_loopback_and_an_empty_root_store_is_named() 
     tokio::spawn(proxy(listener, server.clone()));
     let mut command = tokio::process::Command::new(std::env::current_exe().unwrap());
     command
-        .arg("a_proxy_is_used")
+        .args(["--ignored", "a_proxy_is_used"])
         .current_dir(dir.path())
         .env_clear();
     command

@@ -20,7 +20,7 @@ fn in_own_process(test: &str) -> Option<SoftHsm> {
     let dir = tempfile::tempdir().unwrap();
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .arg(test)
+        .args(["--ignored", test])
         .envs(SoftHsm::create(dir.path()).env())
         .env("QUORATE_TEST_TOKEN", dir.path());
     let output = command.output().unwrap();

@@ -215,7 +215,7 @@ impl People<Bitcoin> {
         run(&self.home, "dev --data-dir cluster stop node1");
         has(
             &self.says("dev --data-dir cluster start node1"),
-            &["refuses payments"],
+            &["node1 is out of service", "anchor"],
         );
     }
 }

@@ -44,10 +44,7 @@ impl Long {
     pub(super) fn run(self, stop: &AtomicBool, folder: &Folder, out: Out) -> Outcome {
         out.line(self.title());
         if cfg!(debug_assertions) {
-            out.note(
-                "this binary is not optimised; `make soak` builds one that is 7 times as \
-                 fast",
-            );
+            out.note("this binary is not fully optimised; `make soak` builds a faster one");
         }
         let hunt = Hunt {
             base: self.base,

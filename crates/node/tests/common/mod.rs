@@ -537,6 +537,11 @@ pub async fn submit_at(
     }
 }
 
+/// Pauses between two polls of a condition. A loop without a pause would take a core from the nodes.
+pub async fn next_poll() {
+    tokio::time::sleep(Duration::from_millis(50)).await;
+}
+
 fn no_connection(error: &RawError) -> bool {
     matches!(error, RawError::Connect(_))
 }
