@@ -115,10 +115,9 @@ impl Program {
     }
 
     fn test(&self, name: &str, kind: Kind, scratch: &Scratch) -> Test {
-        let mut command = Command::new(&self.file);
+        let mut command = scratch.command(&self.file, kind == Kind::Plain);
         command.args(["--include-ignored", "--nocapture", "--exact", name]);
         command.current_dir(&self.dir);
-        scratch.prepare(&mut command, kind == Kind::Plain);
         Test {
             name: format!("{}::{name}", self.package),
             kind,

@@ -31,6 +31,10 @@ struct Args {
     #[arg(long, env = "TEST_JOBS", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
 
+    /// Move the tests' clock with `faketime`, for example by +2y
+    #[arg(long, env = "TEST_CLOCK", value_name = "OFFSET")]
+    clock: Option<String>,
+
     /// End a test as failed after this many seconds
     #[arg(long, default_value_t = 900)]
     timeout: u64,
@@ -68,7 +72,7 @@ impl Selection {
 }
 
 fn run(args: &Args) -> Result<bool> {
-    let scratch = scratch::Scratch::new()?;
+    let scratch = scratch::Scratch::new(args.clock.clone())?;
     let mut tests = list::all(&args.cargo, &scratch)?;
     for text in &args.only {
         let matches = tests.iter().any(|it| it.name.contains(text));

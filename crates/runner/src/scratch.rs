@@ -1,8 +1,9 @@
 //! Gives the tests a directory for their files, and hides outside programs from the plain tests.
 
+use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use tempfile::TempDir;
 
@@ -21,30 +22,45 @@ pub(crate) struct Scratch {
     /// Links to the base programs.
     programs: TempDir,
     is_in_memory: bool,
+    /// The offset of the tests' clock, as `faketime` takes it.
+    clock: Option<String>,
 }
 
 impl Scratch {
-    pub(crate) fn new() -> Result<Self> {
+    pub(crate) fn new(clock: Option<String>) -> Result<Self> {
         let programs = tempfile::tempdir().context("cannot create a temporary directory")?;
         let path = std::env::var_os("PATH").unwrap_or_default();
-        for name in BASE_PROGRAMS.split(' ') {
+        for name in BASE_PROGRAMS.split(' ').chain(["faketime"]) {
             let mut places = std::env::split_paths(&path).map(|dir| dir.join(name));
             if let Some(file) = places.find(|it| it.is_file()) {
                 std::os::unix::fs::symlink(file, programs.path().join(name))?;
             }
         }
+        let has_faketime = programs.path().join("faketime").exists();
+        ensure!(
+            has_faketime || clock.is_none(),
+            "install faketime to change the tests' clock"
+        );
         let unfit = StatVfsMountFlags::NOEXEC | StatVfsMountFlags::RDONLY;
         let fits = statvfs(MEMORY)
             .is_ok_and(|it| it.f_bavail * it.f_frsize >= ROOM && !it.f_flag.intersects(unfit));
         Ok(Self {
             programs,
+            clock,
             is_in_memory: fits && std::env::var_os("TMPDIR").is_none(),
         })
     }
 
-    /// Sets a test's environment. A plain test that uses an outside program then fails on every
-    /// machine, and not only on a newcomer's.
-    pub(crate) fn prepare(&self, test: &mut Command, is_plain: bool) {
+    /// Returns the command for a test program. A plain test that uses an outside program fails
+    /// with it on every machine, and not only on a newcomer's.
+    pub(crate) fn command(&self, program: &Path, is_plain: bool) -> Command {
+        let mut test = Command::new(program);
+        if let Some(offset) = &self.clock {
+            // rustc hangs under faketime, so the whole run cannot be wrapped in it.
+            test = Command::new("faketime");
+            test.args(["-m", "--exclude-monotonic", "-f", offset])
+                .arg(program);
+        }
         // Every node would read the system's CAs a second time from this directory.
         test.env_remove("SSL_CERT_DIR");
         if self.is_in_memory {
@@ -55,5 +71,6 @@ impl Scratch {
             test.env("QUORATE_TEST_PLAIN", "1")
                 .env_remove("QUORATE_TOOLS_DIR");
         }
+        test
     }
 }

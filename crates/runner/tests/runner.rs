@@ -28,6 +28,8 @@ fn check(source: &str, flags: &str, succeeds: bool, parts: &[&str]) {
             "PATH",
             format!("{toolchain}:{}", std::env::var("PATH").unwrap()),
         )
+        .env_remove("TEST_CLOCK")
+        .env_remove("LD_PRELOAD")
         .env("CARGO_TARGET_DIR", dir.path())
         .output()
         .unwrap();
