@@ -72,6 +72,10 @@ impl Selection {
 }
 
 fn run(args: &Args) -> Result<bool> {
+    ensure!(
+        args.clock.is_none() || args.tests == Selection::Plain,
+        "TEST_CLOCK works only with `make test`, because outside programs keep the real clock"
+    );
     let scratch = scratch::Scratch::new(args.clock.clone())?;
     let mut tests = list::all(&args.cargo, &scratch)?;
     for text in &args.only {

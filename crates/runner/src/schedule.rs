@@ -1,5 +1,6 @@
 //! Runs as many tests at once as keep the cores busy.
 
+use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,7 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, getpriority_process, waitid};
 use tempfile::NamedTempFile;
 
 use crate::list::{DOCTESTS, Test};
+use crate::scratch::watchdog;
 
 /// The time over which the use of the cores is measured before one more test starts.
 const WINDOW: Duration = Duration::from_millis(300);
@@ -35,6 +37,8 @@ pub(crate) struct Ended {
 struct Running {
     name: String,
     child: Child,
+    /// Ends the test's process group, so that no node outlives its test.
+    watchdog: Child,
     /// A pipe would stay open as long as any process that the test has started.
     output: NamedTempFile,
     began: Instant,
@@ -89,7 +93,9 @@ impl Ended {
 impl Running {
     fn start(mut test: Test) -> Result<Self> {
         let output = NamedTempFile::new()?;
+        let watchdog = watchdog("kill -KILL 0").spawn()?;
         let child = (test.command.stdin(Stdio::null()))
+            .process_group(watchdog.id().cast_signed())
             .stdout(output.as_file().try_clone()?)
             .stderr(output.as_file().try_clone()?)
             .spawn()
@@ -97,6 +103,7 @@ impl Running {
         Ok(Self {
             name: test.name,
             child,
+            watchdog,
             output,
             began: Instant::now(),
         })
@@ -114,7 +121,7 @@ impl Running {
         let stat = format!("/proc/{}/stat", self.child.id());
         let (cpu, wall) = (sum_of_times(&stat, &[13, 14, 15, 16]), self.began.elapsed());
         let hangs = !self.has_exited();
-        self.child.kill()?;
+        self.watchdog.wait()?;
         let status = self.child.wait()?;
         let output = std::fs::read(self.output.path())?;
         let output = String::from_utf8_lossy(&output);

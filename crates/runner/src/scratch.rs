@@ -1,15 +1,16 @@
 //! Gives the tests a directory for their files, and hides outside programs from the plain tests.
 
-use std::path::Path;
-use std::process::Command;
+use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::fs::{StatVfsMountFlags, statvfs};
-use tempfile::TempDir;
 
 /// The programs that every Linux system with a C compiler has. A plain test finds no others.
-const BASE_PROGRAMS: &str = "as bash cat cc chmod chown cp dirname gzip ld ln ls mkdir mkfifo \
-    mktemp mv prlimit rm script sed seq setpriv sh stty tar touch";
+const BASE_PROGRAMS: &str = "as bash cat cc chmod chown cp dirname gzip head ld ln ls mkdir \
+    mkfifo mktemp mv od prlimit rm script sed seq setpriv sh stty tar touch tr";
 
 /// A file system in memory. Nodes commit thousands of times in a test, so tests that keep their
 /// files here are quicker and do not depend on the disk's speed.
@@ -18,36 +19,60 @@ const MEMORY: &str = "/dev/shm";
 /// The free space that it must have. Containers often have only 64 MiB.
 const ROOM: u64 = 3 << 30;
 
+/// Removes the directory `$1`. The test servers remove their own directories in it, and get some
+/// time for that, because they need those files to stop.
+const CLEAN_UP: &str = r#"for _ in $(seq 30); do
+    rm -rf "$1/bin" "$1"/.tmp*; rmdir "$1" && exit; sleep 1
+done; rm -rf "$1""#;
+
 pub(crate) struct Scratch {
-    /// Links to the base programs.
-    programs: TempDir,
-    is_in_memory: bool,
+    /// The tests' temporary directory. Its folder `bin` has links to the base programs.
+    dir: PathBuf,
     /// The offset of the tests' clock, as `faketime` takes it.
     clock: Option<String>,
+    _cleaner: Child,
+}
+
+/// Returns a shell in a new process group. It runs `script` when its `Child` is dropped or waited
+/// for, or when this process ends in any way.
+pub(crate) fn watchdog(script: &str) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("read _; {script}"), "watchdog"]);
+    shell.process_group(0).stdin(Stdio::piped());
+    shell.stdout(Stdio::null()).stderr(Stdio::null());
+    shell
 }
 
 impl Scratch {
     pub(crate) fn new(clock: Option<String>) -> Result<Self> {
-        let programs = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let unfit = StatVfsMountFlags::NOEXEC | StatVfsMountFlags::RDONLY;
+        let fits = statvfs(MEMORY)
+            .is_ok_and(|it| it.f_bavail * it.f_frsize >= ROOM && !it.f_flag.intersects(unfit));
+        let dir = match fits && std::env::var_os("TMPDIR").is_none() {
+            true => tempfile::tempdir_in(MEMORY),
+            false => tempfile::tempdir(),
+        };
+        let dir = dir.context("cannot create a temporary directory")?.keep();
+        let _cleaner = watchdog(CLEAN_UP).arg(&dir).spawn()?;
+        // PostgreSQL runs as another user if the tests run as root.
+        std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(0o755))?;
+        std::fs::create_dir(dir.join("bin"))?;
         let path = std::env::var_os("PATH").unwrap_or_default();
         for name in BASE_PROGRAMS.split(' ').chain(["faketime"]) {
-            let mut places = std::env::split_paths(&path).map(|dir| dir.join(name));
+            let mut places = std::env::split_paths(&path).map(|it| it.join(name));
             if let Some(file) = places.find(|it| it.is_file()) {
-                std::os::unix::fs::symlink(file, programs.path().join(name))?;
+                std::os::unix::fs::symlink(file, dir.join("bin").join(name))?;
             }
         }
-        let has_faketime = programs.path().join("faketime").exists();
+        let has_faketime = dir.join("bin/faketime").exists();
         ensure!(
             has_faketime || clock.is_none(),
             "install faketime to change the tests' clock"
         );
-        let unfit = StatVfsMountFlags::NOEXEC | StatVfsMountFlags::RDONLY;
-        let fits = statvfs(MEMORY)
-            .is_ok_and(|it| it.f_bavail * it.f_frsize >= ROOM && !it.f_flag.intersects(unfit));
         Ok(Self {
-            programs,
+            dir,
             clock,
-            is_in_memory: fits && std::env::var_os("TMPDIR").is_none(),
+            _cleaner,
         })
     }
 
@@ -63,11 +88,9 @@ impl Scratch {
         }
         // Every node would read the system's CAs a second time from this directory.
         test.env_remove("SSL_CERT_DIR");
-        if self.is_in_memory {
-            test.env("TMPDIR", MEMORY);
-        }
+        test.env("TMPDIR", &self.dir);
         if is_plain {
-            test.env("PATH", self.programs.path());
+            test.env("PATH", self.dir.join("bin"));
             test.env("QUORATE_TEST_PLAIN", "1")
                 .env_remove("QUORATE_TOOLS_DIR");
         }
