@@ -4,12 +4,20 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use crate::common::{Dev, Home, metrics, until};
+use crate::common::{Dev, Home, metrics, run, until};
 
 const N: usize = 25;
 
 /// Two thirds of N, rounded up.
 const T: usize = 17;
+
+const PUSHED: &str = "quorate_gossip_statements_total{what=\"pushed\"}";
+
+fn connected(samples: &BTreeMap<String, f64>) -> f64 {
+    let peers = samples.iter();
+    let peers = peers.filter(|(series, _)| series.starts_with("quorate_peer_connected"));
+    peers.map(|(_, value)| value).sum()
+}
 
 fn all_metrics(dev: &Dev) -> Vec<BTreeMap<String, f64>> {
     let ready = dev.ready();
@@ -35,11 +43,6 @@ fn twenty_five_nodes_decide_over_a_mesh() {
     // Each has a stream to every other one, and some of them in its mesh.
     let before = until("every stream and every mesh", || {
         let all = all_metrics(&dev);
-        let connected = |samples: &BTreeMap<String, f64>| -> f64 {
-            let peers = samples.iter();
-            let peers = peers.filter(|(series, _)| series.starts_with("quorate_peer_connected"));
-            peers.map(|(_, value)| value).sum()
-        };
         let whole = all.iter().all(|samples| {
             let degree = samples["quorate_gossip_mesh_peers"];
             connected(samples) == (N - 1) as f64 && (4.0..=12.0).contains(&degree)
@@ -65,13 +68,12 @@ fn twenty_five_nodes_decide_over_a_mesh() {
     }
     let confirmed_after = begun.elapsed();
 
-    // The mesh carries the votes of t, and how far each node holds the log when the nonce is
-    // given and when a look is due. Decisions take the mesh only if the writer is late, and reports
-    // are never relayed.
+    // Nodes that reach each other send directly, unless the writer is late. At most, the mesh
+    // carries the votes of t, and two heads and a decision of each node.
     let after = all_metrics(&dev);
     let more = |series: &str| sum(&after, series) - sum(&before, series);
     let frames = more("quorate_gossip_messages_total{direction=\"sent\"}");
-    let pushed = more("quorate_gossip_statements_total{what=\"pushed\"}");
+    let pushed = more(PUSHED);
     let statements = (T + 3 * N) as f64;
     println!(
         "ready after {ready_after:.1?}, {T} votes recorded after {recorded_after:.1?}, \
@@ -81,6 +83,18 @@ fn twenty_five_nodes_decide_over_a_mesh() {
     );
     // Along the mesh, and not to everybody from everybody: that would be N (N - 1).
     let most = statements * (N * 12) as f64;
-    assert!(pushed > 0.0 && pushed <= most, "{pushed} copies");
+    assert!(pushed <= most, "{pushed} copies");
+
+    // A node that misses more peers than the cluster tolerates must use the mesh.
+    let cut = Vec::from_iter((T..=N).map(|it| format!("node{it}"))).join(",");
+    run(&home, &format!("dev partition {cut} --data-dir cluster"));
+    let own = || metrics(&dev.node(1));
+    let earlier = until("the streams to end", || {
+        Some(own()).filter(|it| connected(it) < (T - 1) as f64)
+    });
+    home.vote(&["vote", "tx_002", "--value", "42", "--node", "node01"]);
+    until("the vote to take the mesh", || {
+        (own()[PUSHED] > earlier[PUSHED]).then_some(())
+    });
     assert_eq!(dev.terminate(), 0);
 }
