@@ -126,7 +126,7 @@ sim: build ## Run the simulator for 20 seconds, starting from a random seed
 .PHONY: hunt
 hunt: ## Run an optimised simulator on all cores for 2 minutes (HUNT_SECONDS)
 	@tools/setup build
-	cargo build $(WORKSPACE) --example hunt
+	cargo build $(WORKSPACE) --example hunt $(if $(HUNT_SCHEDULES),,--features quorate-sim/jemalloc)
 	$(TARGET)/debug/examples/hunt $(if $(HUNT_SCHEDULES),--schedules $(HUNT_SCHEDULES),--seconds $(HUNT_SECONDS)) --threads $$(getconf _NPROCESSORS_ONLN) \
 		--seed $(or $(HUNT_SEED),$$(od -An -N5 -tu8 /dev/urandom))
 
@@ -322,7 +322,7 @@ bench-bitcoin: ## Measure the size of 500 payments in bitcoin, and a node's memo
 solana-validator: ## Run Solana's tests on the `solana-test-validator` in PATH instead of LiteSVM
 	@tools/setup test
 	program=$$(command -v solana-test-validator) || { echo "Install solana-test-validator 4.2 or later." >&2; exit 1; }; \
-		SOLANA_TEST_VALIDATOR=$$program cargo test $(WORKSPACE) --test cli -- --test-threads 1 on_solana multisig::solana::
+		SOLANA_TEST_VALIDATOR=$$program cargo test $(WORKSPACE) --test cli -- --ignored --skip at_full_size --skip bench --test-threads 1 on_solana multisig::solana::
 
 .PHONY: bench-chains
 bench-chains: ## Measure the payments a minute, the memory and the idle requests on Cosmos and Solana (10 minutes)
