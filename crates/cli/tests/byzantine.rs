@@ -102,33 +102,35 @@ fn dev_starts_again_while_a_liar_is_in_quarantine() {
     let mut dev = Dev::start(&home, &["--nodes", "3", "--threshold", "2"]);
     run(
         &home,
-        "test-byzantine --test-type double-vote --node node3 --data-dir cluster",
+        "test-byzantine --test-type double-vote --node node1 --data-dir cluster",
     );
     for (tx_id, args) in [("tasks", &[][..]), ("processes", &["--processes"])] {
         dev = start_again(&home, dev, args);
-        has(&why_out_of_service(&home, 3), &["quarantine", "banned"]);
+        has(&why_out_of_service(&home, 1), &["quarantine", "banned"]);
+        let suggested = std::fs::read_to_string(home.path().join("dev.log")).unwrap();
+        has(&suggested, &["--value 42 --node node2,node3 "]);
         home.vote(&[
             "vote",
             tx_id,
             "--value",
             "1",
             "--node",
-            "node1,node2",
+            "node2,node3",
             "--wait",
             "confirmed",
         ]);
-        run(&home, "dev kill node3 --data-dir cluster");
-        let started = home.run(&["dev", "start", "node3", "--data-dir", "cluster"]);
+        run(&home, "dev kill node1 --data-dir cluster");
+        let started = home.run(&["dev", "start", "node1", "--data-dir", "cluster"]);
         has(
             &started.expect(0).stdout,
-            &["node3 is out of service", "quarantine"],
+            &["node1 is out of service", "quarantine"],
         );
         // The next start must not suffer from these faults either.
         for fault in [
-            "pause node1",
+            "pause node3",
             "delay node2 1s",
             "partition node2",
-            "stop node3",
+            "stop node1",
         ] {
             run(&home, &format!("dev {fault} --data-dir cluster"));
         }
@@ -172,7 +174,9 @@ fn every_lie_costs_the_liar_alone() {
             assert_eq!(is_banned, lied && banned, "{lie}: {trustee:#}");
         }
     }
-    start_again(&home, dev, &[]);
+    // A false witness is banned without a quarantine.
+    let _dev = start_again(&home, dev, &[]);
+    has(&why_out_of_service(&home, 4), &["banned"]);
 }
 
 /// The simulator's names for the first lies are understood, too.

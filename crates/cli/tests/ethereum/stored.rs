@@ -120,6 +120,14 @@ fn dev_continues_the_clusters_of_later_releases() {
             "confirmed",
         ]);
         has_state(&home, "new", "CONFIRMED");
+        until(
+            "dev to suggest the voters that the latest rules need",
+            || {
+                let said = std::fs::read_to_string(home.path().join("dev.log")).ok()?;
+                said.contains(&format!("--node {voters} --wait"))
+                    .then_some(())
+            },
+        );
     }
 }
 

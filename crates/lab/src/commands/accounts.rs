@@ -1,16 +1,15 @@
 //! Starts and stops the accounts of `quorate dev`, each with its chain and its cluster.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use clap::ValueEnum as _;
 use futures_util::future::join_all;
 use quorate_chains::genesis::read_genesis;
 
 use crate::contexts::Context;
 use crate::failure::{Failure, Outcome};
 use crate::local::{Cluster, Fork, Layout, LocalChain, Mode, Plan, Software, check_not_running};
-use crate::output::Out;
 use crate::playground::Playground;
-use crate::ui::Ui;
 
 /// The ports of each account are at least this far above those of the previous one.
 const PORTS_APART: u16 = 200;
@@ -20,6 +19,17 @@ const PORTS_APART: u16 = 200;
 pub(super) struct Accounts {
     chains: Vec<LocalChain>,
     pub(super) playgrounds: Vec<Playground>,
+}
+
+/// The accounts of the cluster in `dir`, with the first account first.
+pub(super) fn stored(dir: &Path) -> Vec<&'static str> {
+    let first = Layout::new(dir.to_owned());
+    let own = read_genesis(&first.genesis())
+        .ok()
+        .and_then(|it| Software::of(&it));
+    let added = Software::value_variants().iter().copied();
+    let added = added.filter(|it| first.added(it.flag()).genesis().exists());
+    own.into_iter().chain(added).map(Software::flag).collect()
 }
 
 /// The files of an account of the cluster in `dir`.
@@ -33,8 +43,9 @@ pub(super) fn layout_of(dir: PathBuf, account: Option<&str>) -> Outcome<Layout> 
         None => Ok(first),
         Some(added) if added.genesis().exists() => Ok(added),
         Some(_) => Err(Failure::usage(format!(
-            "the cluster in {} has no such account",
-            first.root().display()
+            "the cluster in {} has no account {:?}",
+            first.root().display(),
+            account.unwrap_or_default()
         ))),
     }
 }
@@ -96,65 +107,6 @@ impl Accounts {
             }
         }
         all
-    }
-
-    /// Returns a sentence for each node that is out of service.
-    pub(super) async fn out_of_service(&self) -> Vec<String> {
-        let (mut all, mut names) = (Vec::new(), self.named());
-        for cluster in self.playgrounds.iter().map(Playground::cluster) {
-            let of = names
-                .next()
-                .map_or_else(String::new, |(name, _)| format!(" of the account {name}"));
-            for node_id in cluster.node_ids() {
-                let why = cluster.obstacle(&node_id).await;
-                all.extend(why.map(|why| format!("{node_id}{of} is out of service: {why}")));
-            }
-        }
-        all
-    }
-
-    /// Says how to try several accounts.
-    pub(super) fn print(&self, ui: &Ui, out: Out) {
-        for (name, cluster) in self.named() {
-            let (ready, rules) = (cluster.ready(), cluster.rules());
-            out.line(format!(
-                "account {}: {} of {} trustees decide",
-                out.bold(name),
-                rules.threshold(),
-                rules.total()
-            ));
-            out.line(format!("  cluster id  {}", ready.cluster_id));
-            out.line(format!(
-                "  nodes       {}",
-                Vec::from_iter(ready.nodes.iter().map(|it| &*it.endpoint)).join(", ")
-            ));
-            if let Some(chain) = ready.chain {
-                out.line(format!(
-                    "  chain       node at {}, paying account {}",
-                    chain.rpc_url, chain.account
-                ));
-            }
-        }
-        if self.named().any(|it| it.1.seeded()) {
-            out.note("WARNING: these keys are derived from a seed, so never use them to protect anything of value");
-        }
-        out.line(format!(
-            "\nOpen it in a browser (the link works once; `quorate ui` prints a new one):\n  {}",
-            out.bold(&ui.link)
-        ));
-        out.line("\nTry these commands in another terminal:\n  quorate inbox --all-accounts");
-        if let Some((name, cluster)) = self.named().last() {
-            let symbol = Software::of(cluster.rules()).map_or("", |it| it.chain().1);
-            out.line(format!(
-                "  quorate request inv-17 --account {name} --pay acme --amount \"0.05 {symbol}\""
-            ));
-            for node in cluster.node_ids().iter().take(cluster.rules().threshold()) {
-                out.line(format!(
-                    "  quorate approve inv-17 --account {name} --node {node}"
-                ));
-            }
-        }
-        out.line("  quorate export --all-accounts\n  quorate doctor\n\nPress Ctrl-C to stop the cluster.");
     }
 
     /// Stops the nodes, and then their chains.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_chains::CHAINS;
 use quorate_telemetry::LogSettings;
@@ -13,16 +13,15 @@ use serde_json::json;
 
 use super::accounts::{self, Accounts};
 use super::dev_act::{self, DevAct};
+use super::welcome::{self, Started};
 use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files::absolute;
-use crate::local::{
-    Cluster, Fork, LocalEtcd, Mode, Plan, Software, THIEF, check_not_running, clean,
-};
-use crate::output::{Out, Tone, clock, clock_ms};
+use crate::local::{Cluster, Fork, LocalEtcd, Mode, Plan, Software, check_not_running, clean};
+use crate::output::{Out, clock, clock_ms};
 use crate::playground::{Act, Control, Playground};
 use crate::remote::Target;
-use crate::requests::{EXAMPLE, make_examples};
+use crate::requests::make_examples;
 use crate::signals;
 use crate::ui::{JaegerArg, Ui};
 
@@ -193,6 +192,14 @@ pub(crate) async fn run(args: DevArgs, out: Out) -> Outcome {
             .hint("name the accounts of a cluster with --chain")),
         (None, _) => start(args.start, dir, out).await,
         (Some(act), None) => {
+            if let (None, [first, others @ ..]) = (&args.account, &accounts::stored(&dir)[..])
+                && !others.is_empty()
+            {
+                out.note(format!(
+                    "note: this applies only to the account {first}, and --account selects {}",
+                    others.join(" or ")
+                ));
+            }
             dev_act::run(
                 act,
                 &accounts::layout_of(dir, args.account.as_deref())?,
@@ -262,6 +269,14 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
     }
     if args.clean {
         clean(&plan.dir)?;
+    }
+    let stored = accounts::stored(&plan.dir);
+    let is_named = |name: &&str| args.chain.iter().any(|it| it.flag() == *name);
+    if stored.len() > 1 && !stored.iter().all(is_named) {
+        out.note(format!(
+            "note: this cluster has several accounts, and --chain {} starts them all",
+            stored.join(",")
+        ));
     }
     if let Some(file) = &args.ready_file {
         remove(file)?;
@@ -369,17 +384,13 @@ async fn serve(
         }
         ready_file.map_or(Ok(()), |file| all.write(file))
     };
-    let out_of_service = accounts.out_of_service().await;
+    let started = join_all(clusters.iter().map(|it| Started::of(it))).await;
     // All nodes have started now, as the ready file promises.
     clusters.iter().rev().try_for_each(|it| write_ready(it))?;
     out.json(
         &json!({ "event": "ready", "contexts": path, "cluster": *ready.borrow(), "ui": ui.json() }),
     );
-    match clusters.len() {
-        1 => print(first, &path, &ui, out),
-        _ => accounts.print(&ui, out),
-    }
-    out_of_service.iter().for_each(|it| out.note(it));
+    welcome::print(&started, &path, &ui, out);
     let each = accounts.playgrounds.iter_mut().zip(controls);
     try_join_all(each.map(|(it, control)| attend(it, control, &write_ready, out)))
         .await
@@ -426,181 +437,5 @@ fn remove(file: &Path) -> Outcome {
             file.display()
         ))),
         _ => Ok(()),
-    }
-}
-
-fn print(cluster: &Cluster, contexts: &Path, ui: &Ui, out: Out) {
-    let ready = cluster.ready();
-    let rules = cluster.rules();
-    out.line(format!(
-        "{} cluster: N = {} trustees, t = {} equal votes decide, {} may be unavailable",
-        if cluster.continued() {
-            "continuing a"
-        } else {
-            "a new"
-        },
-        rules.total(),
-        rules.threshold(),
-        rules.total() - rules.threshold()
-    ));
-    if cluster.seeded() {
-        out.note(
-            "WARNING: these keys are derived from a seed. Anyone who knows the seed can \
-             sign for every trustee, so never use them to protect anything of value",
-        );
-    }
-    out.line(format!("cluster id  {}", out.bold(rules.cluster_id())));
-    out.line(format!("data        {}", cluster.layout().root().display()));
-    out.line(format!("contexts    {}", contexts.display()));
-    if let Some(endpoints) = cluster.etcd() {
-        out.line(format!(
-            "log         in etcd at {}: etcdctl --endpoints {} get --prefix /quorate/{}/",
-            endpoints.join(", "),
-            endpoints.join(","),
-            rules.cluster_name()
-        ));
-    }
-    let software = Software::of(rules);
-    if let Some((chain, (name, _))) = ready.chain.as_ref().zip(software.map(Software::chain)) {
-        out.line(format!(
-            "chain       {name} node at {}, paying account {}",
-            chain.rpc_url, chain.account
-        ));
-    }
-    let mut table = out.table(&[
-        "node",
-        "endpoint",
-        "health and metrics",
-        "client certificate and key",
-    ]);
-    for node in &ready.nodes {
-        table.add_row([
-            out.cell(Tone::Plain, &node.node_id),
-            out.cell(Tone::Plain, &node.endpoint),
-            out.cell(Tone::Plain, format!("http://{}", node.health)),
-            out.cell(Tone::Faint, format!("{}, .key", node.cert.display())),
-        ]);
-    }
-    out.line(table);
-    let voters: Vec<_> = ready
-        .nodes
-        .iter()
-        .take(rules.threshold())
-        .map(|node| node.node_id.as_str())
-        .collect();
-    out.line(format!(
-        "\nOpen it in a browser (the link works once; `quorate ui` prints a new one):\n  {}",
-        out.bold(&ui.link)
-    ));
-    if cluster.has_ledger_assets() {
-        print_payment_steps(cluster, &voters, out);
-    }
-    out.line("\nTry these commands in another terminal:");
-    out.line("  quorate inbox");
-    if !cluster.continued() {
-        out.line(format!("  quorate approve {EXAMPLE}"));
-    }
-    let vote = |tx_id, what: &str| {
-        let nodes = voters.join(",");
-        out.line(format!(
-            "  quorate vote {tx_id} {what} --node {nodes} --wait confirmed"
-        ));
-        tx_id
-    };
-    let tx_id = match software.map(|it| (it, it.payees())) {
-        None => vote("tx_001", "--value 42"),
-        Some((software, [acme, ..])) if rules.exclusion().is_some() => {
-            let symbol = software.chain().1;
-            out.line(format!(
-                "  quorate request inv-17 --pay {acme} --amount \"0.05 {symbol}\""
-            ));
-            for node in &voters {
-                out.line(format!("  quorate approve inv-17 --node {node}"));
-            }
-            "inv-17"
-        }
-        Some((_, [acme, ..])) => vote("invoice-17", &format!("--call {acme} --amount 0.1ether")),
-    };
-    out.line(format!("  quorate status {tx_id}"));
-    out.line(format!("  quorate certificate {tx_id} -o {tx_id}.proof"));
-    out.line(format!(
-        "  quorate verify {tx_id}.proof --cluster-id {}",
-        rules.cluster_id()
-    ));
-    out.line("  quorate watch --from 1");
-    if let Some(node) = ready.nodes.first() {
-        out.line(format!(
-            "  curl -s http://{0}/ready; curl -s http://{0}/metrics",
-            node.health
-        ));
-    }
-    let root = cluster.layout().root();
-    let usual = default_dir().is_ok_and(|dir| dir == root);
-    let where_it_is = match usual {
-        true => String::new(),
-        false => format!(" --data-dir {}", quoted(root)),
-    };
-    out.line("  quorate info --all; quorate peers; quorate reputation; quorate monitor");
-    if ready.chain.is_some() {
-        // The liars and the grpcurl example vote for numbers, which these chains cannot pay.
-        out.line("\nPress Ctrl-C to stop the cluster.");
-        return;
-    }
-    out.line(format!(
-        "  quorate test-byzantine --test-type double-vote{where_it_is}"
-    ));
-    out.line(format!(
-        "  quorate dev lie node{} double-vote{where_it_is}    # then vote; see \
-         docs/playground.md",
-        ready.nodes.len()
-    ));
-    if let Some(node) = ready.nodes.first() {
-        out.line(format!(
-            "\nThe same with grpcurl:\n  grpcurl -cacert {} \\\n    -cert {} \\\n    -key {} \\\n    \
-             -d '{{\"tx_id\": \"tx_002\", \"number\": 42}}' {} quorate.v1.VoteService/Submit",
-            quoted(&node.cacert),
-            quoted(&node.cert),
-            quoted(&node.key),
-            node.endpoint
-        ));
-    }
-    out.line("\nPress Ctrl-C to stop the cluster.");
-}
-
-fn print_payment_steps(cluster: &Cluster, approvers: &[&str], out: Out) {
-    let file = quoted(&cluster.layout().invoices());
-    out.line("\nPay a spreadsheet of invoices from another terminal. Each trustee reviews it:");
-    out.line(format!("  quorate request --file {file}"));
-    for node in approvers {
-        out.line(format!("  quorate approve --file {file} --node {node}"));
-    }
-    out.line("\nTry to steal. Each trustee's data/policy.toml refuses unknown payees:");
-    out.line(format!(
-        "  quorate request urgent-1 --pay {THIEF} --amount \"50000 USD\""
-    ));
-    out.line("  quorate status urgent-1");
-    out.line("\nExport what was paid, and see the balances:");
-    out.line("  quorate export -o paid.csv");
-    out.line("  quorate addresses");
-}
-
-/// Quotes a path for a shell, if it needs quoting.
-fn quoted(path: &Path) -> String {
-    let text = path.display().to_string();
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+".contains(c);
-    if text.chars().all(plain) {
-        return text;
-    }
-    format!("'{}'", text.replace('\'', "'\\''"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn paths_survive_a_shell() {
-        assert_eq!(quoted(Path::new("/a/b-1.crt")), "/a/b-1.crt");
-        assert_eq!(quoted(Path::new("/a b/it's")), "'/a b/it'\\''s'");
     }
 }

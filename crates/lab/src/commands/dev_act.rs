@@ -130,7 +130,11 @@ fn split(parts: &[String]) -> Vec<Vec<String>> {
 }
 
 pub(crate) async fn run(act: DevAct, layout: &Layout, out: Out) -> Outcome {
-    let report = ask(&layout.control(), &act.into()).await?;
+    let act = act.into();
+    let report = ask(&layout.control(), &act).await?;
+    if act != (Act::Status {}) {
+        out.line(&report.done);
+    }
     print(out, &report);
     Ok(())
 }
@@ -138,7 +142,6 @@ pub(crate) async fn run(act: DevAct, layout: &Layout, out: Out) -> Outcome {
 fn print(out: Out, report: &Report) {
     let json = serde_json::to_value(report).map_err(Failure::failed);
     out.json_pretty(&json.unwrap_or_else(|e| json!({ "error": e.to_string() })));
-    out.line(&report.done);
     let mut table = out.table(&["node", "state", "in service", "network", "board", "delay"]);
     let cut = report.nodes.iter().any(|node| node.part > 1);
     for node in &report.nodes {

@@ -6,3 +6,4 @@ pub(super) mod dev;
 pub(super) mod dev_act;
 pub(super) mod sim;
 pub(super) mod test_byzantine;
+mod welcome;

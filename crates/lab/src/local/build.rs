@@ -145,7 +145,7 @@ pub(crate) fn build(plan: &Plan) -> Outcome<Built> {
     };
     for member in rules.members() {
         certificates::certify_operator(&layout, &member.node_id)?;
-        certificates::renew_expiring(&layout, &member.node_id)?;
+        certificates::renew_expiring(&layout, &member.node_id);
         if let Some(software) = plan.software {
             payments::write_address_book(&layout.node(&member.node_id), software.payees())?;
         }

@@ -87,7 +87,7 @@ pub(super) fn certify_operator(layout: &Layout, node_id: &NodeId) -> Outcome {
 
 /// Renews a trustee's TLS certificates that have expired or soon will, so that a cluster still
 /// starts after a year.
-pub(super) fn renew_expiring(layout: &Layout, node_id: &NodeId) -> Outcome {
+pub(super) fn renew_expiring(layout: &Layout, node_id: &NodeId) {
     let node = layout.node(node_id);
     let (cluster_ca, own_ca) = (layout.ca_dir().join("ca.crt"), &node.files.clients_ca_cert);
     for (cert, ca) in [
@@ -107,9 +107,14 @@ pub(super) fn renew_expiring(layout: &Layout, node_id: &NodeId) -> Outcome {
                 out: cert.clone(),
                 validity: Validity::leaf(),
             });
-            renewed
-                .map_err(|e| Failure::failed(format!("cannot renew {}: {e}", cert.display())))?;
+            // The cluster may work without this certificate, or for some more days.
+            if let Err(error) = renewed {
+                quorate_telemetry::log::write(&format!(
+                    "warning: cannot renew {}: {error}
+",
+                    cert.display()
+                ));
+            }
         }
     }
-    Ok(())
 }

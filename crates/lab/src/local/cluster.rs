@@ -17,6 +17,9 @@ use quorate_telemetry::LogHandle;
 use quorate_tls::pki;
 use quorate_wire::v1::{InfoRequest, ReputationRequest};
 use tokio::sync::watch;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
 
 use super::btcd::check_root;
 use super::build::{Built, Plan, Ports, build};
@@ -25,7 +28,7 @@ use super::ethereum::open_account;
 use super::layout::{Layout, NodeLayout};
 use super::process::Supervised;
 use super::ready::{Ready, ReadyChain, ReadyNode};
-use crate::client::Client;
+use crate::client::{Client, channel};
 use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::network_line::line_of;
@@ -197,30 +200,40 @@ impl Cluster {
         }
     }
 
+    /// Asks as a client, because a user may have revoked the operator's TLS certificate.
+    async fn is_in_service(&self, node_id: &NodeId) -> bool {
+        let asked = async {
+            let mut health = HealthClient::new(channel(&self.context(node_id)).ok()?);
+            let answer = health.check(HealthCheckRequest::default()).await.ok()?;
+            Some(answer.into_inner().status() == ServingStatus::Serving)
+        };
+        tokio::time::timeout(ASKED, asked).await == Ok(Some(true))
+    }
+
     /// Says why a node is out of service. Returns `None` if the node is in service.
     pub(crate) async fn obstacle(&self, node_id: &NodeId) -> Option<String> {
         let asked = async {
             let operator = self.operator(node_id)?;
-            let info = operator.info(InfoRequest {}).await?;
-            if info.ready {
-                return Ok(None);
-            }
-            let mut why = Vec::from_iter(info.causes.into_iter().map(|it| it.detail));
-            if why.is_empty() {
-                why.push("it is still starting".into());
-            }
+            let causes = operator.info(InfoRequest {}).await?.causes;
             let own = ReputationRequest {
                 node_id: node_id.to_string(),
             };
             let own = operator.reputation(own).await.unwrap_or_default();
-            if own.trustees.iter().any(|it| it.banned) {
-                why.push("its trustee is also banned, as `quorate violations` shows".into());
-            }
-            Outcome::Ok(Some(why.join("; ")))
+            // A banned node may be healthy, but it refuses every vote.
+            let ban = own.trustees.iter().find(|it| it.banned);
+            let ban =
+                ban.map(|_| "its trustee is banned until the operators lift the ban".to_owned());
+            let why = ban
+                .into_iter()
+                .chain(causes.into_iter().map(|it| it.detail));
+            Outcome::Ok(Vec::from_iter(why).join(". Also, "))
         };
-        asked
-            .await
-            .unwrap_or_else(|failure| Some(failure.to_string()))
+        match asked.await {
+            Ok(why) if !why.is_empty() => Some(why),
+            _ if self.is_in_service(node_id).await => None,
+            Ok(_) => Some("it is still starting".into()),
+            Err(failure) => Some(failure.to_string()),
+        }
     }
 
     /// Stops every node, drained, all at once.
@@ -263,10 +276,13 @@ impl Cluster {
     /// # Errors
     /// When neither happens in time.
     pub(crate) async fn until_one_started(&self, node_id: &NodeId) -> Outcome {
-        let operator = self.operator(node_id)?;
         let what = format!("{node_id} to come into service");
         let waited = until_some(&what, START, async || {
-            let info = operator.info(InfoRequest {}).await.unwrap_or_default();
+            if self.is_in_service(node_id).await {
+                return Ok(Some(()));
+            }
+            let info = async { self.operator(node_id)?.info(InfoRequest {}).await };
+            let info = info.await.unwrap_or_default();
             let causes = || info.causes.iter().map(|it| it.cause.as_str());
             let stays_out =
                 causes().any(|it| self.lasts(it)) && causes().all(|it| it != "not_in_service");
@@ -277,7 +293,7 @@ impl Cluster {
                         .ok()?;
                 (!rules.last()?.keeps(&self.rules, node_id)).then_some(())
             };
-            Ok(match info.ready || stays_out {
+            Ok(match stays_out {
                 true => Some(()),
                 false => has_left().await,
             })
@@ -308,7 +324,7 @@ impl Cluster {
             .collect()
     }
 
-    /// The rules.
+    /// The genesis.
     pub(crate) fn rules(&self) -> &Arc<Rules> {
         &self.rules
     }
@@ -426,23 +442,21 @@ impl Cluster {
     }
 
     fn chain(&self) -> Option<ReadyChain> {
-        let rpc_url = self.built.rpc_url.clone()?;
-        // Except on Ethereum, the account changes with the members.
+        Some(ReadyChain {
+            rpc_url: self.built.rpc_url.clone()?,
+            // Except on Ethereum, the account changes with the members.
+            account: self.latest_rules().settlement().account()?,
+        })
+    }
+
+    /// The newest rules that any node has saved.
+    pub(crate) fn latest_rules(&self) -> Arc<Rules> {
         let saved =
             |id: NodeId| read_rules(&self.layout().node(&id).data().join("latest.rules")).ok();
-        let latest = self
-            .node_ids()
-            .into_iter()
-            .filter_map(saved)
-            .max_by_key(|it| it.epoch());
-        Some(ReadyChain {
-            rpc_url,
-            account: latest
-                .as_ref()
-                .unwrap_or(&self.rules)
-                .settlement()
-                .account()?,
-        })
+        let saved = self.node_ids().into_iter().filter_map(saved);
+        saved
+            .max_by_key(|it| it.epoch())
+            .unwrap_or_else(|| self.rules.clone())
     }
 
     /// The process of a node that has one of its own, now and whenever it changes.

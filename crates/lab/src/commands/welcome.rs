@@ -1,0 +1,307 @@
+//! Prints what `quorate dev` has started, which nodes are out of service, and commands to try.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use quorate_protocol::Rules;
+
+use super::dev::default_dir;
+use crate::local::{Cluster, Software, THIEF};
+use crate::output::{Out, Tone};
+use crate::requests::EXAMPLE;
+use crate::ui::Ui;
+
+/// The condition of one account after its start.
+pub(super) struct Started<'a> {
+    cluster: &'a Cluster,
+    rules: Arc<Rules>,
+    /// Up to t nodes that are in service, for the suggested commands.
+    voters: Vec<String>,
+    /// The nodes that are out of service, with their reasons.
+    obstacles: BTreeMap<String, String>,
+}
+
+impl<'a> Started<'a> {
+    pub(super) async fn of(cluster: &'a Cluster) -> Self {
+        let (mut voters, mut obstacles) = (Vec::new(), BTreeMap::new());
+        for node_id in cluster.node_ids() {
+            match cluster.obstacle(&node_id).await {
+                Some(why) => drop(obstacles.insert(node_id.to_string(), why)),
+                None => voters.push(node_id.to_string()),
+            }
+        }
+        let rules = cluster.latest_rules();
+        voters.truncate(rules.threshold());
+        Self {
+            cluster,
+            rules,
+            voters,
+            obstacles,
+        }
+    }
+
+    fn name(&self) -> &'static str {
+        Software::of(&self.rules).map_or("", Software::flag)
+    }
+
+    fn can_decide(&self) -> bool {
+        self.voters.len() == self.rules.threshold()
+    }
+
+    /// The flag that a command needs if the current context's node may be out of service.
+    fn node_flag(&self) -> String {
+        let node = self.voters.first().filter(|_| !self.obstacles.is_empty());
+        node.map_or_else(String::new, |it| format!(" --node {it}"))
+    }
+}
+
+pub(super) fn print(all: &[Started], contexts: &Path, ui: &Ui, out: Out) {
+    match all {
+        [one] => print_one(one, contexts, ui, out),
+        _ => print_several(all, ui, out),
+    }
+    for it in all {
+        let of = match all.len() {
+            1 => String::new(),
+            _ => format!(" of the account {}", it.name()),
+        };
+        for (node, why) in &it.obstacles {
+            out.note(format!("{node}{of} is out of service: {why}"));
+        }
+        if !it.can_decide() {
+            out.note(format!(
+                "A decision needs {} nodes{of}, and fewer are in service here. A quarantine ends by \
+                 itself, and `quorate unban --help` says how to lift a ban. To delete this cluster \
+                 and create a new one, start with --clean.",
+                it.rules.threshold()
+            ));
+        }
+    }
+    out.line("\nPress Ctrl-C to stop the cluster.");
+}
+
+/// Says how to try several accounts.
+fn print_several(all: &[Started], ui: &Ui, out: Out) {
+    for it in all {
+        let (name, ready, rules) = (it.name(), it.cluster.ready(), &it.rules);
+        out.line(format!(
+            "account {}: {} of {} trustees decide",
+            out.bold(name),
+            rules.threshold(),
+            rules.total()
+        ));
+        out.line(format!("  cluster id  {}", ready.cluster_id));
+        out.line(format!(
+            "  nodes       {}",
+            Vec::from_iter(ready.nodes.iter().map(|it| &*it.endpoint)).join(", ")
+        ));
+        if let Some(chain) = ready.chain {
+            out.line(format!(
+                "  chain       node at {}, paying account {}",
+                chain.rpc_url, chain.account
+            ));
+        }
+    }
+    if all.iter().any(|it| it.cluster.seeded()) {
+        out.note("WARNING: these keys are derived from a seed, so never use them to protect anything of value");
+    }
+    out.line(format!(
+        "\nOpen it in a browser (the link works once; `quorate ui` prints a new one):\n  {}",
+        out.bold(&ui.link)
+    ));
+    out.line("\nTry these commands in another terminal:\n  quorate inbox --all-accounts");
+    if let Some(it) = all.iter().rfind(|it| it.can_decide()) {
+        let (name, at) = (it.name(), it.node_flag());
+        let symbol = Software::of(&it.rules).map_or("", |it| it.chain().1);
+        out.line(format!(
+            "  quorate request inv-17 --account {name} --pay acme --amount \"0.05 {symbol}\"{at}"
+        ));
+        for node in &it.voters {
+            out.line(format!(
+                "  quorate approve inv-17 --account {name} --node {node}"
+            ));
+        }
+    }
+    out.line("  quorate export --all-accounts\n  quorate doctor");
+}
+
+fn print_one(started: &Started, contexts: &Path, ui: &Ui, out: Out) {
+    let Started {
+        cluster,
+        rules,
+        voters,
+        obstacles,
+    } = started;
+    let ready = cluster.ready();
+    let at = started.node_flag();
+    out.line(format!(
+        "{} cluster: N = {} trustees, t = {} equal votes decide, {} may be unavailable",
+        if cluster.continued() {
+            "continuing a"
+        } else {
+            "a new"
+        },
+        rules.total(),
+        rules.threshold(),
+        rules.total() - rules.threshold()
+    ));
+    if cluster.seeded() {
+        out.note(
+            "WARNING: these keys are derived from a seed. Anyone who knows the seed can \
+             sign for every trustee, so never use them to protect anything of value",
+        );
+    }
+    out.line(format!("cluster id  {}", out.bold(rules.cluster_id())));
+    out.line(format!("data        {}", cluster.layout().root().display()));
+    out.line(format!("contexts    {}", contexts.display()));
+    if let Some(endpoints) = cluster.etcd() {
+        out.line(format!(
+            "log         in etcd at {}: etcdctl --endpoints {} get --prefix /quorate/{}/",
+            endpoints.join(", "),
+            endpoints.join(","),
+            rules.cluster_name()
+        ));
+    }
+    let software = Software::of(rules);
+    if let Some((chain, (name, _))) = ready.chain.as_ref().zip(software.map(Software::chain)) {
+        out.line(format!(
+            "chain       {name} node at {}, paying account {}",
+            chain.rpc_url, chain.account
+        ));
+    }
+    let mut table = out.table(&[
+        "node",
+        "endpoint",
+        "health and metrics",
+        "client certificate and key",
+    ]);
+    for node in &ready.nodes {
+        table.add_row([
+            out.cell(Tone::Plain, &node.node_id),
+            out.cell(Tone::Plain, &node.endpoint),
+            out.cell(Tone::Plain, format!("http://{}", node.health)),
+            out.cell(Tone::Faint, format!("{}, .key", node.cert.display())),
+        ]);
+    }
+    out.line(table);
+    out.line(format!(
+        "\nOpen it in a browser (the link works once; `quorate ui` prints a new one):\n  {}",
+        out.bold(&ui.link)
+    ));
+    if !started.can_decide() {
+        return;
+    }
+    if cluster.has_ledger_assets() {
+        print_payment_steps(cluster, voters, &at, out);
+    }
+    out.line("\nTry these commands in another terminal:");
+    out.line("  quorate inbox");
+    if !cluster.continued() {
+        out.line(format!("  quorate approve {EXAMPLE}"));
+    }
+    let vote = |tx_id, what: &str| {
+        let nodes = voters.join(",");
+        out.line(format!(
+            "  quorate vote {tx_id} {what} --node {nodes} --wait confirmed"
+        ));
+        tx_id
+    };
+    let tx_id = match software.map(|it| (it, it.payees())) {
+        None => vote("tx_001", "--value 42"),
+        Some((software, [acme, ..])) if rules.exclusion().is_some() => {
+            let symbol = software.chain().1;
+            out.line(format!(
+                "  quorate request inv-17 --pay {acme} --amount \"0.05 {symbol}\"{at}"
+            ));
+            for node in voters {
+                out.line(format!("  quorate approve inv-17 --node {node}"));
+            }
+            "inv-17"
+        }
+        Some((_, [acme, ..])) => vote("invoice-17", &format!("--call {acme} --amount 0.1ether")),
+    };
+    out.line(format!("  quorate status {tx_id}"));
+    out.line(format!("  quorate certificate {tx_id} -o {tx_id}.proof"));
+    out.line(format!(
+        "  quorate verify {tx_id}.proof --cluster-id {}",
+        rules.cluster_id()
+    ));
+    out.line("  quorate watch --from 1");
+    if let Some(node) = ready.nodes.first() {
+        out.line(format!(
+            "  curl -s http://{0}/ready; curl -s http://{0}/metrics",
+            node.health
+        ));
+    }
+    let root = cluster.layout().root();
+    let usual = default_dir().is_ok_and(|dir| dir == root);
+    let where_it_is = match usual {
+        true => String::new(),
+        false => format!(" --data-dir {}", quoted(root)),
+    };
+    out.line("  quorate info --all; quorate peers; quorate reputation; quorate monitor");
+    if ready.chain.is_some() {
+        // The liars and the grpcurl example vote for numbers, which these chains cannot pay.
+        return;
+    }
+    // Another liar could leave too few trustees to decide.
+    if obstacles.is_empty() {
+        out.line(format!(
+            "  quorate test-byzantine --test-type double-vote{where_it_is}"
+        ));
+        out.line(format!(
+            "  quorate dev lie node{} double-vote{where_it_is}    # then vote; see \
+         docs/playground.md",
+            ready.nodes.len()
+        ));
+    }
+    if let Some(node) = ready.nodes.iter().find(|it| voters.contains(&it.node_id)) {
+        out.line(format!(
+            "\nThe same with grpcurl:\n  grpcurl -cacert {} \\\n    -cert {} \\\n    -key {} \\\n    \
+             -d '{{\"tx_id\": \"tx_002\", \"number\": 42}}' {} quorate.v1.VoteService/Submit",
+            quoted(&node.cacert),
+            quoted(&node.cert),
+            quoted(&node.key),
+            node.endpoint
+        ));
+    }
+}
+
+fn print_payment_steps(cluster: &Cluster, approvers: &[String], at: &str, out: Out) {
+    let file = quoted(&cluster.layout().invoices());
+    out.line("\nPay a spreadsheet of invoices from another terminal. Each trustee reviews it:");
+    out.line(format!("  quorate request --file {file}{at}"));
+    for node in approvers {
+        out.line(format!("  quorate approve --file {file} --node {node}"));
+    }
+    out.line("\nTry to steal. Each trustee's data/policy.toml refuses unknown payees:");
+    out.line(format!(
+        "  quorate request urgent-1 --pay {THIEF} --amount \"50000 USD\"{at}"
+    ));
+    out.line("  quorate status urgent-1");
+    out.line("\nExport what was paid, and see the balances:");
+    out.line("  quorate export -o paid.csv");
+    out.line("  quorate addresses");
+}
+
+/// Quotes a path for a shell, if it needs quoting.
+fn quoted(path: &Path) -> String {
+    let text = path.display().to_string();
+    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+".contains(c);
+    if text.chars().all(plain) {
+        return text;
+    }
+    format!("'{}'", text.replace('\'', "'\\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_survive_a_shell() {
+        assert_eq!(quoted(Path::new("/a/b-1.crt")), "/a/b-1.crt");
+        assert_eq!(quoted(Path::new("/a b/it's")), "'/a b/it'\\''s'");
+    }
+}
