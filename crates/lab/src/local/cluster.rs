@@ -16,6 +16,7 @@ use quorate_protocol::{NodeId, Rules};
 use quorate_telemetry::LogHandle;
 use quorate_tls::pki;
 use quorate_wire::v1::{InfoRequest, ReputationRequest};
+use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::sync::watch;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -89,6 +90,11 @@ impl Cluster {
         mode: Mode,
         faults: impl Fn(&NodeId) -> Faults,
     ) -> Outcome<Self> {
+        // 25 nodes in one process exceed the usual limit of 1,024 open files. If the system refuses
+        // a higher limit, smaller clusters still work.
+        let mut files = getrlimit(Resource::Nofile);
+        files.current = files.maximum;
+        let _ = setrlimit(Resource::Nofile, files);
         let built = build(plan)?;
         let rules = Arc::new(built.rules.clone());
         match plan.software.zip(built.rpc_url.as_ref()) {
