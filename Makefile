@@ -70,7 +70,7 @@ quick: ## Check formatting and lints, and run the fast tests of the pure crates
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo test --locked --quiet --tests -p quorate-protocol -p quorate-engine -p quorate-pbft -- $(addprefix --skip ,$(SLOW))
 
-# Tests spend much of their time waiting for servers, so run one more test than there are cores.
+# The long tests that `cargo test` runs often wait for servers, so run one more test than there are cores.
 export RUST_TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 
 # A test process runs many clusters at once, which can exceed the usual limit of 1,024 open files.
