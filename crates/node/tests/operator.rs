@@ -41,6 +41,24 @@ async fn unban(cluster: &Cluster, by: usize, request: UnbanRequest) -> UnbanResp
     answer.unwrap().into_inner()
 }
 
+/// Repeats an operator's act for node4, because the other acts may still be on their way to its node.
+async fn unban_until(
+    cluster: &Cluster,
+    by: usize,
+    is_so: fn(&UnbanResponse) -> bool,
+) -> UnbanResponse {
+    soon("the other operators' acts", async {
+        loop {
+            let answer = unban(cluster, by, of(cluster, 3)).await;
+            if is_so(&answer) {
+                return answer;
+            }
+            crate::common::next_poll().await;
+        }
+    })
+    .await
+}
+
 fn of(cluster: &Cluster, whom: usize) -> UnbanRequest {
     UnbanRequest {
         node_id: cluster.ids[whom].to_string(),
@@ -300,11 +318,10 @@ async fn one_bans_for_its_own_node_and_t_for_the_cluster_and_t_lift_it() {
         (vec!["node1".to_owned()], vec![ban.proof_digest])
     );
     // The banned trustee's operator counts too. Its node relays the act, and learns of the others.
-    let two = unban(&cluster, 3, of(&cluster, 3)).await;
+    let two = unban_until(&cluster, 3, |it| it.acts_by.len() > 1).await;
     assert_eq!(two.acts_by, ["node1", "node4"]);
     assert!(!two.undelivered);
-    let three = unban(&cluster, 1, of(&cluster, 3)).await;
-    assert!(three.lifted, "{three:?}");
+    unban_until(&cluster, 1, |it| it.lifted).await;
     for node in &nodes {
         let whom = whom.clone();
         let lifted = node.until(move |engine| (!engine.state().is_banned(&whom)).then_some(()));
