@@ -89,7 +89,10 @@ pub(super) fn certify_operator(layout: &Layout, node_id: &NodeId) -> Outcome {
 /// starts after a year.
 pub(super) fn renew_expiring(layout: &Layout, node_id: &NodeId) {
     let node = layout.node(node_id);
-    let (cluster_ca, own_ca) = (layout.ca_dir().join("ca.crt"), &node.files.clients_ca_cert);
+    let (cluster_ca, own_ca) = (
+        pki::cluster_ca_cert(&layout.ca_dir()),
+        &node.files.clients_ca_cert,
+    );
     for (cert, ca) in [
         (&node.files.cert, &cluster_ca),
         (&node.client.cert, own_ca),
@@ -110,8 +113,7 @@ pub(super) fn renew_expiring(layout: &Layout, node_id: &NodeId) {
             // The cluster may work without this certificate, or for some more days.
             if let Err(error) = renewed {
                 quorate_telemetry::log::write(&format!(
-                    "warning: cannot renew {}: {error}
-",
+                    "warning: cannot renew {}: {error}\n",
                     cert.display()
                 ));
             }
