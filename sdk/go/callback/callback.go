@@ -21,7 +21,7 @@ const (
 	maxAge  = 5 * time.Minute
 )
 
-// Request is the request that the node asks about. Never rely on its memo.
+// Request is the request that the node asks about. Never rely on its unverified memo.
 type Request struct {
 	ClusterID      string   `json:"cluster_id"`
 	TxID           string   `json:"tx_id"`
@@ -40,6 +40,10 @@ type Request struct {
 	// Calls are empty unless the request is a batch. The node asks about a batch only if the
 	// callback's table in the policy has batches = true.
 	Calls []Call `json:"calls"`
+	// ChainMemo is sent with the payment. Compare it too: an exchange credits the account it names.
+	ChainMemo string `json:"chain_memo"`
+	// DecisiveWarnings are the warnings that could change a decision. Older nodes send none.
+	DecisiveWarnings []string `json:"decisive_warnings"`
 }
 
 // Call is one call of a batch. Its payee, asset and amount are empty unless it is a plain payment.

@@ -2,9 +2,11 @@ package callback
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -24,6 +26,20 @@ func TestTheLargestBatchIsAnswered(t *testing.T) {
 	service.ServeHTTP(httptest.NewRecorder(), request)
 	if len(calls) != 1 || calls[0].Data != data {
 		t.Errorf("the service did not get the call, but %d calls", len(calls))
+	}
+}
+
+func TestChainMemoAndDecisiveWarningsAreOptional(t *testing.T) {
+	for data, want := range map[string]Request{
+		`{}`: {},
+		`{"chain_memo": "104729", "decisive_warnings": ["SIMILAR_ID"]}`: {
+			ChainMemo: "104729", DecisiveWarnings: []string{"SIMILAR_ID"},
+		},
+	} {
+		var got Request
+		if err := json.Unmarshal([]byte(data), &got); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v and the error %v", data, got, err)
+		}
 	}
 }
 

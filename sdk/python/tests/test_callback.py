@@ -25,13 +25,24 @@ def test_a_bad_question_is_refused(secret: str, age: int, cause: str) -> None:
         Callback("whsec_AAAA\n").read(headers, body)
 
 
-def test_a_batch_has_its_calls() -> None:
-    call = {it.name: it.name for it in fields(Call)}
-    data = {**{it.name: "" for it in fields(Request)}, "calls": [call]}
+def read(**optional: object) -> Request:
+    """Reads a question with the 14 fields that every node sends, and these further fields."""
+    data = {**{it.name: "" for it in fields(Request)[:14]}, **optional}
     time, body = datetime.now(timezone.utc), json.dumps({"type": "request.review", "data": data})
     headers = {
         "Webhook-Id": "1",
         "Webhook-Timestamp": str(int(time.timestamp())),
         "Webhook-Signature": Webhook("whsec_AAAA").sign("1", time, body),
     }
-    assert Callback("whsec_AAAA").read(headers, body.encode()).request.calls == [Call(**call)]
+    return Callback("whsec_AAAA").read(headers, body.encode()).request
+
+
+def test_a_batch_has_its_calls() -> None:
+    call = {it.name: it.name for it in fields(Call)}
+    assert read(calls=[call]).calls == [Call(**call)]
+
+
+def test_chain_memo_and_decisive_warnings_are_optional() -> None:
+    old, new = read(), read(chain_memo="104729", decisive_warnings=["SIMILAR_ID"], unknown=1)
+    assert (old.chain_memo, old.decisive_warnings) == ("", [])
+    assert (new.chain_memo, new.decisive_warnings) == ("104729", ["SIMILAR_ID"])

@@ -7,7 +7,7 @@ import { sha256 } from "@noble/hashes/sha2.js";
 import { utf8ToBytes } from "@noble/hashes/utils.js";
 import { ConfigError } from "./errors.js";
 
-/** The request that the node asks about. Never rely on its memo. */
+/** The request that the node asks about. Never rely on its unverified memo. */
 export interface Question {
   cluster_id: string;
   tx_id: string;
@@ -25,6 +25,13 @@ export interface Question {
   signals: string[];
   /** The calls of a batch. The node asks about one only if the policy has `batches = true`. */
   calls?: Call[];
+  /**
+   * The memo sent with the payment. Compare it too: an exchange credits the account it names.
+   * Older nodes omit this field.
+   */
+  chain_memo?: string;
+  /** The warnings that could change a decision. Older nodes omit this field. */
+  decisive_warnings?: string[];
 }
 
 /** One call of a batch. Its payee, asset and amount are empty unless it is a plain payment. */

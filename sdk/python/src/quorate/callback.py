@@ -34,7 +34,7 @@ class Call:
 
 @dataclass(frozen=True)
 class Request:
-    """The request that the node asks about. Never rely on its memo."""
+    """The request that the node asks about. Never rely on its unverified memo."""
 
     cluster_id: str
     tx_id: str
@@ -52,13 +52,17 @@ class Request:
     signals: list[str]
     calls: list[Call] = field(default_factory=list)
     """The calls of a batch. The node asks about one only if the policy has `batches = true`."""
+    chain_memo: str = ""
+    """The memo sent with the payment. Compare it too: an exchange credits the account it names."""
+    decisive_warnings: list[str] = field(default_factory=list)
+    """The warnings that could change a decision. Older nodes send none."""
 
 
 def _read_request(data: dict[str, Any]) -> Request:
     calls = [Call(*(call[it.name] for it in fields(Call))) for call in data.get("calls", [])]
-    return Request(
-        **{it.name: data[it.name] for it in fields(Request) if it.name != "calls"}, calls=calls
-    )
+    known = {it.name: data[it.name] for it in fields(Request) if it.name in data}
+    known["calls"] = calls
+    return Request(**known)
 
 
 @dataclass(frozen=True)

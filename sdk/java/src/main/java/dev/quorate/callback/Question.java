@@ -7,7 +7,7 @@ import com.google.gson.JsonObject;
 import java.util.Collections;
 import java.util.List;
 
-/** The request that the node asks about. Never rely on its memo. */
+/** The request that the node asks about. Never rely on its unverified memo. */
 public final class Question {
   private final JsonObject data;
 
@@ -55,6 +55,14 @@ public final class Question {
     return data.get("amount").getAsString();
   }
 
+  /**
+   * Returns the memo sent with the payment, or an empty string. Compare it too: an exchange credits
+   * the account it names.
+   */
+  public String getChainMemo() {
+    return data.has("chain_memo") ? data.get("chain_memo").getAsString() : "";
+  }
+
   public String getUnverifiedMemo() {
     return data.get("unverified_memo").getAsString();
   }
@@ -65,6 +73,11 @@ public final class Question {
 
   public List<String> getWarnings() {
     return list("warnings");
+  }
+
+  /** Returns the warnings that could change a decision. Older nodes send none. */
+  public List<String> getDecisiveWarnings() {
+    return data.has("decisive_warnings") ? list("decisive_warnings") : Collections.emptyList();
   }
 
   public List<String> getSignals() {

@@ -26,6 +26,16 @@ class CallbackTest {
     assertEquals(List.of(), new Question(new JsonObject()).getCalls());
   }
 
+  @Test
+  void chainMemoAndDecisiveWarningsAreOptional() {
+    String data = "{\"chain_memo\": \"104729\", \"decisive_warnings\": [\"SIMILAR_ID\"]}";
+    var question = new Question(JsonParser.parseString(data).getAsJsonObject());
+    assertEquals("104729", question.getChainMemo());
+    assertEquals(List.of("SIMILAR_ID"), question.getDecisiveWarnings());
+    assertEquals("", new Question(new JsonObject()).getChainMemo());
+    assertEquals(List.of(), new Question(new JsonObject()).getDecisiveWarnings());
+  }
+
   private static int ask(String secret, String type, int age) {
     byte[] body =
         "{\"type\": \"%s\", \"data\": {\"digest\": \"00\"}}".formatted(type).getBytes(UTF_8);
