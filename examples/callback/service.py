@@ -2,6 +2,7 @@
 """A callback that approves a request if the trustee's own list of invoices has the same payment.
 
 The list is a CSV file with the columns id, payee, amount and asset, and is read for each question.
+The column chain_memo is optional. Without that column, only payments without a chain memo match.
 
 Example: examples/callback/service.py --secret callback-secret --invoices invoices.csv
 """
@@ -11,16 +12,28 @@ import base64
 import csv
 import hmac
 import json
+import re
 import time
 from decimal import Decimal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from typing import Any
+
+# These warnings do not need a person. Each invoice is matched by its id, so a similar payment is
+# not a duplicate. The others only delay the payment, or report what another trustee did.
+HARMLESS = {"LIKELY_DUPLICATE", "BALANCE_TOO_LOW", "LIMIT_WAIT", "COMPETING_REQUEST", "DECLINED", "DECLINED_BEFORE"}
 
 
-def decide(request: dict[str, str], invoices: Path) -> dict[str, object]:
-    """Replace this function with a look-up in your own system. Never rely on the memo."""
+def decide(request: dict[str, Any], invoices: Path) -> dict[str, object]:
+    """Replace this function with a look-up in your own system. Never rely on unverified_memo."""
+    for warning in request.get("decisive_warnings", []):
+        if warning not in HARMLESS:
+            return {"decision": "hold", "reason": f"A person must check the warning {warning}"}
     with invoices.open(newline="", encoding="utf-8-sig") as file:
-        invoice = next((row for row in csv.DictReader(file) if row["id"] == request["tx_id"]), None)
+        rows = csv.DictReader(file, restval="")
+        # If the heading "Chain memo" were overlooked, a payment without its memo would match.
+        rows.fieldnames = [re.sub(r"[\W_]", "", name).lower() for name in rows.fieldnames or []]
+        invoice = next((row for row in rows if row["id"] == request["tx_id"]), None)
     if invoice is None:
         return {"decision": "later", "retry_after_seconds": 5}
     if not request["payee_name"]:
@@ -28,6 +41,9 @@ def decide(request: dict[str, str], invoices: Path) -> dict[str, object]:
     expected = (invoice["payee"], invoice["asset"], Decimal(invoice["amount"]))
     if expected != (request["payee_name"], request["asset"], Decimal(request["amount"])):
         return {"decision": "decline", "reason": "The payment differs from our invoice"}
+    # An exchange has one address for all customers, and credits the account that the memo names.
+    if invoice.get("chainmemo", "").strip() != request.get("chain_memo", ""):
+        return {"decision": "decline", "reason": "The chain memo differs from our invoice"}
     return {"decision": "approve"}
 
 
