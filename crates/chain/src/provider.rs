@@ -89,9 +89,15 @@ pub trait ChainProvider: fmt::Debug + Send + Sync {
         )))
     }
 
-    /// Checks that the account of proposed rules can pay from their starting point. The error is
-    /// for an endpoint that cannot tell.
+    /// Runs [`Self::check_destination`], and also checks that the handover would succeed now.
     async fn check_start(&self, proposed: &Rules) -> Result<Finding, ChainError> {
+        self.check_destination(proposed).await
+    }
+
+    /// Checks in a final state of the chain that the members of proposed rules control their account,
+    /// and that it can pay from their starting point. Without this check, a node signs nothing for
+    /// those rules. The error is for an endpoint that cannot tell.
+    async fn check_destination(&self, proposed: &Rules) -> Result<Finding, ChainError> {
         let place = proposed.settlement().place();
         Err(ChainError::Settings(format!(
             "this cluster pays {place}, and needs no starting point"

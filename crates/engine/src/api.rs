@@ -10,12 +10,14 @@ use quorate_protocol::wire::{self, BoardEntry, Frame, SignedStatement};
 use quorate_protocol::{Address, Domain, NodeId, TxId};
 
 mod clients;
+mod destination;
 mod journal;
 mod operator;
 mod policy;
 mod stores;
 
 pub use clients::{Answer, Handed, Reject, Submit, Wait};
+pub use destination::{Destination, Verification};
 pub use journal::{Approval, Durable, JournalEntry, Record};
 pub use operator::{MAX_MESSAGE, OperatorAct};
 pub(crate) use policy::{Approver, Consent};
@@ -80,6 +82,8 @@ pub enum Event {
     Passkeys(std::collections::BTreeSet<u64>),
     /// The result of [`crate::Claims::allot`], by the id of each try.
     Funding(BTreeMap<TxId, Funding>),
+    /// The node has checked one of [`crate::Engine::destinations`] on the chain.
+    Destination(Destination, Verification),
     /// A stream to a peer was opened. Mutual TLS has authenticated the peer's node id.
     StreamUp {
         /// Names the stream.

@@ -14,6 +14,7 @@
 
 pub mod config;
 pub mod offline;
+mod payments;
 pub mod peers;
 mod people;
 pub mod policy;

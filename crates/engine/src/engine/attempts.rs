@@ -205,6 +205,8 @@ impl Engine {
             own.start = plan.start;
             self.touched.extend(self.locals.keys().cloned());
         }
+        let unverified = self.handover_wait(now);
+        self.attempts.waits.splice(..0, unverified);
         for id in &plan.sign {
             if let Some(attempt) = self.state.attempt(id).cloned()
                 && self.may_sign(now, id)
@@ -238,6 +240,11 @@ impl Engine {
         if self.paused().is_some() && !attempt.only_cancels() {
             let detail = "this trustee has paused, so its node signs only cancellations";
             return Some((Cause::Pause, detail.into()));
+        }
+        if attempt.is_handover
+            && let Some(wait) = self.handover_objection(now, attempt.draft.nonces.start)
+        {
+            return Some((wait.cause, wait.detail));
         }
         Some((Cause::Fee, self.too_dear(now, attempt)?.into()))
     }
@@ -358,7 +365,14 @@ impl Engine {
 
     fn send_attempt(&mut self, now: Now, id: AttemptId, height: u64) -> Option<()> {
         let (attempt, step) = (self.state.attempt(&id)?, Step::Send(id, height));
-        let may_send = self.config.submits && !self.is_stopped() && self.state.still_wants(attempt);
+        let is_unverified = attempt.is_handover
+            && self
+                .handover_objection(now, attempt.draft.nonces.start)
+                .is_some();
+        let may_send = self.config.submits
+            && !is_unverified
+            && !self.is_stopped()
+            && self.state.still_wants(attempt);
         // The wallet signs when the attempt is sent, so its ceilings are checked then too.
         let is_too_dear = || attempt.is_paid_by_proposer() && self.too_dear(now, attempt).is_some();
         (may_send && !is_too_dear() && self.attempts.begin(now, step)).then_some(())?;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use quorate_protocol::ballot::Ballot;
+use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::wire::{Paused, PolicyRuling};
 use quorate_protocol::{Choice, TxId, Value};
 
@@ -32,6 +32,8 @@ pub(super) struct Gate {
     mandate: Mandate,
     /// It is `None` if the trustee has only one account.
     pub(super) claimed: Option<Arc<dyn super::ClaimedIds>>,
+    /// It is `None` if the driver verifies no destinations.
+    pub(super) destinations: Option<super::destinations::Checks>,
     pub(super) trust: Trust,
     /// The numbers of the active passkeys.
     pub(super) passkeys: BTreeSet<u64>,
@@ -219,8 +221,11 @@ impl Engine {
     /// An abstention is final, so the node first leaves half of the vote timeout for a correction.
     /// Returns when to look again.
     pub(super) fn abstain(&mut self, now: Now, ballot: &Ballot) -> Option<u64> {
-        if !(self.enforces() || self.is_shut()) || ballot.requested.is_some() || ballot.roll_called
-        {
+        let is_unverified = self
+            .verification(&ballot.tx_id)
+            .is_some_and(|it| it.problem().is_some());
+        let may_refuse = self.enforces() || self.is_shut() || is_unverified;
+        if !may_refuse || ballot.requested.is_some() || ballot.roll_called {
             return None;
         }
         let (tx_id, deadline_ms) = (&ballot.tx_id, ballot.deadline_ms()?);
@@ -236,7 +241,8 @@ impl Engine {
         }
         let wait_ms =
             (deadline_ms - ballot.rules.vote_timeout_ms() / 2).saturating_sub(now.wall_ms);
-        let wait_ms = if ballot.is_open() { wait_ms } else { 0 };
+        let is_correctable = ballot.is_open() || is_unverified && !is_final(ballot.state);
+        let wait_ms = if is_correctable { wait_ms } else { 0 };
         let wait_ms = wait_ms.max(local.abstain_mono.saturating_sub(now.mono_ms));
         if wait_ms > 0 {
             return Some(now.mono_ms + wait_ms);
@@ -254,7 +260,7 @@ impl Engine {
             Some((value, ruling)) => {
                 self.report_ruling("vote", (tx_id, value), String::new(), ruling)
             }
-            None if self.is_shut() || self.gate.refused.contains(tx_id) => {}
+            None if self.is_shut() || is_unverified || self.gate.refused.contains(tx_id) => {}
             None => return None,
         }
         self.local(now, tx_id).abstain_mono = now.mono_ms + RETRY_MS;

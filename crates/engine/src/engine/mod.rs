@@ -31,6 +31,7 @@ mod clients;
 mod consent;
 mod dates;
 mod delivery;
+mod destinations;
 mod duplicates;
 mod epochs;
 mod evaluate;
@@ -269,6 +270,7 @@ impl Engine {
             Event::Operate { request, act } => self.operate(now, request, act),
             Event::Mandate(mandate) => self.set_mandate(now, mandate),
             Event::Funding(funding) => self.set_funding(now, funding),
+            Event::Destination(of, found) => self.set_verification(now, of, found),
             Event::Trust(trust) => self.set_trust(now, trust),
             Event::Passkeys(active) => self.set_passkeys(now, active),
             Event::StreamUp {

@@ -11,7 +11,7 @@ use quorate_protocol::{ClusterId, Rules, Value};
 use quorate_review::rules_warnings;
 
 use super::View;
-use super::words::{copyable, state};
+use super::words::{copyable, sentence, state};
 
 /// The rules of all epochs, followed by the valid proposals for the next epoch.
 fn known(view: &View) -> Vec<Arc<Rules>> {
@@ -54,6 +54,10 @@ fn describe(view: &View, next: &Rules) -> Markup {
             dt { "Digest" } dd { (copyable(&next.digest().to_string(), "digest")) }
             @if view.rules.rules_digest == now.digest().0 {
                 @for warning in rules_warnings(next, view.rules.protocol) { dt { "Warning" } dd { (warning) } }
+                @for it in view.rules.proposals.iter().filter(|it| it.document == next.document()) {
+                    @if !it.warning.is_empty() { dt { "Warning" } dd { (it.warning) } }
+                    @if !it.problem.is_empty() { dt { "Not verified" } dd { strong { (sentence(&it.problem)) } " Your node refuses the vote while this is so." } }
+                }
             }
         }
     }

@@ -86,6 +86,12 @@ impl ChainSection {
         self.provider_of(rules.chain().kind())
     }
 
+    /// [`Self::provider`] for a task that outlives the configuration.
+    pub(crate) fn shared_provider(&self, rules: &Rules) -> Arc<dyn ChainProvider> {
+        let found = self.providers.get(&rules.chain().kind()).cloned();
+        found.unwrap_or_else(|| Arc::new(NoChain))
+    }
+
     /// The settings of a chain for which there are no rules yet.
     pub fn provider_of(&self, kind: ChainKind) -> &dyn ChainProvider {
         self.providers.get(&kind).map_or(&NoChain, |it| &**it)

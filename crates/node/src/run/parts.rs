@@ -182,6 +182,8 @@ pub struct Parts {
     pub audit: Arc<dyn AuditStore>,
     /// Where decided values go.
     pub chain: Arc<dyn Chain>,
+    /// The chain's settings, with which the account of proposed rules is verified.
+    pub provider: Arc<dyn quorate_chain::ChainProvider>,
     /// This node submits decided values.
     pub submits: bool,
     /// Whether a payment waits until the audit store has its row.
@@ -254,6 +256,7 @@ impl Parts {
             accounts: config.accounts.clone(),
             audits_first: config.chain.audits_first(&rules),
             submits: config.chain.submits(&rules),
+            provider: config.chain.shared_provider(&rules),
             rules,
             keys,
             tls,

@@ -67,6 +67,8 @@ pub struct Faults {
     pub clock_ahead_ms: i64,
     /// A simulated network between the node, its peers and the log's store.
     pub network: Option<Network>,
+    /// The node votes for any new account and signs its handover, as a dishonest trustee's would.
+    pub skips_destinations: bool,
 }
 
 impl Faults {
@@ -102,6 +104,7 @@ impl fmt::Debug for Faults {
             .field("freezer", &self.freezer)
             .field("clock_ahead_ms", &self.clock_ahead_ms)
             .field("network", &self.network)
+            .field("skips_destinations", &self.skips_destinations)
             .finish()
     }
 }

@@ -62,7 +62,7 @@ impl ChainProvider for BitcoinSettings {
         check::check_chain(self, setup).await
     }
 
-    async fn check_start(&self, proposed: &Rules) -> Result<Finding, ChainError> {
+    async fn check_destination(&self, proposed: &Rules) -> Result<Finding, ChainError> {
         check::check_root(&self.rpc(proposed)?, proposed).await
     }
 

@@ -47,21 +47,27 @@ pub(crate) fn payment(rules: &Rules, it: &Transfer) -> Transaction {
     }
 }
 
-/// Checks that the account of proposed rules is at the sequence that they name, and that their
-/// handover would succeed.
-pub(crate) async fn check_start(
-    settings: &CosmosSettings,
-    rules: &Rules,
-) -> Result<Finding, ChainError> {
-    let (node, chain) = (settings.connect(rules).await?, rules.chain());
+/// Checks that the account of proposed rules is at the sequence that they name.
+pub(crate) async fn check_sequence(node: &Node, rules: &Rules) -> Result<Finding, ChainError> {
+    let chain = rules.chain();
     let (account, named) = (&chain.account, start_number(&chain.start).unwrap_or(0));
     let found = node.account(account).await?.1.map_or(0, |it| it.sequence);
-    let mut is = match found == named {
+    let is = match found == named {
         true => Ok(format!("the account {account} is at sequence {found}")),
         false => Err(format!(
             "the rules start at sequence {named}, but the account {account} is at {found}"
         )),
     };
+    Ok(Finding::new("start", is))
+}
+
+/// Checks the sequence of proposed rules, and that their handover would succeed.
+pub(crate) async fn check_start(
+    settings: &CosmosSettings,
+    rules: &Rules,
+) -> Result<Finding, ChainError> {
+    let (node, chain) = (settings.connect(rules).await?, rules.chain());
+    let (account, mut is) = (&chain.account, check_sequence(&node, rules).await?.is);
     let format = Payments::of(chain);
     let (price, params) = (settings.price(&node, rules).await.0, node.params().await?);
     for denom in &chain.handover_assets {

@@ -77,6 +77,10 @@ impl ChainProvider for CosmosSettings {
         check::check_start(self, proposed).await
     }
 
+    async fn check_destination(&self, proposed: &Rules) -> Result<Finding, ChainError> {
+        check::check_sequence(&self.connect(proposed).await?, proposed).await
+    }
+
     async fn target(
         &self,
         network: &str,

@@ -25,16 +25,32 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) fn advice(self) -> String {
-        let what = match self {
-            Self::Missing => return "the account does not exist yet, or is not final: one trustee runs `quorate chain create`. Send no money until then".into(),
+    fn what(self) -> &'static str {
+        match self {
+            Self::Missing => "the account does not exist yet, or is not final",
             Self::OtherKeys => "the multisig does not have the keys and the threshold of the rules",
             Self::OtherAuthority => "the multisig does not control the marker mint",
             Self::Used => "the marker mint has markers that this node's log does not explain",
+        }
+    }
+
+    pub(crate) fn advice(self) -> String {
+        let advice = match self {
+            Self::Missing => "one trustee runs `quorate chain create`. Send no money until then",
+            _ => "send no money, and follow \"When the account is wrong\" in docs/chains/solana.md",
         };
-        format!(
-            "{what}: send no money, and follow \"When the account is wrong\" in docs/chains/solana.md"
-        )
+        format!("{}: {advice}", self.what())
+    }
+
+    fn of_proposal(self) -> String {
+        let advice = match self {
+            Self::Missing => "If that is still so in a minute, propose the change again",
+            Self::OtherKeys => "Somebody else could take the money, so tell the other trustees",
+            Self::OtherAuthority | Self::Used => {
+                "Follow \"When the account is wrong\" in docs/chains/solana.md"
+            }
+        };
+        format!("{}. {advice}", self.what())
     }
 }
 
@@ -56,12 +72,23 @@ pub(crate) fn fault_of(
     })
 }
 
+/// Which account is verified.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Checked {
+    InForce,
+    Proposal,
+    /// That of a proposal, without the history of a marker mint that is already in use. Endpoints prune
+    /// that history, and a trustee could make it too long to read in order to block its own removal.
+    Destination,
+}
+
 /// Verifies the final state of an account. Before a handover, the marker mint belongs to the previous one.
 pub(crate) async fn verify(
     node: &Node,
     rules: &Rules,
-    is_proposed: bool,
+    checked: Checked,
 ) -> Result<Finding, ChainError> {
+    let is_proposed = checked != Checked::InForce;
     let (account, (_, mint), founder) = (
         account_of(rules)?,
         Account::marker_mint(rules),
@@ -89,7 +116,19 @@ pub(crate) async fn verify(
         holder.map(|it| it.address).filter(|_| !is_new),
         is_new,
     ) {
-        return Ok(Finding::new("account", Err(fault.advice())));
+        let why = if is_proposed {
+            fault.of_proposal()
+        } else {
+            fault.advice()
+        };
+        return Ok(Finding::new("account", Err(why)));
+    }
+    let right = format!(
+        "{} has the trustees' keys, and can take deposits",
+        account.address
+    );
+    if checked == Checked::Destination && !is_new {
+        return Ok(Finding::new("account", Ok(right)));
     }
     // Whoever controlled the mint first could have frozen markers. The history of a mint that has
     // made a thousand payments is too long to read, and was checked when it was new.
@@ -106,13 +145,7 @@ pub(crate) async fn verify(
     let why = "the endpoint does not show that the multisig has controlled the marker mint since its \
                creation. Check with an endpoint that has the full history, and send no money if that fails too";
     Ok(match (is_proven, stored.marker_mint()) {
-        (true, _) => Finding::new(
-            "account",
-            Ok(format!(
-                "{} has the trustees' keys, and can take deposits",
-                account.address
-            )),
-        ),
+        (true, _) => Finding::new("account", Ok(right)),
         (false, Some((1.., _))) => Finding::warning(
             "account",
             format!("{} has the trustees' keys, but {why}", account.address),

@@ -9,6 +9,7 @@ use quorate_solana_rules::{
     Account, CLOCK, CREATOR, Message, Pubkey, TOKEN, TOKEN_2022, fee_at, sol,
 };
 
+use crate::account::Checked;
 use crate::account::{account_of, verify};
 use crate::node::{Commitment, MOST_UNITS, Node, key_of};
 use crate::settings::SolanaSettings;
@@ -49,7 +50,10 @@ pub(crate) async fn check_chain(
         stale(clock.number(32).unwrap_or(0)).map_or(Ok(format!("slot {slot} is final")), Err),
     ));
 
-    let (verified, rent) = (verify(&node, rules, false).await?, node.rent().await?);
+    let (verified, rent) = (
+        verify(&node, rules, Checked::InForce).await?,
+        node.rent().await?,
+    );
     let exists = verified.is.is_ok() || verified.is_warning;
     all.push(verified);
     if exists {

@@ -16,6 +16,7 @@ use quorate_settings::{ConfigError, Key, Kind};
 use quorate_solana_rules::NETWORKS;
 use quorate_solana_rules::Pubkey;
 
+use crate::account::Checked;
 use crate::chain::Solana;
 use crate::node::Node;
 use crate::recovery::NonceRecovery;
@@ -94,8 +95,17 @@ impl ChainProvider for SolanaSettings {
         let node = self.connect(proposed).await?;
         match account::unmovable(&node, proposed).await? {
             Some(why) => Ok(Finding::new("handover", Err(why))),
-            None => account::verify(&node, proposed, true).await,
+            None => account::verify(&node, proposed, Checked::Proposal).await,
         }
+    }
+
+    async fn check_destination(&self, proposed: &Rules) -> Result<Finding, ChainError> {
+        account::verify(
+            &self.connect(proposed).await?,
+            proposed,
+            Checked::Destination,
+        )
+        .await
     }
 
     async fn target(

@@ -29,6 +29,7 @@ use crate::commands::vote::{Wait, cast};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::as_operator;
 use crate::output::Out;
+use crate::prompt;
 use crate::remote::{RemoteArgs, Target};
 use crate::setup_files::{Enrolment, SetupFile as _};
 use crate::waiting::until_some;
@@ -141,8 +142,8 @@ pub(super) struct DiffArgs {
   quorate rules vote rules:2:1 --abstain       decline the proposal
   quorate rules vote                           possible only if there has been just one proposal
 
-Read `quorate rules diff` first, and compare each new peer id with the one that its owner gives
-you.")]
+The command shows the change, and asks if it runs in a terminal. Compare each new peer id with
+the one that its owner gives you. Your node verifies a new account on the chain before it votes.")]
 pub(super) struct VoteArgs {
     /// The id of the proposal's ballot, as `quorate rules diff` shows it
     #[arg(value_name = "TX")]
@@ -152,7 +153,8 @@ pub(super) struct VoteArgs {
     #[arg(long)]
     abstain: bool,
 
-    /// On Cosmos, accept a threshold that tolerates no dishonest trustee, such as 2 of 3
+    /// Do not ask for confirmation. On Cosmos, also accept a threshold that tolerates no dishonest
+    /// trustee, such as 2 of 3
     #[arg(long)]
     yes: bool,
 
@@ -388,7 +390,7 @@ pub(super) async fn diff(args: DiffArgs, out: Out) -> Outcome {
     let target = args.remote.target()?;
     let (epoch, mut all) = reviews(&Client::connect(&target)?).await?;
     for review in all.iter_mut().filter(|it| it.is_open()) {
-        let checked = start::check(&args.access.or_of(&target), &review.next).await;
+        let checked = review.check_start(&args.access.or_of(&target)).await;
         review.warnings.extend(checked.unwrap_or_else(|it| {
             Some(match it.reason() {
                 Some("BAD_ROOT") => format!("do not vote for these rules: {}", it.message()),
@@ -432,15 +434,20 @@ pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
         .find(|it| it.proposal.tx_id == tx_id.as_str());
     let value = match &mut review {
         Some(review) => {
-            if review.is_open() && !args.abstain {
-                let access = args.access.or_of(&targets[0]);
-                review
-                    .warnings
-                    .extend(start::check(&access, &review.next).await?);
-                confirm_threshold(&review.next, args.yes, out)?;
+            let is_deciding = review.is_open() && !args.abstain;
+            if is_deciding {
+                // Only the first node has said that it makes the check.
+                review.proposal.checked_by_node &= targets.len() == 1;
+                let checked = review.check_start(&args.access.or_of(&targets[0])).await?;
+                review.warnings.extend(checked);
             }
-            out.line(format!("{tx_id}: {}", review.next.changes_in_words()));
-            review.print_warnings(out);
+            review.print_for_vote(out);
+            if is_deciding {
+                confirm_threshold(&review.next, args.yes, out)?;
+                // Scripts vote without --yes, so only a person at a terminal is asked.
+                let question = format!("Vote for {tx_id}? A vote cannot be taken back.");
+                prompt::confirm(out, &question, args.yes || !prompt::can_ask(out))?;
+            }
             Some(review.next.digest())
         }
         // The change may be in force already. A trustee that votes now is counted as late, and not

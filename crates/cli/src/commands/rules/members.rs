@@ -187,9 +187,7 @@ impl ChangeArgs {
         let tx_id = review.proposal.tx_id.clone();
         let is_due = !review.proposal.voters.contains(&answer.node_id);
         if is_due && review.is_open() {
-            review
-                .warnings
-                .extend(start::check(access, &review.next).await?);
+            review.warnings.extend(review.check_start(access).await?);
             review.print_for_change(out);
             confirm_threshold(&review.next, self.yes, out)?;
             prompt::confirm(out, &format!("Vote for {tx_id}?"), self.yes)?;

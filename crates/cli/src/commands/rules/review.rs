@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use quorate_bitcoin_commands::Access;
 use quorate_crypto::Ed25519Verifier;
 use quorate_pbft::quorum;
 use quorate_protocol::Rules;
@@ -92,12 +93,26 @@ impl Review {
     pub(super) fn new(now: &Arc<Rules>, protocol: u32, proposal: RulesProposal) -> Outcome<Self> {
         let next = now.proposed(&proposal.document, &Ed25519Verifier);
         let next = next.map_err(|error| Failure::failed(format!("{}: {error}", proposal.tx_id)))?;
+        let mut warnings = rules_warnings(&next, protocol);
+        let of_node = [&proposal.problem, &proposal.warning];
+        warnings.extend(of_node.into_iter().filter(|it| !it.is_empty()).cloned());
         Ok(Self {
-            warnings: rules_warnings(&next, protocol),
+            warnings,
             proposal,
             next,
             now: now.clone(),
         })
+    }
+
+    /// Checks a new starting point at the endpoint that the user has named. Without one, it is enough
+    /// that the node makes the check, which older nodes do not.
+    pub(super) async fn check_start(&self, access: &Access) -> Outcome<Option<String>> {
+        let is_named =
+            access.config.is_some() || access.rpc_url.as_ref().is_some_and(|it| it != "none");
+        match self.proposal.checked_by_node && !is_named {
+            true => Ok(None),
+            false => super::start::check(access, &self.next).await,
+        }
     }
 
     /// Whether the proposal can still be accepted by votes.
@@ -198,12 +213,17 @@ impl Review {
         })
     }
 
-    pub(super) fn print_warnings(&self, out: Out) {
+    fn print_warnings(&self, out: Out) {
         print_warnings(&self.warnings, out);
     }
 
     pub(super) fn print(&self, out: Out) {
         self.print_with(out, self.steps());
+    }
+
+    /// Prints the proposal for a trustee that is about to vote.
+    pub(super) fn print_for_vote(&self, out: Out) {
+        self.print_with(out, self.steps().split_off(usize::from(self.is_open())));
     }
 
     /// Prints the proposal for `quorate rules change`, which is also how the other trustees vote.

@@ -19,6 +19,7 @@ use super::shutdown::Shutdown;
 use super::storage::Storage;
 use super::threads::Life;
 use crate::config::AccountsSection;
+use crate::payments::destinations::Destinations;
 use crate::peers::certificates::trust;
 use crate::people::People;
 use crate::people::challenges::Challenges;
@@ -140,6 +141,10 @@ pub(super) async fn assemble(
         tokio::spawn(people.clone().follow());
     }
     let common = Common {
+        destinations: Destinations {
+            mailbox: mailbox.clone(),
+            provider: parts.provider,
+        },
         claims,
         people,
         journal: journal.clone(),
@@ -211,6 +216,10 @@ pub(super) async fn assemble(
         .checking_funds()
         .claiming(common.claims.clone().map(|it| it as _))
         .trusting(trust(&parts.tls), passkeys);
+    let engine = match common.faults.skips_destinations {
+        true => engine,
+        false => engine.verifying_destinations(),
+    };
     let driver = common.driver(
         engine,
         journal.clone(),

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::network::Network;
 use super::shutdown::Shutdown;
 use super::storage::Storage;
+use crate::payments::destinations::Destinations;
 use crate::peers::certificates::{self, Certificates};
 use crate::peers::exchange::Sessions;
 use crate::policy::oversight::Oversight;
@@ -55,6 +56,7 @@ use crate::watch::wanted::Wanted;
 
 /// What the parts of a node share.
 pub(super) struct Common {
+    pub(super) destinations: Destinations,
     pub(super) node_id: NodeId,
     pub(super) keys: Keys,
     pub(super) network: Network,
@@ -196,6 +198,13 @@ impl Common {
             self.alerts.clone(),
         );
         tokio::spawn(wanted.run());
+        if self.rules.get().settlement().attempts().is_some() {
+            tokio::spawn(
+                self.destinations
+                    .clone()
+                    .run(self.pulse.clone(), self.payments.clone()),
+            );
+        }
         if self.rules.get().settlement().payments().is_some() {
             let funds = Funds {
                 mailbox: self.mailbox.clone(),
@@ -306,6 +315,7 @@ impl Common {
         certificates: Arc<Certificates>,
     ) -> CancellationToken {
         let api = Arc::new(Api {
+            destinations: self.destinations.clone(),
             statements: tokio::sync::Semaphore::new(crate::serve::service::MOST_STATEMENTS).into(),
             certificates,
             claims: self.claims.clone(),

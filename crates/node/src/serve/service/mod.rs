@@ -20,7 +20,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate_engine::{Answer, Engine, Event, Handed, Reject, RequestId, Submit, Wait};
+use quorate_engine::{
+    Answer, Engine, Event, Handed, Reject, RequestId, Submit, Verification, Wait,
+};
 use quorate_grpc::v1::vote_service_server::VoteService;
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::{
@@ -37,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::payments::destinations::Destinations;
 use crate::peers::certificates::Certificates;
 use crate::peers::clocks::PeerClocks;
 use crate::policy::oversight::Oversight;
@@ -71,6 +74,7 @@ pub(crate) const MAX_RESPONSE: usize = 3 * 1024 * 1024;
 /// What the methods need.
 #[derive(Clone)]
 pub(crate) struct Api {
+    pub(crate) destinations: Destinations,
     pub(crate) claims: Option<Arc<crate::record::claims::Claims>>,
     pub(crate) people: Arc<crate::people::People>,
     pub(crate) journal: crate::record::journal::SharedJournal,
@@ -216,6 +220,11 @@ impl Api {
             mailbox: Some(self.mailbox.clone()),
         };
         let whole = async {
+            if let Some(tx_id) = tx_id.clone().filter(TxId::is_rules)
+                && handover.submit.handed != Handed::Choice(Choice::Abstention)
+            {
+                self.destinations.before_vote(tx_id).await?;
+            }
             let message = Message::Submit(Box::new(handover), span);
             self.mailbox.send(message).await?;
             answered.await.map_err(|_| Gone)
@@ -389,12 +398,19 @@ pub(crate) fn proposals(engine: &Engine) -> Vec<wire::RulesProposal> {
             .or(log_state.collected(&proposal.tx_id));
         let votes = ballot.iter().flat_map(|it| it.counted_votes());
         let votes = votes.filter(|vote| vote.body.choice.value().is_some());
+        let found = engine.verification(&proposal.tx_id);
         wire::RulesProposal {
             tx_id: proposal.tx_id.to_string(),
             node_id: node_id.to_string(),
             document: proposal.rules.document().to_vec(),
             state: state.unwrap_or_default().into(),
             voters: votes.map(|vote| vote.node_id.to_string()).collect(),
+            checked_by_node: engine.destination(&proposal.tx_id).is_some(),
+            problem: found.and_then(Verification::problem).unwrap_or_default(),
+            warning: match found {
+                Some(Verification::Right(Some(why))) => why.clone(),
+                _ => String::new(),
+            },
         }
     });
     all.collect()

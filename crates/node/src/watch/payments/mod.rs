@@ -58,6 +58,8 @@ struct Seen {
     unrecorded: Option<String>,
     /// Which requests wait for money.
     unfunded: Option<String>,
+    /// Why this node signs nothing for a change of the rules that has votes.
+    unverified: Option<String>,
 }
 
 impl Payments {
@@ -79,6 +81,7 @@ impl Payments {
             head: None,
             unrecorded: None,
             unfunded: None,
+            unverified: None,
         };
         Self {
             chain,
@@ -130,10 +133,17 @@ impl Payments {
         });
         let unrecorded = self.seen().unrecorded.clone();
         let unfunded = self.seen().unfunded.clone();
+        let unverified = self.seen().unverified.clone();
         troubles
             .chain(unfunded.map(|why| (Name::WaitsForMoney.word(), why)))
+            .chain(unverified.map(|why| ("destination_unverified", why)))
             .chain(unrecorded.map(|why| ("transactions_unrecorded", why)))
             .collect()
+    }
+
+    /// Notes why the account of proposed rules is not verified.
+    pub(crate) fn unverified(&self, why: Option<String>) {
+        self.seen().unverified = why;
     }
 
     /// Notes what the SUBMITTED ballots wait for.

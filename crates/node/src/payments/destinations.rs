@@ -1,0 +1,118 @@
+//! Verifies the account of proposed rules at this node's own endpoints, and tells the engine.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_chain::ChainProvider;
+use quorate_engine::{Destination, Engine, Event, Verification};
+use quorate_protocol::TxId;
+use quorate_protocol::wire::BallotState;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::shared::mailbox::{Gone, Mailbox, Pulse};
+use crate::watch::payments::Payments;
+
+/// How long the endpoints may take for one check.
+const ANSWER: Duration = Duration::from_secs(15);
+
+/// The bounds of the pause between two checks, which grows with their age. A proposal without a
+/// ballot can stay for ever, and must not use up an endpoint's quota.
+const SOONEST: Duration = Duration::from_secs(2);
+const LATEST: Duration = Duration::from_secs(20);
+const LATEST_WITHOUT_BALLOT: Duration = Duration::from_secs(3_600);
+
+const EVERY: Duration = Duration::from_millis(500);
+
+#[derive(Clone)]
+pub(crate) struct Destinations {
+    pub(crate) mailbox: Mailbox,
+    pub(crate) provider: Arc<dyn ChainProvider>,
+}
+
+impl Destinations {
+    async fn verify(&self, it: &Destination) -> Verification {
+        match timeout(ANSWER, self.provider.check_destination(&it.rules)).await {
+            Ok(Ok(found)) => found
+                .is
+                .map_or_else(Verification::Wrong, |_| Verification::Right(None)),
+            Ok(Err(error)) => Verification::Unknown(error.to_string()),
+            Err(_) => Verification::Unknown(format!(
+                "no endpoint answered within {} s",
+                ANSWER.as_secs()
+            )),
+        }
+    }
+
+    /// Checks the destination of a ballot now, because a client is about to vote for it.
+    pub(crate) async fn before_vote(&self, tx_id: TxId) -> Result<(), Gone> {
+        let wanted = self
+            .mailbox
+            .look(move |engine, _| engine.destination(&tx_id));
+        if let Some(it) = wanted
+            .await?
+            .filter(|it| it.state != BallotState::Submitted)
+        {
+            let found = self.verify(&it).await;
+            self.mailbox.event(Event::Destination(it, found)).await?;
+        }
+        Ok(())
+    }
+
+    async fn check(&self, it: Destination) -> Result<(), Gone> {
+        let mut found = self.verify(&it).await;
+        if found.problem().is_none()
+            && it.state != BallotState::Submitted
+            && it.rules.handover().is_some()
+            && let Ok(Ok(start)) = timeout(ANSWER, self.provider.check_start(&it.rules)).await
+        {
+            found = Verification::Right(start.is.err());
+        }
+        self.mailbox.event(Event::Destination(it, found)).await
+    }
+
+    /// Checks each proposal until it is verified, and a handover for as long as it waits.
+    pub(crate) async fn run(
+        self,
+        mut pulse: watch::Receiver<Pulse>,
+        payments: Arc<Payments>,
+    ) -> Result<(), Gone> {
+        let mut times = BTreeMap::new();
+        let look = |engine: &Engine, _| {
+            let all = engine.destinations().into_iter();
+            Vec::from_iter(all.map(|it| (engine.verification(&it.tx_id).cloned(), it)))
+        };
+        loop {
+            pulse.wait_for(|it| it.in_service).await.map_err(|_| Gone)?;
+            let (all, now) = (self.mailbox.look(look).await?, Instant::now());
+            let mut voted = all
+                .iter()
+                .filter(|(_, it)| it.state != BallotState::Unspecified);
+            payments.unverified(voted.find_map(|(found, it)| {
+                Some(format!("{}: {}", it.tx_id, found.as_ref()?.problem()?))
+            }));
+            let (mut before, mut due) = (std::mem::take(&mut times), Vec::new());
+            for (found, it) in all {
+                let key = (it.tx_id.clone(), it.state);
+                let (since, mut next) = before.remove(&key).unwrap_or((now, now));
+                let is_right = matches!(found, Some(Verification::Right(_)));
+                if next <= now && (!is_right || it.state == BallotState::Submitted) {
+                    let latest = match it.state {
+                        BallotState::Unspecified => LATEST_WITHOUT_BALLOT,
+                        _ => LATEST,
+                    };
+                    next = now + (since.elapsed() / 4).clamp(SOONEST, latest);
+                    due.push(self.check(it));
+                }
+                times.insert(key, (since, next));
+            }
+            join_all(due).await;
+            sleep(EVERY).await;
+            if times.is_empty() {
+                pulse.changed().await.map_err(|_| Gone)?;
+            }
+        }
+    }
+}

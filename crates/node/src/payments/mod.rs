@@ -1,0 +1,3 @@
+//! Checks where money goes before this node signs for it.
+
+pub(crate) mod destinations;
