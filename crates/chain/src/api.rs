@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
+use quorate_invoice::Finding;
 use quorate_protocol::payment::{Address, Token, Transfer};
 pub use quorate_protocol::settlement::ChainTransaction;
+use quorate_protocol::wire::Warning;
 use quorate_protocol::{Rules, TxId, Value};
 
 use self::history::History;
@@ -122,25 +124,31 @@ pub struct Cost {
 /// A reason not to vote for a call, found by simulating it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
-    /// A stable name, such as `WOULD_FAIL`.
-    pub reason: String,
+    /// What was found.
+    pub reason: Finding,
     /// The same in human-readable form.
     pub detail: String,
 }
 
 impl Doubt {
     /// A doubt with this name and this description.
-    pub fn new(reason: &str, detail: impl ToString) -> Self {
-        let (reason, detail) = (reason.to_owned(), detail.to_string());
+    pub fn new(reason: Finding, detail: impl ToString) -> Self {
+        let detail = detail.to_string();
         Self { reason, detail }
+    }
+}
+
+impl From<Doubt> for Warning {
+    fn from(doubt: Doubt) -> Self {
+        doubt.reason.warning(doubt.detail)
     }
 }
 
 /// What the chain's state says about a payment, before anybody approves it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inspection {
-    /// Why the payee or the token cannot be paid correctly.
-    pub refusal: Option<Doubt>,
+    /// Why the payee or the token cannot be paid correctly, or may not be what was meant.
+    pub doubt: Option<Doubt>,
     /// The token's decimals, if the chain fixes them.
     pub decimals: Option<u32>,
     /// What the payment costs beside its amount and its fee, as a sentence.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use quorate_engine::policy::Word;
 use quorate_http::Endpoint;
 use quorate_protocol::payment::{Address, Denomination, PaymentFormat};
-use quorate_protocol::wire::CallsOrder;
+use quorate_protocol::wire::{CallsOrder, ItemError};
 use quorate_protocol::{Rules, Value};
 
 use crate::api::{ChainError, Doubt};
@@ -106,7 +106,7 @@ pub trait Contracts: Sync {
     ///
     /// # Errors
     /// A stable reason, and a text that names each call and argument that is wrong.
-    fn encode(&self, rules: &Rules, order: &CallsOrder) -> Result<Encoded, Doubt>;
+    fn encode(&self, rules: &Rules, order: &CallsOrder) -> Result<Encoded, ItemError>;
 
     /// The functions that every node knows, with the names of their parameters.
     fn built_in(&self) -> &'static [&'static str];

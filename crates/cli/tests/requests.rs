@@ -215,6 +215,7 @@ async fn the_commands_see_what_a_program_does_over_grpc() {
         memo: String::new(),
     }];
     let review = v1::ReviewRequest {
+        for_vote: false,
         items: items.clone(),
         earlier: Vec::new(),
     };
@@ -228,6 +229,7 @@ async fn the_commands_see_what_a_program_does_over_grpc() {
     let answer = v1::AnswerRequestsRequest {
         act: v1::RequestAct::Approve.into(),
         requests: vec![v1::RequestName {
+            shown: None,
             tx_id: tx_id(),
             digest: digest.clone(),
         }],

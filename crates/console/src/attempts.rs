@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use quorate_invoice::Status;
 use quorate_protocol::{Rules, TxId, Value};
 use quorate_review::is_open;
 
@@ -33,7 +34,7 @@ pub async fn with_markers(client: &Client) -> Outcome<Option<Arc<Rules>>> {
 }
 
 fn has_failed(payment: &Payment) -> bool {
-    payment.status == "FAILED"
+    Status::of(payment) == Status::Failed
 }
 
 impl Failed {
@@ -96,7 +97,7 @@ impl Failed {
         let (next, status) = self.next(client).await?;
         Ok(status.map(|status| {
             (
-                status == "CONFIRMED",
+                Status::named(&status) == Status::Confirmed,
                 format!("see `quorate status {next}`, which is the same payment and is {status}"),
             )
         }))

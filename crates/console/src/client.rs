@@ -249,6 +249,8 @@ methods! {
 
 methods! {
     explained_with_upgrade:
+    /// Says what values would do, and what speaks against them.
+    review: ReviewRequest -> ReviewResponse;
     /// One page of the inbox, the open requests or the history.
     list_payments: ListPaymentsRequest -> ListPaymentsResponse;
     /// The state of the trustee's policy.

@@ -19,9 +19,11 @@ mod stores;
 pub use clients::{Answer, Handed, Reject, Submit, Wait};
 pub use destination::{Destination, Verification};
 pub use journal::{Approval, Durable, JournalEntry, Record};
-pub use operator::{MAX_MESSAGE, OperatorAct};
+pub use operator::{Accepted, MAX_MESSAGE, OperatorAct};
 pub(crate) use policy::{Approver, Consent};
-pub use policy::{Caller, Consents, Funding, Mandate, PolicyRecords, Ruled, Staff, Trust};
+pub use policy::{
+    Caller, Consents, Funding, Mandate, PolicyRecords, Ruled, Screening, Staff, Trust, Veto,
+};
 pub use quorate_protocol::settlement::Delivery;
 pub use stores::{ChainAnswer, ChainAsk, LookHint, Sighting, Written};
 
@@ -84,6 +86,8 @@ pub enum Event {
     Funding(BTreeMap<TxId, Funding>),
     /// The node has checked one of [`crate::Engine::destinations`] on the chain.
     Destination(Destination, Verification),
+    /// The node has assessed the requests with these ids and digests. See [`crate::Engine::unscreened`].
+    Screened(Vec<(TxId, Vec<u8>, Screening)>),
     /// A stream to a peer was opened. Mutual TLS has authenticated the peer's node id.
     StreamUp {
         /// Names the stream.
@@ -351,7 +355,7 @@ pub enum Effect {
         /// Names the request.
         request: RequestId,
         /// The answer.
-        result: Result<(), Reject>,
+        result: Result<Accepted, Reject>,
     },
     /// Show a direct message to watchers. The message is not stored.
     Message {

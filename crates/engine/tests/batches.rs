@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_engine::policy::{
     Action, Argument, Asset, Case, Function, Hold, Limit, Policy, Rule, Scope, Verdict,
 };
-use quorate_engine::{OperatorAct, Reject};
+use quorate_engine::{Accepted, OperatorAct};
 use quorate_ethereum_rules::{Amount, Call, ChainAddress, abi};
 use quorate_protocol::payment::Address;
 use quorate_protocol::statement::RequestBody;
@@ -223,7 +223,7 @@ fn every_hold_of_a_batch_must_be_met() {
     say(&mut world, 2, "maker", RequestAct::Request).unwrap();
     say(&mut world, 2, "maker", RequestAct::Approve).unwrap();
     let held = |answer| match answer {
-        Err(Reject::Held(why)) => why,
+        Ok(Accepted::Held(why)) => why,
         other => panic!("{other:?}"),
     };
     let both = held(say(&mut world, 0, "eve", RequestAct::Approve));

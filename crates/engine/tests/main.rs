@@ -20,6 +20,7 @@ mod recorded;
 mod released;
 mod settings;
 mod slow;
+mod vetoes;
 
 use quorate_engine::Effect;
 use quorate_protocol::Domain;

@@ -1,7 +1,7 @@
 //! Tests operators' actions: one operator refuses a peer, t operators ban it or lift its ban, and
 //! nodes exchange direct messages.
 
-use quorate_engine::{MAX_MESSAGE, OperatorAct, Reject, Wait};
+use quorate_engine::{Accepted, MAX_MESSAGE, OperatorAct, Reject, Wait};
 use quorate_protocol::detector::proof_digest;
 use quorate_protocol::statement::OperatorActBody;
 use quorate_protocol::wire::{
@@ -61,7 +61,7 @@ fn one_operator_refuses_for_its_own_node_and_t_ban() {
     let whom = world.cluster.node_id(0);
     let request = ban(&mut world, 1, 0);
     world.run(100);
-    assert_eq!(world.seen().operated[&request], Ok(()));
+    assert_eq!(world.seen().operated[&request], Ok(Accepted::Done));
     let accused = world.log().member(&whom).unwrap();
     let by: Vec<_> = accused.accusations.values().collect();
     assert_eq!(by.len(), 1);
@@ -79,7 +79,7 @@ fn one_operator_refuses_for_its_own_node_and_t_ban() {
     // Again: the same act.
     let again = ban(&mut world, 1, 0);
     world.run(100);
-    assert_eq!(world.seen().operated[&again], Ok(()));
+    assert_eq!(world.seen().operated[&again], Ok(Accepted::Done));
     assert_eq!(world.log().member(&whom).unwrap().accusations.len(), 1);
 
     ban(&mut world, 2, 0);
@@ -119,7 +119,7 @@ fn t_operators_lift_a_ban_and_it_stays_lifted() {
     for i in 1..4 {
         let request = unban(&mut world, i, 0);
         world.run(50);
-        assert_eq!(world.seen().operated[&request], Ok(()));
+        assert_eq!(world.seen().operated[&request], Ok(Accepted::Done));
     }
     world.run(5_000);
     assert!(is_banned(&world, 0), "three of five lift nothing");
@@ -200,7 +200,7 @@ fn what_cannot_be_is_refused_with_its_reason() {
         let reject = world.seen().operated[&request].clone().unwrap_err();
         assert!(reject.to_string().contains(words), "{reject}");
     }
-    assert_eq!(world.seen().operated[&nothing_to_lift], Ok(()));
+    assert_eq!(world.seen().operated[&nothing_to_lift], Ok(Accepted::Done));
 
     for i in 1..5 {
         ban(&mut world, i, 0);
@@ -232,7 +232,7 @@ fn what_cannot_be_is_refused_with_its_reason() {
             answer => panic!("{answer:?}"),
         }
     }
-    assert_eq!(world.seen().operated[&both], Ok(()));
+    assert_eq!(world.seen().operated[&both], Ok(Accepted::Done));
     assert!(matches!(
         world.seen().operated[&by_banned],
         Err(Reject::Banned { .. })
@@ -258,7 +258,7 @@ fn messages_are_shown_and_acknowledged_and_their_loss_is_told() {
     let largest = vec![7; MAX_MESSAGE];
     let request = world.operate(0, send(largest.clone()));
     world.run(50);
-    assert_eq!(world.seen().operated[&request], Ok(()));
+    assert_eq!(world.seen().operated[&request], Ok(Accepted::Done));
     assert_eq!(world.seen().messages, [(1, first.clone(), largest)]);
 
     let empty = world.operate(0, send(Vec::new()));

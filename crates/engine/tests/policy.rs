@@ -1,7 +1,7 @@
 //! Tests how a trustee's policy and its pause govern its approvals, votes and decisions.
 
 use quorate_engine::policy::{Hold, Limit, Policy, Rule, Scope, Verdict};
-use quorate_engine::{Caller, Event, Handed, OperatorAct, Reject, Submit, Trust, Wait};
+use quorate_engine::{Accepted, Caller, Event, Handed, OperatorAct, Reject, Submit, Trust, Wait};
 use quorate_protocol::Choice;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct::{self, Approve, Decline, Request, Unspecified, Withdraw};
@@ -25,7 +25,7 @@ fn three(policy: &Policy) -> ByHand {
 }
 
 /// One rule for the numbers up to 100.
-fn only(verdict: Verdict) -> Policy {
+pub(crate) fn only(verdict: Verdict) -> Policy {
     let scope = Scope {
         up_to: Some(100),
         ..Scope::default()
@@ -60,7 +60,7 @@ fn say(
     (i, client): (usize, &str),
     act: RequestAct,
     of: u64,
-) -> Result<(), Reject> {
+) -> Result<Accepted, Reject> {
     let said = RequestBody::new(act, tx(&of.to_string()), number(of), NOW + 600 * MINUTE);
     // An earlier release did not store serial numbers.
     let serial = if client == "earlier" {
@@ -82,7 +82,7 @@ fn say(
     world.seen().operated[&call].clone()
 }
 
-fn answer(world: &ByHand, i: usize, of: u64) -> RequestAct {
+pub(crate) fn answer(world: &ByHand, i: usize, of: u64) -> RequestAct {
     world.log().requested(&tx(&of.to_string())).unwrap().all[0].answer_of(&world.cluster.node_id(i))
 }
 
@@ -90,7 +90,7 @@ fn paid(world: &ByHand) -> usize {
     world.mined().filter(|it| it.succeeded).count()
 }
 
-fn pause(world: &mut ByHand, i: usize, is_paused: bool) {
+pub(crate) fn pause(world: &mut ByHand, i: usize, is_paused: bool) {
     let call = world.operate(i, OperatorAct::Pause(is_paused.then(Paused::default)));
     world.until(|world| world.seen().operated.contains_key(&call));
 }
@@ -181,7 +181,7 @@ fn a_held_request_needs_two_other_named_people_and_then_its_delay() {
         assert!(
             matches!(
                 say(&mut world, (0, client), Approve, 7),
-                Err(Reject::Held(_))
+                Ok(Accepted::Held(_))
             ),
             "{client}"
         );
@@ -211,7 +211,7 @@ fn a_decline_stays_until_enough_people_that_count_have_approved() {
     say(&mut world, (0, "cleo"), Decline, 7).unwrap();
     for client in ["dan", "ann"] {
         let refusal = say(&mut world, (0, client), Approve, 7);
-        assert!(matches!(refusal, Err(Reject::Held(why)) if why.contains("does not count")));
+        assert!(matches!(refusal, Ok(Accepted::Held(why)) if why.contains("does not count")));
     }
     // Nothing of those approvals remains that a looser policy could count.
     for policy in [only(Verdict::Allow), held] {
@@ -356,7 +356,7 @@ fn a_pause_ends_approvals_and_votes_and_withholds_decisions_across_a_restart() {
     world.run(MINUTE);
     let vote = world.submit(2, &tx("other"), number(5), Wait::Recorded);
     let approval = say(&mut world, (0, "thief"), Approve, 7);
-    for refusal in [approval, world.answer(vote).clone().map(drop)] {
+    for refusal in [approval.map(drop), world.answer(vote).clone().map(drop)] {
         assert!(
             matches!(
                 refusal,

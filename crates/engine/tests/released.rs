@@ -1,6 +1,6 @@
 //! Tests what the votes for a released request wait for: its approvers, and the account's money.
 
-use quorate_engine::{Event, Funding, Holding, OperatorAct};
+use quorate_engine::{Accepted, Event, Funding, Holding, OperatorAct};
 use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_protocol::Value;
 use quorate_protocol::statement::RequestBody;
@@ -25,7 +25,7 @@ fn say_until(
         let said = RequestBody::new(*act, tx(id), value.clone(), expires_ms);
         let call = world.operate(*i, OperatorAct::Request(said, "ann".into()));
         world.run(1_500);
-        assert_eq!(world.seen().operated[&call], Ok(()));
+        assert_eq!(world.seen().operated[&call], Ok(Accepted::Done));
     }
 }
 

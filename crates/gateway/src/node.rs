@@ -18,7 +18,7 @@ use crate::error::Problem;
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
 /// How long a page waits for an answer before it says that there is none.
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
 /// An answer is shared for a second; longer where else the node would be asked more often than
 /// this in a second.

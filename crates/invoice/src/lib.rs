@@ -1,13 +1,18 @@
 //! The conventions for payments that a node and its clients must agree on.
 //!
 //! [`amount`] reads amounts as people write them, [`id`] turns invoice numbers into transaction
-//! ids, [`outcome`] labels failed and undone payments, and [`warning`] says which warnings of a
-//! review come first.
+//! ids, [`outcome`] labels failed and undone payments, [`finding`] declares what can speak against a
+//! payment, and [`warning`] compares the payments of a list.
 
 pub mod amount;
+pub mod finding;
 pub mod id;
 pub mod outcome;
+pub mod status;
 pub mod warning;
+
+pub use finding::{Finding, Origin};
+pub use status::Status;
 
 /// A user's text in quotes for a message. It is shortened, and control characters are escaped.
 pub fn quoted(text: &str) -> String {

@@ -3,87 +3,47 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-use quorate_protocol::wire::{ItemError, Payment, Warning};
+use quorate_protocol::wire::{Ballot, ItemError, Payment, Warning};
+use quorate_protocol::{Rules, Value};
 
-use crate::{id, listed};
-
-/// The reasons that could change a decision, in the order in which a review shows them.
-const DECISIVE: [&str; 32] = [
-    "OTHER_ACCOUNT",
-    "REPLACEMENT",
-    "ACCOUNT_BLOCKED",
-    "ANSWERS_FALSE",
-    "FALSE_FUNCTION",
-    "BATCH_HELD",
-    "PAID_BY_EARLIER_CLUSTER",
-    "UNPAYABLE_PAYEE",
-    "UNPAYABLE_TOKEN",
-    "WRONG_DECIMALS",
-    "CHAIN_MEMO_REQUIRED",
-    "DECLINED",
-    "DECLINED_BEFORE",
-    "DUPLICATE_ROW",
-    "SIMILAR_ID",
-    "DOUBTFUL_ID",
-    "HIDDEN_CELLS",
-    "UNREAD_PAYMENT",
-    "NUMBER_FORMAT",
-    "DATA_OVERRIDES",
-    "FILE_WITHOUT_CHAIN",
-    "LOOKALIKE_PAYEE",
-    "FORMER_ADDRESS",
-    "APPROVAL_REVOKED",
-    "FINALITY_BROKEN",
-    "COMPETING_REQUEST",
-    "BALANCE_TOO_LOW",
-    "LIMIT_WAIT",
-    "LIKELY_DUPLICATE",
-    "AMBIGUOUS_AMOUNT",
-    "EARLIER_ID",
-    "ACCOUNT_UNCHECKED",
-];
-
-/// The reasons that ordinary files have, often in every row.
-const ROUTINE: [&str; 5] = [
-    "COST",
-    "UNREAD_COLUMN",
-    "SAME_CALL",
-    "FIRST_PAYMENT",
-    "NOT_SIMULATED",
-];
-
-/// How much attention a warning needs. The order of the values is the order of a review.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Rank {
-    /// It could change the decision. The number orders such warnings.
-    Decisive(usize),
-    /// It is neither decisive nor routine, or comes from a later version.
-    Ordinary,
-    /// It is common in ordinary business.
-    Routine,
-}
+pub use crate::finding::Rank;
+use crate::{Finding, id, listed};
 
 /// The rank of a reason.
 pub fn rank(reason: &str) -> Rank {
-    match DECISIVE.iter().position(|it| *it == reason) {
-        Some(at) => Rank::Decisive(at),
-        None if ROUTINE.contains(&reason) => Rank::Routine,
-        None => Rank::Ordinary,
+    Finding::of(reason).map_or(Rank::Ordinary, Finding::rank)
+}
+
+/// Whether a reason could change a decision.
+pub fn is_decisive(reason: &str) -> bool {
+    matches!(rank(reason), Rank::Decisive(_))
+}
+
+/// The warnings and signals of a payment that could change a decision.
+pub fn decisive(payment: &Payment) -> impl Iterator<Item = &Warning> {
+    let all = payment.warnings.iter().chain(&payment.signals);
+    all.filter(|it| is_decisive(&it.reason))
+}
+
+/// Warns if a ballot has votes for another value than this one.
+pub fn dissent(rules: &Rules, ballot: &Ballot, value: &Value) -> Option<Warning> {
+    let own = Some(value.into());
+    let other = &ballot.tally.iter().find(|it| it.value != own)?.value;
+    let voters = ballot.trustees.iter().filter(|it| it.choice == *other);
+    let (tx_id, voters) = (&ballot.tx_id, listed(voters.map(|it| &it.node_id), 10));
+    let mut message = format!(
+        "in {tx_id}, {voters} voted for {}, which is not this payment. A vote cannot be changed, \
+         and a trustee that votes against t others is banned",
+        rules.words(&Value::try_from(other.as_ref()?).ok()?)
+    );
+    if rules.settlement().shares_markers() {
+        message += &format!(
+            ". If that vote is the wrong one, do not vote in this ballot. Instead, have all trustees \
+             run `quorate vote --again {tx_id}` with the right --call and --amount. Only one of the \
+             two ballots can then be paid"
+        );
     }
-}
-
-/// Whether a reason leaves doubt about what a file means. Only a person may accept such a file.
-pub fn is_doubt(reason: &str) -> bool {
-    matches!(
-        reason,
-        "SIMILAR_ID" | "DOUBTFUL_ID" | "HIDDEN_CELLS" | "UNREAD_PAYMENT" | "NUMBER_FORMAT"
-    )
-}
-
-/// A warning.
-pub fn warning(reason: &str, message: impl ToString) -> Warning {
-    let (reason, message) = (reason.to_owned(), message.to_string());
-    Warning { reason, message }
+    Some(Finding::Dissent.warning(message))
 }
 
 /// The refusal of one item.
@@ -102,10 +62,16 @@ pub fn item_error(field: &str, reason: &str, message: impl ToString) -> ItemErro
 pub fn compare<'a>(payments: impl IntoIterator<Item = &'a mut Payment>) {
     let payments: &mut Vec<_> = &mut payments.into_iter().collect();
     let transfer = |it: &Payment| {
-        (!it.payee.is_empty())
-            .then(|| [&it.payee, &it.token, &it.amount, &it.chain_memo].map(String::clone))
+        let all = it
+            .movements
+            .iter()
+            .map(|it| [&it.payee, &it.token, &it.amount, &it.chain_memo]);
+        // An older node lists no movements.
+        let plain =
+            (!it.payee.is_empty()).then_some([&it.payee, &it.token, &it.amount, &it.chain_memo]);
+        Vec::from_iter(all.chain(plain).map(|it| it.map(String::clone)))
     };
-    warn_of_equal(payments, "DUPLICATE_ROW", transfer, |others| {
+    warn_of_equal(payments, Finding::DuplicateRow, transfer, |others| {
         format!(
             "this list also has the same payment as {others}. Remove the duplicate, unless it is \
              meant to be paid more than once"
@@ -113,8 +79,8 @@ pub fn compare<'a>(payments: impl IntoIterator<Item = &'a mut Payment>) {
     });
     warn_of_equal(
         payments,
-        "SIMILAR_ID",
-        |it| Some(id::folded(&it.tx_id)),
+        Finding::SimilarId,
+        |it| vec![id::folded(&it.tx_id)],
         |others| {
             format!(
                 "the id differs only in leading zeros or letter case from {others} in this list. If \
@@ -129,23 +95,28 @@ pub fn compare<'a>(payments: impl IntoIterator<Item = &'a mut Payment>) {
 
 fn warn_of_equal<K: Eq + Hash>(
     payments: &mut [&mut Payment],
-    reason: &str,
-    key: impl Fn(&Payment) -> Option<K>,
+    finding: Finding,
+    key: impl Fn(&Payment) -> Vec<K>,
     message: impl Fn(String) -> String,
 ) {
     let mut groups = HashMap::<K, Vec<usize>>::new();
     for (at, payment) in payments.iter().enumerate() {
-        if let Some(key) = key(payment) {
-            groups.entry(key).or_default().push(at);
+        for key in key(payment) {
+            let group = groups.entry(key).or_default();
+            if group.last() != Some(&at) {
+                group.push(at);
+            }
         }
     }
+    // A batch that repeats one of its own calls can also repeat another request.
+    let is_repeated = |it: &Warning| it.reason == finding && !it.message.starts_with("call ");
     for group in groups.values() {
         for &at in group {
             let others = group.iter().map(|other| &payments[*other].tx_id);
             let others = listed(others.filter(|it| **it != payments[at].tx_id).take(3), 3);
             let warnings = &mut payments[at].warnings;
-            if !others.is_empty() && warnings.iter().all(|it| it.reason != reason) {
-                warnings.push(warning(reason, message(others)));
+            if !others.is_empty() && !warnings.iter().any(is_repeated) {
+                warnings.push(finding.warning(message(others)));
             }
         }
     }

@@ -91,7 +91,11 @@ impl Requester {
         let Payment { tx_id, digest, .. } = self.until(tx_id, "the request", has_arrived).await?;
         let request = AnswerRequestsRequest {
             act: act.into(),
-            requests: vec![RequestName { tx_id, digest }],
+            requests: vec![RequestName {
+                tx_id,
+                digest,
+                shown: None,
+            }],
             reason: reason.to_owned(),
         };
         let answer = self.inner.answer_requests(request).await;

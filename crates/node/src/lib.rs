@@ -25,13 +25,13 @@ mod shared;
 pub mod watch;
 
 pub use config::{Config, ConfigError};
+pub use payments::book::payees_in;
 pub use run::chains::with_wallet;
 pub use run::driver::Stopped;
 pub use run::lifecycle::{Node, NodeHandle};
 pub use run::parts::{Parts, StartError};
 pub use serve::limits::Limits;
 pub use shared::beats::Loop;
-pub use shared::book::payees_in;
 pub use shared::faults::{Fate, Faults, Freezer, OnEffect};
 pub use shared::keys::Keys;
 pub use shared::network::{Hurt, Network};

@@ -198,6 +198,7 @@ pub(crate) async fn create(
     let created = again_while(not_now, async || at.create_requests(request.clone()).await);
     let first = created.await?.into_inner().payments.swap_remove(0);
     Ok(wire::RequestName {
+        shown: None,
         tx_id: first.tx_id,
         digest: first.digest,
     })

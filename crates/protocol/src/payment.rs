@@ -88,6 +88,17 @@ pub struct Transfer {
     pub memo: String,
 }
 
+/// Money that a value takes from the account, as far as its bytes show.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Movement {
+    /// The position of its call in a batch, from 1 on.
+    pub call: Option<u32>,
+    /// What moves, and to whom.
+    pub transfer: Transfer,
+    /// Whether its call is a plain payment, which does nothing else.
+    pub is_plain: bool,
+}
+
 /// The kinds of value that a policy tells apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -238,6 +249,11 @@ pub trait PaymentFormat: fmt::Debug + Send + Sync {
 
     /// What a value does, or `None` if it neither pays nor calls anything.
     fn decode(&self, value: &Value) -> Option<Action>;
+
+    /// What one call takes from an account, or from any account if none is named.
+    fn debits(&self, call: &Action, _account: Option<&str>) -> Vec<Transfer> {
+        Vec::from_iter(call.transfer())
+    }
 
     /// What each call of a batch does. The list is empty if the bytes are not valid calls.
     fn decode_calls(&self, _calls: &[u8]) -> Vec<Action> {

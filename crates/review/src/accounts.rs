@@ -5,14 +5,12 @@
 
 use std::time::Duration;
 
-use quorate_invoice::warning::warning;
+use quorate_invoice::Finding;
 use quorate_protocol::TxId;
 use quorate_protocol::wire::{Payment, RequestItem};
 
 use crate::notices::Notice;
 use crate::session::Session;
-
-const REASON: &str = "OTHER_ACCOUNT";
 
 /// How long a stalled account may delay the review of another.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -28,7 +26,7 @@ pub(crate) async fn compare(session: Session<'_>, mut payments: Vec<&mut Payment
         let client = &client.within(PATIENCE);
         let other = Session { client, ..session };
         let Ok(found) = other.review(&ids).await else {
-            unchecked.push(Notice::new("ACCOUNT_UNCHECKED", format!(
+            unchecked.push(Notice::new(Finding::AccountUnchecked, format!(
                 "the account {name} did not answer, so this review has not looked for the ids there. \
                  `quorate doctor --account {name}` says why"
             )));
@@ -40,12 +38,16 @@ pub(crate) async fn compare(session: Session<'_>, mut payments: Vec<&mut Payment
             };
             let (id, status, what) = (&other.tx_id, &other.status, &other.description);
             if payment.tx_id.trim_start_matches(TxId::REPLACES) != id {
-                payment.warnings.push(warning("SIMILAR_ID", format!(
+                payment.warnings.push(Finding::SimilarId.warning(format!(
                     "the id differs only in leading zeros or letter case from {id}, which is {status} on the \
                      account {name} ({what}). If they are one invoice, this would pay it twice"
                 )));
-            } else if payment.warnings.iter().all(|it| it.reason != REASON) {
-                payment.warnings.push(warning(REASON, format!(
+            } else if payment
+                .warnings
+                .iter()
+                .all(|it| it.reason != Finding::OtherAccount)
+            {
+                payment.warnings.push(Finding::OtherAccount.warning(format!(
                     "this id is also {status} on the account {name} ({what}). An invoice must be paid on one account only"
                 )));
             }

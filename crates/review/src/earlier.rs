@@ -13,7 +13,7 @@ use quorate_protocol::wire::{ItemReview, RequestItem};
 use quorate_sheet::Row;
 
 use crate::notices::Notice;
-use crate::session::{Session, is_paid, refusal};
+use crate::session::{Session, has_threshold, refusal};
 
 /// Whether the reviewed value is requested or paid under the reviewed id.
 fn has_value(review: &ItemReview) -> bool {
@@ -73,7 +73,7 @@ pub(crate) async fn adopt(
             id::invoice_number(&rows[at].item.tx_id).is_some(),
         );
         let [is_shown_paid, is_stored_paid] =
-            [&*shown, &stored].map(|it| it.payment.as_ref().is_some_and(is_paid));
+            [&*shown, &stored].map(|it| it.payment.as_ref().is_some_and(has_threshold));
         let why = match (is_taken(shown), is_taken(&stored)) {
             // Another payee may have an invoice with the same number.
             _ if is_shown_paid || is_derived && !has_value(&stored) => continue,
@@ -131,7 +131,7 @@ pub(crate) async fn adopt(
             notices.push(Notice {
                 row: Some(row.line),
                 tx_id: id.clone(),
-                ..Notice::new("EARLIER_ID", message)
+                ..Notice::new(quorate_invoice::Finding::EarlierId, message)
             });
         }
     }

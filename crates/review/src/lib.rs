@@ -16,8 +16,8 @@ pub use notices::{Group, Notice, groups, warnings_of};
 pub use plan::{Entry, Plan, Source};
 pub use rules::{rules_warnings, start_warning};
 pub use session::{
-    Answered, CHUNK, Interrupted, Pick, Session, Skipped, exact, is_open, is_paid, is_unconfirmed,
-    transaction_hash,
+    Answered, CHUNK, Interrupted, Pick, Session, Skipped, exact, has_threshold, is_open,
+    is_unconfirmed, transaction_hash,
 };
 
 /// The largest Transaction Builder file that a node reads. A much larger one would not reach it.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use quorate_invoice::Finding;
 use quorate_invoice::listed;
 use quorate_invoice::warning::{Rank, rank};
 use quorate_protocol::wire::{Payment, Warning};
@@ -23,10 +24,10 @@ pub struct Notice {
 }
 
 impl Notice {
-    pub(crate) fn new(reason: &str, message: impl ToString) -> Self {
+    pub(crate) fn new(reason: impl ToString, message: impl ToString) -> Self {
         Self {
             kind: "warning",
-            reason: reason.to_owned(),
+            reason: reason.to_string(),
             tx_id: String::new(),
             row: None,
             message: message.to_string(),
@@ -43,7 +44,10 @@ impl Notice {
             let each = if ids.len() > 1 { "each of " } else { "" };
             Self {
                 kind: "cost",
-                ..Self::new("COST", format!("for {each}{}, {cost}", listed(ids, 5)))
+                ..Self::new(
+                    Finding::Cost,
+                    format!("for {each}{}, {cost}", listed(ids, 5)),
+                )
             }
         };
         all.into_iter().map(notice).collect()
@@ -92,10 +96,10 @@ pub fn warnings_of(payment: &Payment) -> Vec<&Warning> {
     let is_likely = payment
         .warnings
         .iter()
-        .any(|it| matches!(&*it.reason, "DUPLICATE_ROW" | "LIKELY_DUPLICATE"));
+        .any(|it| it.reason == Finding::DuplicateRow || it.reason == Finding::LikelyDuplicate);
     let all = payment.warnings.iter().chain(&payment.signals);
     let mut all: Vec<_> = all
-        .filter(|it| !(is_likely && it.reason == "SAME_CALL"))
+        .filter(|it| !(is_likely && it.reason == Finding::SameCall))
         .collect();
     all.sort_by_key(|it| rank(&it.reason));
     all
@@ -147,10 +151,26 @@ pub fn groups(notices: &[Notice]) -> Vec<Group<'_>> {
             .push(notice);
     }
     let groups = all.into_iter().map(|((rank, reason), mut shown)| {
-        let most = match (rank, reason) {
-            (_, "DECLINED" | "DECLINED_BEFORE" | "DUPLICATE_ROW" | "SIMILAR_ID") => usize::MAX,
+        let most = match (rank, Finding::of(reason)) {
+            (
+                _,
+                Some(
+                    Finding::Declined
+                    | Finding::DeclinedBefore
+                    | Finding::DuplicateRow
+                    | Finding::SimilarId,
+                ),
+            ) => usize::MAX,
             (Rank::Routine, _)
-            | (_, "LIMIT_WAIT" | "LIKELY_DUPLICATE" | "EARLIER_ID" | "AMBIGUOUS_AMOUNT") => 5,
+            | (
+                _,
+                Some(
+                    Finding::LimitWait
+                    | Finding::LikelyDuplicate
+                    | Finding::EarlierId
+                    | Finding::AmbiguousAmount,
+                ),
+            ) => 5,
             _ => 50,
         };
         // A notice about a whole column or worksheet cannot be named by a row.

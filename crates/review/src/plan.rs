@@ -1,12 +1,15 @@
 //! Works out what requesting or answering would do with each item, before anything is signed.
 
 use quorate_client::Error;
-use quorate_invoice::warning::{compare, is_doubt, rank};
-use quorate_protocol::wire::{ItemError, ItemReview, Payment, RequestAct, RequestItem, Total};
+use quorate_invoice::Finding;
+use quorate_invoice::warning::{compare, decisive, rank};
+use quorate_protocol::wire::{
+    ItemError, ItemReview, Payment, RequestAct, RequestItem, ShownWarnings, Total,
+};
 use quorate_sheet::{Note, Sheet};
 
 use crate::notices::Notice;
-use crate::session::{Session, Skipped, exact, is_open, is_paid, refusal};
+use crate::session::{Pick, Session, Skipped, exact, has_threshold, is_open, refusal};
 use crate::{accounts, earlier};
 
 /// Where the items come from.
@@ -96,7 +99,7 @@ impl Plan {
                     row,
                     error,
                 }),
-                None if is_paid(&entry.payment)
+                None if has_threshold(&entry.payment)
                     || act == RequestAct::Request && is_open(&entry.payment) =>
                 {
                     plan.done.push(entry)
@@ -109,7 +112,7 @@ impl Plan {
             plan.entries.clear();
         }
         let counts_others =
-            !plan.entries.is_empty() && plan.done.iter().any(|it| !is_paid(&it.payment));
+            !plan.entries.is_empty() && plan.done.iter().any(|it| !has_threshold(&it.payment));
         if counts_others || !plan.skipped.is_empty() || !plan.notices.is_empty() {
             // The totals and the limits must cover exactly what is confirmed.
             let items: Vec<_> = plan.entries.iter().map(Entry::item).collect();
@@ -147,7 +150,7 @@ impl Plan {
             // The reader has judged a file's amounts together, which the node cannot do.
             payment
                 .warnings
-                .retain(|it| sheet.is_none() || it.reason != "AMBIGUOUS_AMOUNT");
+                .retain(|it| sheet.is_none() || it.reason != Finding::AmbiguousAmount);
             self.notices.extend(Notice::about(payment, *row));
         }
         self.notices
@@ -157,22 +160,47 @@ impl Plan {
             .iter()
             .flat_map(|it| Notice::about(&it.payment, it.row));
         self.notices
-            .extend(known.filter(|it| it.reason == "DECLINED"));
+            .extend(known.filter(|it| it.reason == Finding::Declined));
         if let Some(sheet) = sheet {
             let warnings = sheet.warnings.iter();
             self.notices.extend(warnings.map(|(reason, note)| Notice {
                 row: note.line,
-                kind: if is_doubt(reason) { "doubt" } else { "warning" },
+                kind: if reason.is_doubt() {
+                    "doubt"
+                } else {
+                    "warning"
+                },
                 ..Notice::new(reason, note)
             }));
             self.doubts = self
                 .notices
                 .iter()
-                .filter(|it| is_doubt(&it.reason))
+                .filter(|it| Finding::of(&it.reason).is_some_and(Finding::is_doubt))
                 .cloned()
                 .collect();
         }
         self.notices.sort_by_key(|it| rank(&it.reason));
+    }
+
+    /// The requests to answer, each with the decisive warnings that this plan shows for it.
+    pub fn picks(&self) -> Vec<Pick> {
+        let of_totals = Vec::from_iter(
+            self.notices
+                .iter()
+                .filter(|it| it.tx_id.is_empty() && it.reason == Finding::BalanceTooLow)
+                .take(1),
+        );
+        let pick = |Entry { payment, .. }: &Entry| {
+            let own = decisive(payment).map(|it| &it.reason);
+            let reasons = own
+                .chain(of_totals.iter().map(|it| &it.reason))
+                .cloned()
+                .collect();
+            let mut pick = Pick::from(payment);
+            pick.name.shown = Some(ShownWarnings { reasons });
+            pick
+        };
+        self.entries.iter().map(pick).collect()
     }
 
     /// The skipped rows as errors of their file.
@@ -190,7 +218,7 @@ fn obstacle(act: RequestAct, is_file: bool, review: &ItemReview) -> Option<ItemE
         .payment
         .as_ref()
         .filter(|_| review.error.is_none() && act != RequestAct::Request);
-    let Some(own) = own.filter(|it| !is_paid(it)) else {
+    let Some(own) = own.filter(|it| !has_threshold(it)) else {
         return review.error.clone();
     };
     if is_open(own) {

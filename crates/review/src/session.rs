@@ -1,6 +1,7 @@
 //! Reviews, requests and answers lists of any length, in as many calls as the node needs.
 
 use quorate_client::{Client, Error};
+use quorate_invoice::Status;
 use quorate_invoice::warning::item_error;
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{
@@ -9,7 +10,7 @@ use quorate_protocol::wire::{
     CreateRequestsRequest, CreateRequestsResponse, ItemError, PasskeyAssertion, Payment,
     RequestAct, RequestItem, RequestName, ReviewRequest, ReviewResponse, Submission,
 };
-use tonic::{Code, Status};
+use tonic::Code;
 
 /// The most items that the node takes in one call, and so the most that one use of a passkey approves.
 pub const CHUNK: usize = 1_000;
@@ -19,14 +20,17 @@ pub fn is_open(payment: &Payment) -> bool {
     payment.request.as_ref().is_some_and(|it| !it.closed)
 }
 
-/// Whether this very value is paid, or is decided and on its way to the chain.
-pub fn is_paid(payment: &Payment) -> bool {
-    ["THRESHOLD_REACHED", "SUBMITTED", "CONFIRMED"].contains(&&*payment.status)
+/// Whether this very value has t votes or is paid. Until it is CONFIRMED, it can still fail.
+pub fn has_threshold(payment: &Payment) -> bool {
+    matches!(
+        Status::of(payment),
+        Status::ThresholdReached | Status::Submitted | Status::Confirmed
+    )
 }
 
 /// Whether this very value is decided but not yet confirmed, so that it can still fail.
 pub fn is_unconfirmed(payment: &Payment) -> bool {
-    is_paid(payment) && payment.status != "CONFIRMED"
+    has_threshold(payment) && Status::of(payment) != Status::Confirmed
 }
 
 /// The hash that block explorers know, once the node has found it.
@@ -70,7 +74,11 @@ impl From<&Payment> for Pick {
     fn from(payment: &Payment) -> Self {
         let (tx_id, digest) = (payment.tx_id.clone(), payment.digest.clone());
         Self {
-            name: RequestName { tx_id, digest },
+            name: RequestName {
+                tx_id,
+                digest,
+                shown: None,
+            },
             overrules: payment.own_answer() == RequestAct::Decline,
         }
     }
@@ -99,6 +107,8 @@ pub struct Answered {
     pub held: Vec<(String, String)>,
     /// The answers that had no effect.
     pub skipped: Vec<Skipped>,
+    /// Those of the skipped requests that have a new warning since their review.
+    pub outdated: Vec<RequestItem>,
 }
 
 impl Answered {
@@ -111,17 +121,21 @@ impl Answered {
                 // The others were faster, and the outcome is the one that this trustee wants.
                 Some(_)
                     if act == RequestAct::Approve
-                        && result.payment.as_ref().is_some_and(is_paid) =>
+                        && result.payment.as_ref().is_some_and(has_threshold) =>
                 {
                     self.paid += 1;
                     self.unconfirmed +=
                         usize::from(result.payment.as_ref().is_some_and(is_unconfirmed));
                 }
-                Some(error) => self.skipped.push(Skipped {
-                    tx_id,
-                    row: None,
-                    error,
-                }),
+                Some(error) => {
+                    let outdated = result.payment.filter(|_| error.reason == "REVIEW_OUTDATED");
+                    self.outdated.extend(outdated.map(|it| exact(&it, "")));
+                    self.skipped.push(Skipped {
+                        tx_id,
+                        row: None,
+                        error,
+                    });
+                }
             }
         }
     }
@@ -153,14 +167,23 @@ impl Session<'_> {
         for chunk in items.chunks(CHUNK) {
             (self.progress)(all.reviews.len(), items.len());
             let (items, earlier) = (chunk.to_vec(), all.totals);
-            let part = self.client.review(ReviewRequest { items, earlier }).await?;
+            let part = self
+                .client
+                .review(ReviewRequest {
+                    items,
+                    earlier,
+                    for_vote: false,
+                })
+                .await?;
             if part.reviews.len() != chunk.len()
                 || part
                     .reviews
                     .iter()
                     .any(|it| it.payment.is_none() && it.error.is_none())
             {
-                return Err(Status::data_loss("the node has not reviewed every item").into());
+                return Err(
+                    tonic::Status::data_loss("the node has not reviewed every item").into(),
+                );
             }
             if part.protocol == 0
                 && chunk
@@ -168,7 +191,7 @@ impl Session<'_> {
                     .any(|it| matches!(it.what, Some(What::Calls(_))))
             {
                 let why = "this node is too old to encode contract calls and batches: upgrade it";
-                return Err(Status::failed_precondition(why).into());
+                return Err(tonic::Status::failed_precondition(why).into());
             }
             all.reviews.extend(part.reviews);
             // The totals and their warnings already include the earlier parts.

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use quorate_invoice::Finding;
 use quorate_invoice::{id, quoted};
 
 use crate::header::Layout;
@@ -53,7 +54,7 @@ pub(crate) fn compare_ids(rows: &[Row], warnings: &mut Warnings) {
     for row in rows.iter().filter(|it| it.account.is_some()) {
         let first = *seen.entry(id::folded(&row.item.tx_id)).or_insert(row);
         if first.account != row.account {
-            warnings.push(("SIMILAR_ID", Note::at(row.line, None, format!(
+            warnings.push((Finding::SimilarId, Note::at(row.line, None, format!(
                 "the id {} differs only in leading zeros or letter case from that of row {}. If they are \
                  one invoice, remove the duplicate. Otherwise give them clearly different ids",
                 quoted(&row.item.tx_id),

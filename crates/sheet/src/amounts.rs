@@ -1,6 +1,7 @@
 //! Reads the amounts of a file. Texts share one number format, and a workbook's number must be what
 //! its cell shows.
 
+use quorate_invoice::Finding;
 use quorate_invoice::amount::{self, Mark, SPACES, Written};
 use quorate_invoice::quoted;
 
@@ -78,7 +79,7 @@ impl<'a> Amounts<'a> {
     fn text(
         &self,
         text: &str,
-        warn: &mut impl FnMut(&'static str, String),
+        warn: &mut impl FnMut(Finding, String),
     ) -> Result<(String, String), String> {
         let (written, shown): (Written, _) = (text.parse()?, quoted(text));
         let (mark, source) = self
@@ -101,7 +102,7 @@ impl<'a> Amounts<'a> {
             let has_commas = self.layout.table.separator == Some(b',');
             match (self.mark.is_some(), groups_thousands) {
                 (true, true) => warn(
-                    "NUMBER_FORMAT",
+                    Finding::NumberFormat,
                     format!(
                         "the amount {shown} is read as {number}, because the decimal mark is a {name} \
                      according to {source}. If that is right, write {number} or add --decimal-mark {name}"
@@ -109,15 +110,16 @@ impl<'a> Amounts<'a> {
                 ),
                 (true, false) if has_commas == (mark == Mark::Point) => {}
                 (true, false) => warn(
-                    "AMBIGUOUS_AMOUNT",
+                    Finding::AmbiguousAmount,
                     format!(
                         "the amount {shown} is read as {number}, because the decimal mark is a {name} \
                      according to {source}"
                     ),
                 ),
-                (false, false) if has_commas => {
-                    warn("AMBIGUOUS_AMOUNT", amount::doubt(text).unwrap_or_default())
-                }
+                (false, false) if has_commas => warn(
+                    Finding::AmbiguousAmount,
+                    amount::doubt(text).unwrap_or_default(),
+                ),
                 (false, _) => {
                     return Err(format!(
                         "the amount {shown} is ambiguous. Add --decimal-mark point if it means \
@@ -135,7 +137,7 @@ impl<'a> Amounts<'a> {
         &self,
         line: &Line,
         cell: &Cell,
-        warn: &mut impl FnMut(&'static str, String),
+        warn: &mut impl FnMut(Finding, String),
     ) -> Result<(), String> {
         let Layout {
             columns,
@@ -165,7 +167,7 @@ impl<'a> Amounts<'a> {
         if !joined.parse().is_ok_and(is_amount) {
             if line.width > self.width && !is_in_place {
                 warn(
-                    "NUMBER_FORMAT",
+                    Finding::NumberFormat,
                     format!(
                         "this row has more separators than the others, so {} may belong to another \
                      column. Put a cell that contains the separator in double quotes, and remove \
@@ -189,9 +191,9 @@ impl<'a> Amounts<'a> {
             }
             _ if !is_short && options.decimal_mark == Some(Mark::Point) => {}
             _ if is_key && (self.has_numbers_beside || line.get(cell.column + 2).is_none()) => {}
-            Some((Mark::Point, _)) => warn("AMBIGUOUS_AMOUNT", message),
-            _ if self.has_numbers_beside && !is_short => warn("AMBIGUOUS_AMOUNT", message),
-            _ => warn("NUMBER_FORMAT", message),
+            Some((Mark::Point, _)) => warn(Finding::AmbiguousAmount, message),
+            _ if self.has_numbers_beside && !is_short => warn(Finding::AmbiguousAmount, message),
+            _ => warn(Finding::NumberFormat, message),
         }
         Ok(())
     }

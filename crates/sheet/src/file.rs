@@ -1,6 +1,6 @@
 //! Reads a whole file: it chooses the format and the worksheet, and collects rows and warnings.
 
-use quorate_invoice::warning::is_doubt;
+use quorate_invoice::Finding;
 use quorate_invoice::{listed, quoted};
 use quorate_protocol::wire::ItemError;
 
@@ -17,7 +17,7 @@ pub struct Sheet {
     /// The payments in the order of the file. Their ids are all different.
     pub rows: Vec<Row>,
     /// What was not read or may have been misread, each with its stable reason.
-    pub warnings: Vec<(&'static str, Note)>,
+    pub warnings: Vec<(Finding, Note)>,
     columns: Columns,
 }
 
@@ -73,7 +73,7 @@ impl Sheet {
             let note = Note::of_file(format!(
                 "only the rows for the account {account} are used. The file also has {others}"
             ));
-            self.warnings.push(("OTHER_ROWS", note));
+            self.warnings.push((Finding::OtherRows, note));
         }
         Ok(self)
     }
@@ -126,7 +126,7 @@ pub fn read(bytes: &[u8], options: &Options) -> Result<Sheet, Vec<Note>> {
             errors.extend(
                 warnings
                     .into_iter()
-                    .filter(|it| is_doubt(it.0))
+                    .filter(|it| it.0.is_doubt())
                     .map(|it| it.1),
             );
             Err(errors)

@@ -1,5 +1,6 @@
 //! An error or a warning, with its place in the file.
 
+use quorate_invoice::Finding;
 use std::fmt;
 
 /// What the reader says about a file, and where.
@@ -14,7 +15,7 @@ pub struct Note {
 }
 
 /// Warnings, each with its stable reason.
-pub(crate) type Warnings = Vec<(&'static str, Note)>;
+pub(crate) type Warnings = Vec<(Finding, Note)>;
 
 impl Note {
     pub(crate) fn of_file(message: impl fmt::Display) -> Self {

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use quorate_invoice::Finding;
 use quorate_invoice::amount::{check_unit, doubt, is_sat};
 use quorate_invoice::{id, quoted};
 use quorate_protocol::TxId;
@@ -87,7 +88,7 @@ pub(crate) fn read(
 }
 
 impl Reader<'_> {
-    fn warn(&mut self, reason: &'static str, line: &Line, what: &str) {
+    fn warn(&mut self, reason: Finding, line: &Line, what: &str) {
         let message = format!("{} {what}", line.excerpt());
         self.warnings
             .push((reason, Note::at(line.number, None, message)));
@@ -110,13 +111,13 @@ impl Reader<'_> {
         if line.cells.len() == header.cells.len() && line.cells.iter().all(is_heading) {
             // Files that were joined repeat their header.
         } else if is_left_out(self.layout, line) {
-            self.warn("HIDDEN_CELLS", line, match line.is_hidden {
+            self.warn(Finding::HiddenCells, line, match line.is_hidden {
                 true => "is hidden, and is left out. Delete the row, or unhide it if it must be paid",
                 false => "is struck out, and is left out. Delete the row, or remove the strikethrough if it must be paid",
             });
         } else if self.unread.is_comment(line) {
             self.warn(
-                "UNREAD_TEXT",
+                Finding::UnreadText,
                 line,
                 "is taken as a comment, and is not paid",
             );
@@ -147,7 +148,11 @@ impl Reader<'_> {
         };
         let is_labelled = line.texts().any(totals::is_label);
         if !is_labelled || !columns.has(columns.key()) {
-            self.warn("UNREAD_TEXT", line, "is taken as a total, and is not paid");
+            self.warn(
+                Finding::UnreadText,
+                line,
+                "is taken as a total, and is not paid",
+            );
         }
         // The unused rows of a template often compute an amount of zero.
         if is_labelled || amount != "0" {
@@ -283,7 +288,7 @@ impl Reader<'_> {
         let columns = self.layout.columns;
         self.check_not_shortened(line, columns.key(), key)?;
         if totals::is_label(key) && columns.has("payee") {
-            self.warn("DOUBTFUL_ID", line, "looks like a total, but would be paid because it has a payee. If it is a total, empty its payee");
+            self.warn(Finding::DoubtfulId, line, "looks like a total, but would be paid because it has a payee. If it is a total, empty its payee");
         }
         Ok(())
     }
@@ -293,7 +298,7 @@ impl Reader<'_> {
         if TxId::new(&id).is_ok() || TxId::new(stored).is_err() {
             return id;
         }
-        self.warnings.push(("DOUBTFUL_ID", self.layout.columns.note(line.number, "id", format!(
+        self.warnings.push((Finding::DoubtfulId, self.layout.columns.note(line.number, "id", format!(
             "the cell shows {}, which is not a valid id, so its stored value {stored} is used. \
              Give the cell the format General",
             quoted(shown)
@@ -314,14 +319,14 @@ impl Reader<'_> {
         let currency = self.currencies.and_then(|column| line.get(column));
         if currency.is_some_and(|it| !asset.contains("0x") && check_unit(&it.text, &asset).is_err())
         {
-            self.warn("AMBIGUOUS_AMOUNT", line, "has a currency that is not its asset. The amount is paid in the asset, without a conversion");
+            self.warn(Finding::AmbiguousAmount, line, "has a currency that is not its asset. The amount is paid in the asset, without a conversion");
         }
         let heading = columns.text(self.layout.header, "amount");
         let words = || heading.split(|it: char| !it.is_alphabetic());
         let in_sat = words().any(is_sat);
         let in_btc = words().any(|it| it.eq_ignore_ascii_case("BTC"));
         if in_sat != in_btc && in_sat != is_sat(&asset) {
-            self.warn("AMBIGUOUS_AMOUNT", line, "has an asset that is not the unit in the heading of the amounts. The amount is paid in the asset, without a conversion");
+            self.warn(Finding::AmbiguousAmount, line, "has an asset that is not the unit in the heading of the amounts. The amount is paid in the asset, without a conversion");
         }
         // Keep the zeros of `600.000`, so that the node can refuse it. Only the node knows whether
         // the asset is a unit without decimals or a token with the same symbol.
@@ -345,7 +350,7 @@ impl Reader<'_> {
                 .all(|it| it.is_ascii_digit() || ".,".contains(it));
         let is_error = chain_memo.starts_with('#') && chain_memo.contains(['/', '!', '?']);
         if is_formatted || is_error || chain_memo.starts_with('\'') || chain_memo == "-" {
-            self.warn("NUMBER_FORMAT", line, "has a chain memo that a spreadsheet may have changed. Compare it with the payee's own text, and format the column as text");
+            self.warn(Finding::NumberFormat, line, "has a chain memo that a spreadsheet may have changed. Compare it with the payee's own text, and format the column as text");
         }
         Ok(PaymentOrder {
             payee,

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use quorate_invoice::Finding;
 use quorate_invoice::{listed, quoted};
 
 use crate::csv::SEPARATORS;
@@ -125,7 +126,7 @@ impl<'a> Unread<'a> {
         }
         self.columns(warnings);
         warnings.extend(table.conditional.iter().map(|range| {
-            ("HIDDEN_CELLS", Note::of_file(format!(
+            (Finding::HiddenCells, Note::of_file(format!(
                 "a conditional format in {} can strike cells out or change how numbers are shown, \
                  and Quorate reads the rows without it. Delete the rows that must not be paid, and \
                  remove that format",
@@ -134,11 +135,11 @@ impl<'a> Unread<'a> {
         }));
     }
 
-    fn worksheet(&self, other: &Table) -> Option<(&'static str, Note)> {
+    fn worksheet(&self, other: &Table) -> Option<(Finding, Note)> {
         let (name, read) = (quoted(&other.name), quoted(&self.layout.table.name));
         let message = format!("the worksheet {name} is not read, only {read}");
         if other.is_hidden || self.layout.options.worksheet.is_some() {
-            return Some(("UNREAD_TEXT", Note::of_file(message)));
+            return Some((Finding::UnreadText, Note::of_file(message)));
         }
         let is_table = |line: &Line| line.cells.len() >= 3 && line.texts().any(is_number);
         let has_amounts = |line| {
@@ -155,7 +156,7 @@ impl<'a> Unread<'a> {
             .find(|it| is_likely && is_table(it) || self.is_payment(it.texts()));
         Some(match payment {
             Some(line) => (
-                "UNREAD_PAYMENT",
+                Finding::UnreadPayment,
                 Note::of_file(format!(
                     "{message}, but its row {} looks like a payment: {}. Choose the worksheet with \
                  --sheet, and name its headings with --column",
@@ -164,17 +165,17 @@ impl<'a> Unread<'a> {
                 )),
             ),
             None if other.lines.is_empty() => return None,
-            None => ("UNREAD_TEXT", Note::of_file(message)),
+            None => (Finding::UnreadText, Note::of_file(message)),
         })
     }
 
-    fn title(&self, line: &Line) -> Option<(&'static str, Note)> {
+    fn title(&self, line: &Line) -> Option<(Finding, Note)> {
         let (text, note) = (line.excerpt(), |message| {
             Note::at(line.number, None, message)
         });
         if self.holds_payment(line) {
             return Some((
-                "UNREAD_PAYMENT",
+                Finding::UnreadPayment,
                 note(format!(
                     "{text} looks like a payment, but is left out because it is above the header. Move \
                  it below the header, or delete it"
@@ -192,14 +193,14 @@ impl<'a> Unread<'a> {
             && !self.is_payment(words);
         (!is_title).then(|| {
             (
-                "UNREAD_TEXT",
+                Finding::UnreadText,
                 note(format!("{text} is above the header, and is not read")),
             )
         })
     }
 
     /// Finds a payment that a missing line break has joined to the header.
-    fn header(&self) -> Option<(&'static str, Note)> {
+    fn header(&self) -> Option<(Finding, Note)> {
         let Layout {
             header,
             columns,
@@ -222,9 +223,9 @@ impl<'a> Unread<'a> {
         let last = header.cells.last()?.column;
         let is_payment = unknown.count() >= 4 && body.iter().all(|it| it.get(last).is_none());
         let reason = if is_payment {
-            "UNREAD_PAYMENT"
+            Finding::UnreadPayment
         } else {
-            "UNREAD_TEXT"
+            Finding::UnreadText
         };
         Some((
             reason,
@@ -241,7 +242,7 @@ impl<'a> Unread<'a> {
     }
 
     /// Finds rows inside a cell, where two stray double quotes or a careless paste have put them.
-    fn swallowed(&self, line: &Line, cell: &Cell) -> Option<(&'static str, Note)> {
+    fn swallowed(&self, line: &Line, cell: &Cell) -> Option<(Finding, Note)> {
         let (columns, text) = (self.layout.columns, &*cell.text);
         if !text.contains(SEPARATORS) {
             return None;
@@ -265,8 +266,8 @@ impl<'a> Unread<'a> {
             && separator.is_some_and(|it| text.matches(it).count() >= last.max(cell.column));
         let payment = payment.or((spans_a_row || self.is_payment(fields([text]))).then_some(text));
         let (reason, row) = match payment {
-            Some(row) => ("UNREAD_PAYMENT", row),
-            None if text.contains('\n') && text.contains(separator?) => ("UNREAD_TEXT", text),
+            Some(row) => (Finding::UnreadPayment, row),
+            None if text.contains('\n') && text.contains(separator?) => (Finding::UnreadText, text),
             None => return None,
         };
         Some((
@@ -295,9 +296,9 @@ impl<'a> Unread<'a> {
         for line in *body {
             for cell in &line.cells {
                 let finding = match (columns.name(cell.column), cell.is_hidden) {
-                    (Some("memo"), true) => ("UNREAD_TEXT", "is read, but is hidden", ""),
+                    (Some("memo"), true) => (Finding::UnreadText, "is read, but is hidden", ""),
                     (Some(_), true) => (
-                        "HIDDEN_CELLS",
+                        Finding::HiddenCells,
                         "is read, but is hidden or covered by a merged cell",
                         ". Unhide the column or split the merged cell, and check its values",
                     ),
@@ -306,17 +307,17 @@ impl<'a> Unread<'a> {
                         && !is_left_out(self.layout, line) =>
                     {
                         (
-                            "UNREAD_TEXT",
+                            Finding::UnreadText,
                             "does not decide what is paid, but is struck out",
                             "",
                         )
                     }
                     (None, true) => (
-                        "UNREAD_TEXT",
+                        Finding::UnreadText,
                         "is hidden and is not read, but has content",
                         "",
                     ),
-                    (None, false) => ("UNREAD_COLUMN", "is not read, but has content", ""),
+                    (None, false) => (Finding::UnreadColumn, "is not read, but has content", ""),
                     (Some(_), false) => continue,
                 };
                 found

@@ -6,7 +6,6 @@ use std::process::Command;
 
 use fastrand::Rng;
 use quorate_invoice::amount::plain;
-use quorate_invoice::warning::is_doubt;
 use quorate_sheet::Note;
 use rust_xlsxwriter::{Format, Formula, Workbook, XlsxError};
 
@@ -321,7 +320,7 @@ impl Case {
                 is_same
                     || sheet.warnings.iter().any(|(reason, note)| {
                         names_place(note)
-                            && (is_doubt(reason) || sheet.rows.len() == self.payments.len())
+                            && (reason.is_doubt() || sheet.rows.len() == self.payments.len())
                     })
             }
             Err(errors) => errors.iter().any(names_place),

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use async_trait::async_trait;
-use quorate_protocol::payment::{Action, Address, Token};
+use quorate_protocol::payment::{Address, Token};
 
 use super::ChainError;
 
@@ -75,11 +75,6 @@ pub trait History: Send + Sync {
 
     /// Whether [`Self::movements`] lists deposits.
     fn lists_deposits(&self) -> bool;
-
-    /// Whether the amount of a payment or a call leaves the account. A minted token does not.
-    fn is_debit(&self, _action: &Action) -> bool {
-        true
-    }
 
     /// A sentence that says who pays the fees, unless the account does.
     fn fee_note(&self) -> Option<&'static str> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_invoice::Status;
 use quorate_protocol::TxId;
 use quorate_wire::v1::{BallotState, ListRequest};
 
@@ -55,7 +56,7 @@ async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
                     .await?
                     .payments
                     .iter()
-                    .any(|it| ["CONFIRMED", "FAILED"].contains(&&*it.status))
+                    .any(|it| matches!(Status::of(it), Status::Confirmed | Status::Failed))
             {
                 continue;
             }

@@ -80,6 +80,7 @@ fn name_the_root(chain: &Bitcoin, all @ [alice, bob]: &[Trustee; 2], account: &s
         assert!(said.contains("do not vote"), "{said}");
     }
     refused(bob.home.run(&["rules", "vote", "--rpc-url", &url, "--json"]), 2, "BAD_ROOT");
+    refused(bob.try_run("rules vote --rpc-url none --json"), 1, "does not pay the account");
 
     let root = chain.fund(account, 100_000_000).to_string();
     alice.home.vote(&["rules", "propose", "--no-handover", "--start", &root, "--config", CONFIG]);

@@ -3,6 +3,7 @@
 mod bench;
 mod cosmos;
 mod faults;
+mod handover;
 mod setup;
 mod solana;
 

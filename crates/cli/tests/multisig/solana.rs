@@ -17,7 +17,7 @@ use crate::common::test_chain::TestChain as _;
 use crate::common::trustee::CONFIG;
 use crate::common::{Home, run, until};
 
-const RENT: u64 = 5_000_000;
+pub(super) const RENT: u64 = 5_000_000;
 
 impl People<Devnet> {
     /// Creates a token, of which the account gets 100.
@@ -245,10 +245,10 @@ fn people_pay_sol_and_tokens_and_see_the_rent() {
 }
 
 /// Somebody with a wallet, and with the public key that creates accounts.
-struct Stranger(Devnet, SigningKey, Pubkey);
+pub(super) struct Stranger(Devnet, SigningKey, pub(super) Pubkey);
 
 impl Stranger {
-    fn new(chain: Devnet) -> Self {
+    pub(super) fn new(chain: Devnet) -> Self {
         let key = SigningKey::from_seed([7; 32]);
         let address = Pubkey::read(&key.public_key().bytes).expect("a key");
         fund(chain, &address.to_string(), 10);
@@ -278,7 +278,7 @@ impl Stranger {
             .take()
     }
 
-    fn execute(&self, steps: &[Instruction]) {
+    pub(super) fn execute(&self, steps: &[Instruction]) {
         let recent = self
             .0
             .ask("getLatestBlockhash", json!([]))

@@ -2,8 +2,10 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_invoice::status::{Outlook, Status};
 use quorate_protocol::Value;
 use quorate_protocol::ballot::state_name;
+use quorate_protocol::words::span;
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::{self, Ballot, BallotState, PayloadEncoding, PeerNode, Standing};
 
@@ -12,11 +14,11 @@ use super::Tone;
 /// A state without its prefix, and its colour.
 pub fn state_word(state: BallotState) -> (&'static str, Tone) {
     let word = state_name(state);
-    let tone = match state {
-        BallotState::Confirmed => Tone::Good,
-        BallotState::ThresholdReached | BallotState::Submitted => Tone::Warn,
-        BallotState::Collecting | BallotState::Unspecified => Tone::Plain,
-        _ => Tone::Bad,
+    let tone = match Status::named(word).outlook() {
+        Outlook::Good => Tone::Good,
+        Outlook::Bad => Tone::Bad,
+        Outlook::Stopped => Tone::Warn,
+        Outlook::Open => Tone::Plain,
     };
     (word, tone)
 }
@@ -97,17 +99,6 @@ pub fn ago(ms: u64, now_ms: u64) -> String {
     }
 }
 
-/// A duration in the largest unit that suits it, rounded down.
-pub(super) fn span(ms: u64) -> String {
-    match ms {
-        0..1_000 => format!("{ms} ms"),
-        1_000..60_000 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),
-        60_000..3_600_000 => format!("{} min", ms / 60_000),
-        3_600_000..172_800_000 => format!("{} h", ms / 3_600_000),
-        _ => format!("{} days", ms / 86_400_000),
-    }
-}
-
 /// The state of the connection to a peer, and its colour.
 pub fn stream_word(peer: &PeerNode) -> (&'static str, Tone) {
     match (peer.banned, peer.refused, peer.connected) {
@@ -135,8 +126,8 @@ mod tests {
     fn moments_are_readable() {
         assert_eq!(clock(0), "-");
         assert_eq!(clock(1_700_000_000_123), "2023-11-14 22:13:20.123Z");
-        assert_eq!(ago(1_000, 3_500), "2.5 s ago");
-        assert_eq!(ago(63_000, 3_000), "in 1 min");
+        assert_eq!(ago(1_000, 3_500), "2 s ago");
+        assert_eq!(ago(63_000, 3_000), "in 60 s");
     }
 
     #[test]

@@ -149,9 +149,6 @@ pub enum Reject {
         /// A human-readable description.
         why: String,
     },
-    /// The client's approval is stored, but the policy needs more before the trustee approves.
-    #[error("{0}")]
-    Held(String),
     /// The log refused the vote for a reason of its own.
     #[error("the replicated log refused the vote: {0}")]
     Refused(Refusal),

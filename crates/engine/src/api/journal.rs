@@ -3,7 +3,7 @@
 use quorate_protocol::wire::{BallotState, Paused, SignedStatement};
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
 
-use super::Consents;
+use super::{Consents, Veto};
 
 /// A journal entry. Each kind has one slot per key; a later one replaces the
 /// earlier.
@@ -66,6 +66,13 @@ pub enum Record {
         tx_id: TxId,
         /// The record. `None` empties the slot.
         consents: Option<Consents>,
+    },
+    /// A person's veto whose request has ended. There is one slot per digest, which is never pruned.
+    Veto {
+        /// The digest of the request, which covers its id and its value.
+        digest: Vec<u8>,
+        /// The veto. `None` empties the slot.
+        veto: Option<Veto>,
     },
     /// The trustee's pause. There is one slot, which `None` empties.
     Pause(Option<Paused>),

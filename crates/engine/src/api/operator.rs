@@ -60,3 +60,12 @@ pub enum OperatorAct {
         data: Vec<u8>,
     },
 }
+
+/// What has become of an act that was not refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Accepted {
+    /// The engine carries it out.
+    Done,
+    /// A client's approval is stored, but the trustee does not approve yet, for this reason.
+    Held(String),
+}

@@ -94,6 +94,29 @@ pub struct PolicyRecords {
     pub consents: BTreeMap<TxId, Consents>,
     /// From [`super::Record::Learned`].
     pub learned: BTreeMap<u64, u64>,
+    /// From [`super::Record::Veto`]. A driver with [`crate::StoredVetoes`] leaves it empty.
+    pub vetoes: BTreeMap<Vec<u8>, Option<Veto>>,
+}
+
+/// A person's decline or withdrawal. The journal stores it in protobuf's encoding.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Veto {
+    /// Who has declined. It is absent for a withdrawal.
+    #[prost(string, optional, tag = "1")]
+    pub(crate) decliner: Option<String>,
+    #[prost(string, tag = "2")]
+    pub(crate) reason: String,
+}
+
+/// What a node's findings mean for an approval without a person.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Screening {
+    /// No finding holds it.
+    Passed,
+    /// No finding holds it, but the chain has not answered. The node asks again before it votes.
+    Unchecked,
+    /// This finding holds it.
+    Held(String),
 }
 
 /// What this trustee's own clients have said about the requests for one transaction id. The
@@ -167,6 +190,12 @@ pub(crate) struct Consent {
     /// The client that has declined last, unless one has withdrawn since.
     #[prost(string, optional, tag = "7")]
     pub(crate) decliner: Option<String>,
+    /// The reason for that decline.
+    #[prost(string, tag = "8")]
+    pub(crate) reason: String,
+    /// The trustee has approved since the veto. The veto returns if its people's approvals are dropped.
+    #[prost(bool, tag = "9")]
+    pub(crate) overruled: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -15,7 +15,7 @@ use quorate_protocol::words::duration;
 use quorate_protocol::{TxId, Value};
 
 use super::Engine;
-use crate::api::{Approver, Caller, Consent, Consents, Now, Record, Reject};
+use crate::api::{Accepted, Approver, Caller, Consent, Consents, Now, Record, Reject};
 use crate::policy::{Action, Hold, Ruling, Verdict};
 
 /// Whether the policy lets the trustee approve a request. A greater value is stricter.
@@ -24,6 +24,8 @@ enum Grant {
     Yes,
     /// From this wall-clock time on.
     From(u64),
+    /// Not without a person, because of a finding.
+    Doubted,
     /// Not before more clients have approved.
     Wanting,
     /// Not for the clients that ask.
@@ -38,7 +40,7 @@ pub(super) fn is_program(client: &str) -> bool {
 }
 
 impl Consents {
-    fn of(&mut self, digest: [u8; 32], expires_ms: u64) -> &mut Consent {
+    pub(super) fn of(&mut self, digest: [u8; 32], expires_ms: u64) -> &mut Consent {
         let at = self.each.iter().position(|it| it.digest == digest);
         let at = at.unwrap_or_else(|| {
             self.each.reserve_exact(1);
@@ -49,10 +51,13 @@ impl Consents {
             self.each.len() - 1
         });
         let consent = &mut self.each[at];
-        // The same value was requested anew, and earlier answers do not cover that.
+        // The same value was requested anew. Earlier approvals do not cover that, but a veto does.
         if std::mem::replace(&mut consent.expires_ms, expires_ms) != expires_ms {
-            (consent.approvers, consent.vetoed) = (Vec::new(), false);
-            (consent.revoked, consent.decliner) = (Vec::new(), None);
+            if !consent.has_lasting_veto() {
+                (consent.vetoed, consent.decliner) = (false, None);
+            }
+            (consent.approvers, consent.revoked, consent.overruled) =
+                (Vec::new(), Vec::new(), false);
         }
         consent
     }
@@ -64,7 +69,7 @@ impl Consent {
         self.vetoed && !self.has_person()
     }
 
-    fn has_person(&self) -> bool {
+    pub(super) fn has_person(&self) -> bool {
         self.approvers.iter().any(|it| !is_program(&it.name))
     }
 
@@ -146,6 +151,8 @@ impl Engine {
             {
                 let consent = consents.of(request.digest, request.expires_ms);
                 (consent.approvers, consent.vetoed) = (Vec::new(), true);
+                consent.decliner.take_if(|it| is_program(it));
+                consent.overruled = false;
             }
         }
         consents
@@ -182,13 +189,16 @@ impl Engine {
         let Some(mut consents) = self.gate.kept.consents.get(tx_id).cloned() else {
             return;
         };
-        consents.each.retain(|it| {
+        let is_kept = |it: &Consent| {
             let is_cancelled = |digest| self.state.is_cancelled(digest, it.expires_ms);
             requested.of_digest(&it.digest).is_some()
                 || it.expires_ms > self.state.time_ms()
                     && !self.state.is_used(tx_id)
                     && !it.digest[..].try_into().is_ok_and(is_cancelled)
-        });
+        };
+        for ended in Vec::from_iter(consents.each.extract_if(.., |it| !is_kept(it))) {
+            self.store_veto(tx_id, ended);
+        }
         let is_needed = !consents.each.is_empty() || !requested.all.is_empty();
         self.keep_consents(tx_id, is_needed.then_some(consents));
     }
@@ -257,6 +267,14 @@ impl Engine {
             view.message += ". It replaces a failed payment, so a person must approve it";
             return Some((Grant::Wanting, view));
         }
+        if grant == Grant::Yes
+            && !consent.has_person()
+            && let Some(why) = self.gate.screenings.hold(tx_id, consent)
+        {
+            view.result = "hold".into();
+            view.message += &format!(", but this node does not approve it without a person: {why}");
+            return Some((Grant::Doubted, view));
+        }
         Some((grant, view))
     }
 
@@ -303,12 +321,13 @@ impl Engine {
         now: Now,
         mut said: RequestBody,
         client: Caller,
-    ) -> Result<(), Reject> {
+    ) -> Result<Accepted, Reject> {
         self.check_live()?;
+        self.recall_vetoes(&said.tx_id);
         self.drop_revoked(&said.tx_id);
         said.counter = if said.is_answer() { u64::MAX } else { 0 };
         if !self.state.takes_request(&self.config.node_id, &said)? {
-            return Ok(());
+            return Ok(Accepted::Done);
         }
         if matches!(said.act, RequestAct::Request | RequestAct::Approve) {
             self.check_replacement(&said.tx_id, &said.value)?;
@@ -317,11 +336,11 @@ impl Engine {
         let mut consents = self.consents(&said.tx_id);
         let consent = consents.of(digest, said.expires_ms);
         match said.act {
+            RequestAct::Request if is_program(&client.name) && self.enforces() => {}
             // A program's answer can be on its way while the policy changes or a person declines.
             _ if is_program(&client.name) && (consent.needs_person() || !self.enforces()) => {
-                return Ok(());
+                return Ok(Accepted::Done);
             }
-            RequestAct::Request if is_program(&client.name) => {}
             RequestAct::Cancel => {}
             RequestAct::Request => drop(consent.maker.get_or_insert(client.name)),
             RequestAct::Approve if client.keeps_decline && self.has_declined(&said, consent) => {
@@ -338,15 +357,13 @@ impl Engine {
                 if let Some(why) = self.admit_approval(now, &said, consent, client)? {
                     self.keep_consents(&said.tx_id, Some(consents));
                     self.revisit(now, &said.tx_id);
-                    return Err(Reject::Held(why));
+                    return Ok(Accepted::Held(why));
                 }
             }
-            act => {
-                (consent.approvers, consent.vetoed) = (Vec::new(), true);
-                consent.decliner = (act == RequestAct::Decline).then_some(client.name);
-            }
+            _ => consent.veto(&said, client.name),
         }
         self.say_request(now, said, consents)
+            .map(|()| Accepted::Done)
     }
 
     /// Whether this trustee's decline is in the replicated log, or may be on its way there.
@@ -357,6 +374,9 @@ impl Engine {
             .and_then(|it| it.of_value(&said.value));
         request.is_some_and(|it| it.answer_of(&self.config.node_id) == RequestAct::Decline)
             || consent.needs_person() && self.is_answering(&said.tx_id)
+            || consent.has_lasting_veto()
+                && consent.decliner.is_some()
+                && request.is_some_and(|it| !it.answers.contains_key(&self.config.node_id))
     }
 
     /// Whether a person's approval has no part in any rule that applies, because all are holds.
@@ -415,8 +435,12 @@ impl Engine {
             return Ok(None);
         };
         let (why, is_enforced) = (ruling.message.clone(), ruling.enforced);
-        // A replacement needs a person even if its hold names only programs.
+        if grant == Grant::Yes && self.gate.screenings.awaits(&said.tx_id, consent) {
+            return Ok(Some("this node is checking the payment".into()));
+        }
+        // A replacement or a finding needs a person even if the hold names only programs.
         if is_enforced
+            && self.gate.screenings.hold(&said.tx_id, consent).is_none()
             && !self.is_replacement(&said.tx_id)
             && self.ignores(now.wall_ms, said, consent, &client)
         {
@@ -424,7 +448,7 @@ impl Engine {
         }
         self.report_ruling("approval", asked, client, ruling);
         match grant {
-            Grant::From(_) | Grant::Wanting if is_enforced => Ok(Some(why)),
+            Grant::From(_) | Grant::Doubted | Grant::Wanting if is_enforced => Ok(Some(why)),
             Grant::No | Grant::Never if is_enforced => Err(Reject::Policy {
                 reason: "POLICY_REFUSED",
                 why,
@@ -484,6 +508,14 @@ impl Engine {
             };
             if let Grant::From(at_ms) = grant {
                 self.gate.delays.insert((at_ms, tx_id.clone()));
+            }
+            if consent.vetoed
+                || consent.has_person()
+                || !matches!(grant, Grant::Yes | Grant::Doubted)
+            {
+                self.gate.screenings.forget(tx_id, &consent);
+            } else if grant == Grant::Yes && self.gate.screenings.awaits(tx_id, &consent) {
+                continue;
             }
             let (act, memo) = match (grant, request.answer_of(&self.config.node_id)) {
                 _ if consent.needs_person() && !self.approves(tx_id, request) => continue,

@@ -34,6 +34,8 @@ pub(super) struct Gate {
     pub(super) claimed: Option<Arc<dyn super::ClaimedIds>>,
     /// It is `None` if the driver verifies no destinations.
     pub(super) destinations: Option<super::destinations::Checks>,
+    pub(super) screenings: super::screening::Screenings,
+    pub(super) vetoes: Option<Arc<dyn super::StoredVetoes>>,
     pub(super) trust: Trust,
     /// The numbers of the active passkeys.
     pub(super) passkeys: BTreeSet<u64>,
@@ -125,6 +127,7 @@ impl Engine {
         let limits = |engine: &Self| engine.policy().map(|policy| policy.limits.clone());
         let before = limits(self);
         self.gate.mandate = mandate;
+        self.gate.screenings.repeat();
         if before != limits(self) {
             self.gate.counted = None;
         }

@@ -55,12 +55,14 @@ pub mod replacements;
 mod reports;
 mod requests;
 mod revocation;
+mod screening;
 mod spreading;
 mod staff;
 mod start;
 mod tickets;
 mod timers;
 mod versions;
+mod vetoes;
 mod views;
 mod writer;
 
@@ -85,6 +87,7 @@ use start::Phase;
 use tickets::{Asked, Pending};
 use timers::Timer;
 pub use versions::{PROTOCOL_MIN, PROTOCOL_VERSION};
+pub use vetoes::StoredVetoes;
 
 /// The least stagger between two ranks, in milliseconds.
 const LEAST_STAGGER_MS: u64 = 250;
@@ -256,6 +259,7 @@ impl Engine {
         self.relay_heads(now);
         self.write_log(now);
         self.flush_mesh();
+        self.forget_stored_vetoes();
         std::mem::take(&mut self.out)
     }
 
@@ -271,6 +275,7 @@ impl Engine {
             Event::Mandate(mandate) => self.set_mandate(now, mandate),
             Event::Funding(funding) => self.set_funding(now, funding),
             Event::Destination(of, found) => self.set_verification(now, of, found),
+            Event::Screened(all) => self.set_screened(now, all),
             Event::Trust(trust) => self.set_trust(now, trust),
             Event::Passkeys(active) => self.set_passkeys(now, active),
             Event::StreamUp {

@@ -20,7 +20,7 @@ use quorate_protocol::wire::{
 
 use super::mesh::Worth;
 use super::{Engine, Pending, Signing, Timer};
-use crate::api::{Effect, MAX_MESSAGE, Now, OperatorAct, Reject, RequestId, StreamId};
+use crate::api::{Accepted, Effect, MAX_MESSAGE, Now, OperatorAct, Reject, RequestId, StreamId};
 
 /// When to retry if a peer is unreachable, in milliseconds.
 const RETRY_MS: u64 = 1_000;
@@ -82,7 +82,10 @@ impl Engine {
             OperatorAct::KeepUnbans { acts } => self.keep_unbans(now, &acts),
             OperatorAct::GiveUp { tx_id } => self.operator_give_up(now, &tx_id),
             OperatorAct::Propose { document } => self.operator_propose(now, document),
-            OperatorAct::Request(said, client) => self.client_says(now, said, client),
+            OperatorAct::Request(said, client) => {
+                let result = self.client_says(now, said, client);
+                return self.out.push(Effect::Operated { request, result });
+            }
             OperatorAct::Pause(paused) => {
                 self.set_paused(now, paused);
                 Ok(())
@@ -108,6 +111,7 @@ impl Engine {
     }
 
     fn operated(&mut self, request: RequestId, result: Result<(), Reject>) {
+        let result = result.map(|()| Accepted::Done);
         self.out.push(Effect::Operated { request, result });
     }
 

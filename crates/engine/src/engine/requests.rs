@@ -170,6 +170,8 @@ impl Engine {
                 self.not_signing(now).map_or(Ok(()), Err)?;
                 self.claim(now, Holder::Approval(&tx_id), &said.value)?;
                 self.keep_approval(&tx_id, Some(approval));
+                let consent = consents.of(approval.digest, approval.expires_ms);
+                consent.overruled = consent.vetoed;
             } else if kept.is_some_and(|it| it.digest == approval.digest) {
                 self.keep_approval(&tx_id, None);
             }
@@ -329,8 +331,11 @@ impl Engine {
         if !self.is_answering(tx_id) {
             self.approvals.said.remove(tx_id);
         }
+        self.gate.screenings.tidy(tx_id, &requested);
+        self.recall_vetoes(tx_id);
         self.tidy_consents(tx_id, &requested);
         self.drop_revoked(tx_id);
+        self.repeat_decline(now, tx_id, &requested);
         self.answer_by_policy(now, tx_id, &requested);
         let Some(request) = requested.approved_by(&self.config.node_id) else {
             return;

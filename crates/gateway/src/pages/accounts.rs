@@ -55,6 +55,7 @@ async fn page(caller: &Caller, parts: &Parts, is_inbox: bool) -> Response {
         nav aria-label="Sections" {
             a href="./" aria-current=[is_inbox.then_some("page")] { "Inbox" }
             a href="./balances" aria-current=[(!is_inbox).then_some("page")] { "Balances" }
+            a href="./act?do=pause" { "Pause…" }
         }
         (navigation::caller(&caller.name, parts.extensions.get::<HasSession>().is_some(), "./"))
     };

@@ -3,26 +3,30 @@
 //! `GET /act` only explains the consequence. Its button repeats the same query as a `POST`, which
 //! carries the action out.
 
-use axum::extract::Query;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::body::Bytes;
+use axum::extract::{FromRequestParts as _, Query};
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::request_item::What;
-use quorate_protocol::wire::simulate_request::Subject;
 use quorate_protocol::wire::submit_request::Vote;
 use quorate_protocol::wire::{
     self, Abstention, Ballot, BallotState, BanRequest, BanResponse, DissentPolicy, GiveUpRequest,
-    GiveUpResponse, PauseRequest, PauseResponse, RequestItem, ResumeRequest, ResumeResponse,
-    SimulateRequest, SimulateResponse, SubmitRequest, SubmitResponse, UnbanRequest, UnbanResponse,
-    Warning,
+    GiveUpResponse, RequestItem, ResumeRequest, ResumeResponse, ReviewRequest, ReviewResponse,
+    SubmitRequest, SubmitResponse, UnbanRequest, UnbanResponse, Warning,
 };
 use quorate_protocol::{Choice, NodeId, Value};
 use serde::{Deserialize, Serialize};
 
 use super::words::{ballot_url, choice, warnings};
-use super::{Page, View, rules, settlement_of};
+use super::{Page, View, pause, rules, settlement_of};
 use crate::error::Problem;
+use crate::node::{Caller, PATIENCE, within};
 
 #[derive(Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
@@ -38,7 +42,6 @@ pub(super) enum Act {
     Unban {
         node_id: String,
     },
-    Pause,
     Resume,
     GiveUp {
         tx_id: String,
@@ -151,31 +154,42 @@ async fn doubts(view: &View, tx_id: &str, vote: &Choice) -> Result<Vec<Warning>,
         what: Some(What::Value(vote.into())),
         memo: String::new(),
     };
-    let mut reviewed = view.node.session().review(&[item]).await?;
-    if let Some(payment) = reviewed.reviews.pop().and_then(|it| it.payment) {
-        return Ok(quorate_review::warnings_of(&payment)
-            .into_iter()
-            .cloned()
-            .chain(reviewed.warnings)
-            .collect());
-    }
-    if !view.pays() {
-        return Ok(Vec::new());
-    }
-    // Some ids are valid for a ballot but not for a request. Such a call is only simulated.
-    let subject = Some(Subject::Value(vote.into()));
-    let request = SimulateRequest { subject };
-    let answer: SimulateResponse = view.node.ask("VoteService/Simulate", request).await?;
-    let warning = Warning {
-        reason: String::new(),
-        message: answer.detail,
+    let request = ReviewRequest {
+        items: vec![item],
+        earlier: Vec::new(),
+        for_vote: true,
     };
-    Ok(Vec::from_iter(
-        Some(warning).filter(|it| !it.message.is_empty()),
-    ))
+    let mut reviewed: ReviewResponse = view.node.ask("RequestService/Review", request).await?;
+    let payment = reviewed
+        .reviews
+        .pop()
+        .and_then(|it| it.payment)
+        .unwrap_or_default();
+    let own = quorate_review::warnings_of(&payment).into_iter().cloned();
+    Ok(own.chain(reviewed.warnings).collect())
 }
 
-pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
+/// What a query asks for. A pause is apart from the other actions, because it is not for one account.
+#[derive(Deserialize)]
+pub(super) struct Wanted {
+    r#do: String,
+}
+
+async fn of_one_account(parts: &mut Parts) -> Result<(View, Act), Problem> {
+    let Query(act) = Query::try_from_uri(&parts.uri).map_err(Problem::invalid)?;
+    Ok((View::from_request_parts(parts, &()).await?, act))
+}
+
+pub(super) async fn confirm(
+    Extension(caller): Extension<Arc<Caller>>,
+    Query(wanted): Query<Wanted>,
+    mut parts: Parts,
+) -> Result<Response, Problem> {
+    if wanted.r#do == "pause" {
+        let view = within(PATIENCE, View::from_request_parts(&mut parts, &())).await;
+        return Ok(pause::confirm(&caller, view.ok().as_ref()));
+    }
+    let (mut view, act) = of_one_account(&mut parts).await?;
     let (own, rules) = (view.rules.node_id.clone(), view.summary());
     let t = rules.threshold;
     // Anybody can make a link to here: only names go into the sentences.
@@ -210,19 +224,10 @@ pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
             };
             (format!("Vote on {tx_id}"), text, back)
         }
-        Act::Pause => {
-            let text = html! {
-                p { (own) " withdraws its approvals, and signs no approval, vote or payment until an operator resumes it." }
-                p .notice.warn {
-                    "The cluster can still pay until " (rules.total_nodes + 1 - t) " of its trustees have paused, so tell the others. "
-                    "A payment that already has " (t) " signatures cannot be stopped by a pause."
-                }
-            };
-            (format!("Pause {own}"), text, "./policy".to_owned())
-        }
         Act::Resume => {
             let text = html! {
                 p { (own) " approves and votes again. People must approve the open requests anew." }
+                @if !view.accounts.is_empty() { p { "This resumes only the account " (view.node.account) "." } }
                 p .notice.warn {
                     "The node at once signs every payment that is SUBMITTED, whatever its policy says. First "
                     a href="./ballots" { "look at the ballots" } ", and give up what must not be paid."
@@ -269,7 +274,7 @@ pub(super) async fn confirm(mut view: View, Query(act): Query<Act>) -> Page {
         (consequence)
         form method="post" { button { (title) } a .button href=(back) { "Cancel" } }
     };
-    view.show(&format!("{title}?"), &main)
+    Ok(view.show(&format!("{title}?"), &main).into_response())
 }
 
 /// What a vote would do to a ballot, if there is one yet.
@@ -305,14 +310,24 @@ fn voting(view: &View, ballot: Option<Ballot>, chosen: &Choice) -> Markup {
                 @if rules.dissent() == DissentPolicy::Abort {
                     "aborts an open ballot and can be banned, for a typing error too."
                 } @else {
-                    "is outvoted, with a violation on record."
+                    "is outvoted and banned, for a typing error too."
                 }
             }
         }
     }
 }
 
-pub(super) async fn carry_out(view: View, Query(act): Query<Act>) -> Result<Response, Problem> {
+pub(super) async fn carry_out(
+    Extension(caller): Extension<Arc<Caller>>,
+    Query(wanted): Query<Wanted>,
+    mut parts: Parts,
+    body: Bytes,
+) -> Result<Response, Problem> {
+    if wanted.r#do == "pause" {
+        let form = serde_urlencoded::from_bytes(&body).unwrap_or_default();
+        return pause::carry_out(&caller, &form).await;
+    }
+    let (view, act) = of_one_account(&mut parts).await?;
     let node = &view.node;
     let next = match act {
         Act::Vote { tx_id, kind, value } => {
@@ -329,11 +344,6 @@ pub(super) async fn carry_out(view: View, Query(act): Query<Act>) -> Result<Resp
             node.ask::<SubmitResponse>("VoteService/Submit", request)
                 .await?;
             ballot_url(&tx_id)
-        }
-        Act::Pause => {
-            node.ask::<PauseResponse>("PolicyService/Pause", PauseRequest::default())
-                .await?;
-            "./policy".to_owned()
         }
         Act::Resume => {
             node.ask::<ResumeResponse>("PolicyService/Resume", ResumeRequest {})

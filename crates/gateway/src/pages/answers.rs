@@ -1,6 +1,7 @@
 //! Says in plain words where a request stands, what the person has answered, and who is missing.
 
 use maud::{Markup, html};
+use quorate_invoice::Status;
 use quorate_protocol::wire::{Payment, RequestAct};
 
 use super::View;
@@ -8,8 +9,8 @@ use super::words::{badge, count, outcome, tone};
 
 /// A payment's status in plain words.
 pub(super) fn plain<'a>(view: &View, payment: &'a Payment) -> &'a str {
-    match &*payment.status {
-        "OPEN"
+    match Status::of(payment) {
+        Status::Open
             if payment
                 .request
                 .as_ref()
@@ -17,21 +18,23 @@ pub(super) fn plain<'a>(view: &View, payment: &'a Payment) -> &'a str {
         {
             "Needs approvals"
         }
-        "COLLECTING" if payment.request.is_none() => "Needs votes",
-        "OPEN" | "RELEASED" | "COLLECTING" | "THRESHOLD_REACHED" => "Approved",
-        "SUBMITTED" if view.pays() => "Being paid",
-        "SUBMITTED" => "Being sent",
-        "CONFIRMED" if view.pays() && !payment.tx_id.starts_with("rules:") => "Paid",
-        "CONFIRMED" => "Confirmed",
-        "FAILED" => "Failed",
-        "DECLINED" => "Declined",
-        "EXPIRED" => "Expired",
-        "CANCELLED" => "Cancelled",
-        "SUPERSEDED" => "Id used otherwise",
-        "ABORTED_TIMEOUT" => "Timed out",
-        "ABORTED_SPLIT" => "Votes were split",
-        "ABORTED_BYZANTINE" => "Stopped by dissent",
-        other => other,
+        Status::Collecting if payment.request.is_none() => "Needs votes",
+        Status::Open | Status::Released | Status::Collecting | Status::ThresholdReached => {
+            "Approved"
+        }
+        Status::Submitted if view.pays() => "Being paid",
+        Status::Submitted => "Being sent",
+        Status::Confirmed if view.pays() && !payment.tx_id.starts_with("rules:") => "Paid",
+        Status::Confirmed => "Confirmed",
+        Status::Failed => "Failed",
+        Status::Declined => "Declined",
+        Status::Expired => "Expired",
+        Status::Cancelled => "Cancelled",
+        Status::Superseded => "Id used otherwise",
+        Status::AbortedTimeout => "Timed out",
+        Status::AbortedSplit => "Votes were split",
+        Status::AbortedByzantine => "Stopped by dissent",
+        Status::Unknown => &payment.status,
     }
 }
 

@@ -1,29 +1,35 @@
 //! The forms for a contract call and for a Transaction Builder file, and how calls are shown.
 
 use axum::body::Bytes;
+use axum::extract::Query;
 use axum::http::{HeaderMap, header};
 use maud::{Markup, html};
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{CallOrder, CallsOrder, Payment, RequestAct, RequestItem};
 use quorate_review::{MAX_BATCH_FILE_LEN, Plan, Source};
 
+use super::field;
+use super::payment::corrected;
 use super::review::{self, Intent};
 use super::upload::parts;
 use super::words::{badge, days_field};
 use super::{Page, View};
+use crate::api::Pairs;
 
-pub(super) async fn form(view: View) -> Page {
-    show(&view, &|_| String::new(), None)
+pub(super) async fn form(view: View, Query(query): Query<Pairs>) -> Page {
+    let old = corrected(&view, field(&query, "tx_id")).await;
+    show(&view, &old, &|name| field(&query, name).to_owned(), None)
 }
 
 /// Shows both forms with what was typed into them.
-fn show(view: &View, typed: &dyn Fn(&str) -> String, error: Option<&str>) -> Page {
+fn show(view: &View, old: &Markup, typed: &dyn Fn(&str) -> String, error: Option<&str>) -> Page {
     let line = |label: &str, name: &str, is_required: bool| {
         html! {
             label { (label) input name=(name) value=(typed(name)) required[is_required] autocapitalize="off" autocomplete="off"; }
         }
     };
     let main = html! {
+        (old)
         @if let Some(error) = error {
             div .notice.bad role="alert" { p { "Nothing was requested or approved:" } @for line in error.lines() { p { (line) } } }
         }
@@ -67,6 +73,7 @@ pub(super) async fn submit(view: View, headers: HeaderMap, body: Bytes) -> Page 
             .trim()
             .to_owned()
     };
+    let old = corrected(&view, &typed("tx_id")).await;
     let intent = Intent::read(&typed("act"), &typed("days"))?;
     let gas = Some(typed("gas"))
         .filter(|it| !it.is_empty())
@@ -74,6 +81,7 @@ pub(super) async fn submit(view: View, headers: HeaderMap, body: Bytes) -> Page 
     let Ok(gas) = gas else {
         return show(
             &view,
+            &old,
             &typed,
             Some("The gas must be a whole number, such as 500000."),
         );
@@ -86,6 +94,7 @@ pub(super) async fn submit(view: View, headers: HeaderMap, body: Bytes) -> Page 
         Some(file) if file.len() > MAX_BATCH_FILE_LEN => {
             return show(
                 &view,
+                &old,
                 &typed,
                 Some("A Transaction Builder file may have at most 1 MiB."),
             );
@@ -110,8 +119,8 @@ pub(super) async fn submit(view: View, headers: HeaderMap, body: Bytes) -> Page 
         .first()
         .filter(|_| intent.act == RequestAct::Request)
     {
-        Some(refused) => show(&view, &typed, Some(&refused.error.message)),
-        None => review::page(&view, intent, &plan, "./calls"),
+        Some(refused) => show(&view, &old, &typed, Some(&refused.error.message)),
+        None => review::page_below(&view, &old, intent, &plan, "./calls"),
     }
 }
 

@@ -6,9 +6,9 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::{Extension, Form, Json};
 use maud::html;
 use quorate_protocol::wire::{GetPaymentRequest, RequestAct};
-use quorate_review::{Answered, Interrupted, Pick};
+use quorate_review::{Answered, Interrupted, Pick, Plan, Source};
 
-use super::review::{Intent, picked};
+use super::review::{Intent, page_below, picked};
 use super::words::{count, payment_url, table};
 use super::{View, answers, field, passkeys};
 use crate::api::Pairs;
@@ -76,6 +76,7 @@ pub(super) async fn submit(view: View, Form(form): Form<Pairs>) -> Result<Respon
         unconfirmed,
         held,
         skipped,
+        outdated,
     } = if intent.act == RequestAct::Request {
         let created = session
             .create(&picked(&form, "pick")?, intent.days * DAY_MS)
@@ -119,6 +120,19 @@ pub(super) async fn submit(view: View, Form(form): Form<Pairs>) -> Result<Respon
         };
         table(["Id", "Reason"], all.iter().map(row))
     };
+    if !outdated.is_empty() {
+        let plan = Plan::new(session, intent.act, Source::Named(&outdated)).await?;
+        let counted = done.len() + held.len();
+        let above = html! {
+            p #outdated .notice.bad role="alert" {
+                "You have not approved " (count(outdated.len(), "request")) ", because a new warning has appeared since your review. Read it, and then decide again."
+            }
+            @if counted > 0 { p .notice.good { "Your approval of " (count(counted, "other request")) " is recorded." } }
+            @if !held.is_empty() { (reasons(&held)) }
+            @if refused.len() > plan.entries.len() { (reasons(&refused)) }
+        };
+        return Ok(page_below(&view, &above, intent, &plan, "./").into_response());
+    }
     let main = html! {
         @if paid > 0 { p .notice { "The other trustees have " @if unconfirmed > 0 { "decided " } @else { "paid " } (count(paid, "request")) " in the meantime." } }
         @if !held.is_empty() {

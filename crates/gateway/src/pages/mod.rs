@@ -17,6 +17,7 @@ mod health;
 mod list;
 mod navigation;
 mod passkeys;
+mod pause;
 mod payment;
 mod payments;
 mod policy;

@@ -2,6 +2,8 @@
 
 use axum::extract::Query;
 use maud::{Markup, html};
+use quorate_invoice::warning::decisive;
+use quorate_invoice::{Finding, Status};
 use quorate_protocol::wire::{Ballot, GetPaymentRequest, GetPaymentResponse, Payment, RequestAct};
 use quorate_review::{Plan, Source, exact, is_open, is_unconfirmed};
 
@@ -36,7 +38,8 @@ pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -
     }
     // A passkey's own prompt is the confirmation, so its holder approves on this page.
     let is_direct = view.node.person.is_some() && open.len() == 1;
-    let is_paid = |it: &Payment| it.status == "CONFIRMED" && !it.transaction_hash.is_empty();
+    let is_paid =
+        |it: &Payment| Status::of(it) == Status::Confirmed && !it.transaction_hash.is_empty();
     let first = payments
         .first()
         .map_or("unknown", |it| answers::plain(&view, it));
@@ -47,7 +50,7 @@ pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -
             }
             @for payment in &payments {
                 // A correction takes the place of what was cancelled.
-                @if payment.status == "CANCELLED" && !std::ptr::eq(payment, &payments[0]) {
+                @if Status::of(payment) == Status::Cancelled && !std::ptr::eq(payment, &payments[0]) {
                     section { p .faint { "An earlier request with this id was cancelled: " (view.describe(payment)) } }
                 } @else {
                     section { (facts(&view, payment, &ballots, is_direct)) }
@@ -86,7 +89,11 @@ fn version(payment: &Payment) -> String {
         .request
         .as_ref()
         .map(|it| (it.expires_ms, &it.declines));
-    let facts = format!("{:?}", (&payment.digest, request, payment.own_answer,));
+    let warnings = Vec::from_iter(decisive(payment).map(|it| &it.reason));
+    let facts = format!(
+        "{:?}",
+        (&payment.digest, request, payment.own_answer, warnings)
+    );
     blake3::hash(facts.as_bytes()).to_hex()[..8].to_owned()
 }
 
@@ -101,8 +108,8 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) ->
         p .standing {
             (answers::status(view, payment))
             @if let Some(own) = answers::own_badge(view, payment) { " " (own) }
-            @if payment.status == "SUBMITTED" { " It is approved, and can no longer be withdrawn. It waits for the chain." }
-            @else if payment.status == "THRESHOLD_REACHED" { " The trustees' nodes are signing it." }
+            @if Status::of(payment) == Status::Submitted { " It is approved, and can no longer be withdrawn. It waits for the chain." }
+            @else if Status::of(payment) == Status::ThresholdReached { " The trustees' nodes are signing it." }
             @else if missing.is_none() { " " (payment.waits_for) }
         }
         @if is_unconfirmed(payment) { p .faint { "For operators: " (payment.waits_for) } }
@@ -110,7 +117,9 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) ->
         @if let Some(due) = &payment.due_vote {
             p .notice.warn { "Your vote in the ballot " (due.tx_id) " is due. Your node does not hold the vote key, so sign the vote on the machine that has it." }
         }
-        (warnings(payment.warnings.iter().filter(|it| it.reason == "DECLINED")))
+        // An automatic refresh has no review, and removes one that lacks these warnings.
+        div .current { (warnings(decisive(payment).filter(|it| is_open(payment) && it.reason != Finding::Declined))) }
+        (warnings(payment.warnings.iter().filter(|it| it.reason == Finding::Declined)))
         (rules::change(view, &payment.tx_id, payment.value.as_ref()))
         dl {
             @if payment.payee.is_empty() {
@@ -200,7 +209,7 @@ fn actions(view: &View, payment: &Payment, is_direct: bool) -> Markup {
         ("memo", &request.memo),
     ];
     html! {
-        @if is_open(payment) && payment.status != "SUBMITTED" {
+        @if is_open(payment) && Status::of(payment) != Status::Submitted {
             form method="post" action="./review" {
                 input type="hidden" name="pick" value=(pick(payment, ""));
                 @match (answers::may_approve(view, payment), is_direct) {
@@ -215,8 +224,35 @@ fn actions(view: &View, payment: &Payment, is_direct: bool) -> Markup {
                 }
                 @if is_maker && request.tries.is_empty() { button .quiet name="act" value="cancel" { "Cancel the request…" } }
             }
-        } @else if payment.status == "CANCELLED" && view.is_offered("./new") {
-            p { a .button href={ "./new?" (serde_urlencoded::to_string(typed).unwrap_or_default()) } { "Request a correction" } }
+        } @else if Status::of(payment) == Status::Cancelled && view.is_offered("./new") {
+            @if payment.warnings.iter().any(|it| it.reason == Finding::SharedMarker) {
+                p .notice.warn { "This request repeated an earlier payment. Make it again only with " code { "quorate request --again" } ", so that the two cannot both be paid." }
+            } @else {
+                @let form = if view.makes_calls && view.pays() && payment.payee.is_empty() { "./calls?" } else { "./new?" };
+                p { a .button href={ (form) (serde_urlencoded::to_string(typed).unwrap_or_default()) } { "Request a correction" } }
+            }
+        }
+    }
+}
+
+/// Shows the cancelled request that a new one with this id would correct.
+pub(super) async fn corrected(view: &View, tx_id: &str) -> Markup {
+    if tx_id.is_empty() {
+        return html! {};
+    }
+    let tx_id = tx_id.trim().to_owned();
+    let found = view
+        .node
+        .client
+        .get_payment(GetPaymentRequest { tx_id })
+        .await
+        .unwrap_or_default();
+    html! {
+        @if let Some(old) = found.payments.first().filter(|it| Status::of(it) == Status::Cancelled) {
+            div #corrected .notice {
+                p { "The cancelled request " (old.tx_id) " was for " strong .value { (view.describe(old)) } "." }
+                (calls::list(old))
+            }
         }
     }
 }

@@ -3,6 +3,7 @@
 use axum::extract::Query;
 use axum::http::Uri;
 use maud::{Markup, html};
+use quorate_invoice::Status;
 use quorate_protocol::wire::{
     ListPaymentsRequest, ListPaymentsResponse, Payment, PaymentScope, PaymentSort,
 };
@@ -354,13 +355,17 @@ fn row(view: &View, payment: &Payment, scope: PaymentScope) -> Markup {
             td .flags {
                 @if payment.due_vote.is_some() { (badge("warn", "vote due")) }
                 @else if is_direct { (badge("open", "direct vote")) }
-                @else if let Some(own) = answers::own_badge(view, payment).filter(|_| payment.status == "OPEN") { (own) }
+                @else if let Some(own) = answers::own_badge(view, payment).filter(|_| Status::of(payment) == Status::Open) { (own) }
                 @else if scope != PaymentScope::Inbox { (answers::status(view, payment)) }
                 @if let Some(ruling) = payment.policy.as_ref().filter(|it| it.enforced && it.result == "hold" && scope == PaymentScope::Inbox) {
                     span .badge title=(ruling.message) { "held" }
                 }
-                @if let Some(first) = payment.warnings.first() {
-                    @let all: Vec<_> = payment.warnings.iter().map(|it| it.message.as_str()).collect();
+                @if payment.unchecked {
+                    " " span .badge title="Your node has not compared it with the chain yet. The review does that." { "not checked yet" }
+                }
+                @let warnings = quorate_review::warnings_of(payment);
+                @if let Some(first) = warnings.first() {
+                    @let all: Vec<_> = warnings.iter().map(|it| it.message.as_str()).collect();
                     " " span .badge.warn title=(all.join("\n")) {
                         span .brief { "⚠ " (all.len()) }
                         span .names { (first.reason.to_lowercase().replace('_', " ")) @if all.len() > 1 { " +" (all.len() - 1) } }

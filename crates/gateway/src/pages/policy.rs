@@ -46,10 +46,10 @@ pub(super) async fn page(view: View) -> Page {
                 (table(["Name", "State", "Last block read"], programs))
             }
             h2 { "Emergency stop" }
-            p { "A pause withdraws this trustee's approvals and stops its signatures. Any approver may pause, and only an operator may resume." }
+            p { "A pause withdraws this trustee's approvals and stops its signatures, on all of its accounts. Any approver may pause, and only an operator may resume." }
             p .actions {
-                @if policy.paused.is_none() { a .button href="./act?do=pause" { "Pause…" } }
-                @else if view.info.is_some() { a .button href="./act?do=resume" { "Resume…" } }
+                @if view.approves() && (policy.paused.is_none() || !view.accounts.is_empty()) { a .button href="./act?do=pause" { "Pause…" } }
+                @if policy.paused.is_some() && view.info.is_some() { a .button href="./act?do=resume" { "Resume…" } }
             }
         }
     };

@@ -11,6 +11,7 @@ use quorate_review::{Plan, Source};
 use serde::{Deserialize, Serialize};
 
 use super::act::Kind;
+use super::payment::corrected;
 use super::review::{self, Intent};
 use super::words::days_field;
 use super::{Page, View, upload};
@@ -41,7 +42,15 @@ pub(super) async fn form(view: View, Query(typed): Query<Typed>) -> Page {
 async fn show(mut view: View, typed: &Typed, error: Option<String>) -> Page {
     let request = GetAddressBookRequest { balances: false };
     let book: GetAddressBookResponse = view.look("RequestService/GetAddressBook", request).await?;
+    let old = corrected(&view, &typed.tx_id).await;
+    // A browser would otherwise select the first asset, and keep the amount.
+    let is_unknown =
+        !typed.asset.is_empty() && book.assets.iter().all(|it| it.symbol != typed.asset);
     let main = html! {
+        (old)
+        @if is_unknown {
+            p .notice.warn { "The asset " code { (typed.asset) } " is not in your address book. Ask your operator to add it, or choose another asset. Then enter the amount again." }
+        }
         p { "A request asks the trustees for their approval. Nothing is requested before you confirm it on the next page." }
         @if let Some(error) = error { p .notice.bad role="alert" { "This cannot be requested: " (error) } }
         form #single .fields method="post" action="./new" {
@@ -49,10 +58,13 @@ async fn show(mut view: View, typed: &Typed, error: Option<String>) -> Page {
             @if view.pays() {
                 label { "Payee, by name or address" input name="payee" value=(typed.payee) list="payees" required autocapitalize="off" autocomplete="off"; }
                 datalist #payees { @for payee in &book.payees { option value=(payee.name) { (payee.address) } } }
-                label { "Amount" input name="amount" value=(typed.amount) inputmode="decimal" placeholder="1250.50" required autocomplete="off"; }
+                label { "Amount" input name="amount" value=[(!is_unknown).then_some(&typed.amount)] inputmode="decimal" placeholder="1250.50" required autocomplete="off"; }
                 label {
                     "Asset"
-                    select name="asset" { @for asset in &book.assets { option selected[asset.symbol == typed.asset] { (asset.symbol) } } }
+                    select name="asset" required[is_unknown] {
+                        @if is_unknown { option value="" selected { "Choose an asset" } }
+                        @for asset in &book.assets { option selected[asset.symbol == typed.asset] { (asset.symbol) } }
+                    }
                 }
                 @if view.has_chain_memos() {
                     label { "Chain memo, which is public (optional)" input name="chain_memo" value=(typed.chain_memo) maxlength="256" autocapitalize="off" autocomplete="off"; }
@@ -104,5 +116,6 @@ pub(super) async fn submit(view: View, Form(typed): Form<Typed>) -> Page {
         return show(view, &typed, Some(refused.error.message.clone())).await;
     }
     let query = serde_urlencoded::to_string(&typed).map_err(Problem::internal)?;
-    review::page(&view, intent, &plan, &format!("./new?{query}"))
+    let old = corrected(&view, &typed.tx_id).await;
+    review::page_below(&view, &old, intent, &plan, &format!("./new?{query}"))
 }

@@ -7,12 +7,13 @@
 use std::collections::HashSet;
 
 use axum::Form;
+use quorate_invoice::Finding;
 
 use maud::{Markup, html};
 use prost::Message as _;
 use quorate_invoice::warning::{Rank, rank};
 use quorate_protocol::wire::{Payment, RequestAct, RequestItem};
-use quorate_review::{CHUNK, Entry, Group, Pick, Plan, Source, exact, groups, warnings_of};
+use quorate_review::{CHUNK, Entry, Group, Plan, Source, exact, groups, warnings_of};
 
 use super::words::{amount, count, memo, payee, table, warnings};
 use super::{Page, View, answers, field, passkeys};
@@ -119,6 +120,17 @@ pub(super) async fn ticked(view: View, Form(form): Form<Pairs>) -> Page {
 
 /// Shows the reviewed items with their totals, and asks for the confirmation.
 pub(super) fn page(view: &View, intent: Intent, plan: &Plan, back: &str) -> Page {
+    page_below(view, &html! {}, intent, plan, back)
+}
+
+/// The same page with something above the review.
+pub(super) fn page_below(
+    view: &View,
+    above: &Markup,
+    intent: Intent,
+    plan: &Plan,
+    back: &str,
+) -> Page {
     let skipped = plan
         .skipped
         .iter()
@@ -143,6 +155,7 @@ pub(super) fn page(view: &View, intent: Intent, plan: &Plan, back: &str) -> Page
         intent.act == RequestAct::Request,
     );
     let main = html! {
+        (above)
         @if !rows.is_empty() { p { (consequence(view, intent)) } }
         (notices(plan))
         @if !plan.totals.is_empty() && !rows.is_empty() {
@@ -197,8 +210,7 @@ fn confirmation(
         form .bar method="post" action="./confirm" data-passkey=[signs.then_some("./challenge")] {
             input type="hidden" name="act" value=(intent.name);
             input type="hidden" name="days" value=(intent.days);
-            @for entry in &plan.entries {
-                @let pick = Pick::from(&entry.payment);
+            @for (entry, pick) in plan.entries.iter().zip(plan.picks()) {
                 @let bytes = if intent.act == RequestAct::Request { entry.item().encode_to_vec() } else { pick.name.encode_to_vec() };
                 input type="hidden" name=(if pick.overrules { "overrule" } else { "pick" }) value=(hex::encode(bytes));
             }
@@ -247,8 +259,8 @@ fn notices(plan: &Plan) -> Markup {
     html! {
         div #notices {
             @for group in groups.iter().filter(|it| it.is_decisive || is_general(it)) {
-                @let (tone, label) = match group.reason {
-                    "COST" => ("", "Cost: "),
+                @let (tone, label) = match Finding::of(group.reason) {
+                    Some(Finding::Cost) => ("", "Cost: "),
                     _ => (if group.is_decisive { "bad" } else { "warn" }, "Warning: "),
                 };
                 div .notice.(tone) data-reason=(group.reason) {

@@ -1,6 +1,7 @@
 //! Formats times, states, values and tables in the same way for all pages.
 
 use maud::{Markup, html};
+use quorate_invoice::status::{Outlook, Status};
 use quorate_invoice::warning::{Rank, rank};
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::{self, BallotState, PayloadEncoding};
@@ -100,12 +101,11 @@ pub(super) fn sentence(text: &str) -> String {
 
 /// The class for the name of a ballot's state or of a request's state.
 pub(super) fn tone(word: &str) -> &'static str {
-    match word {
-        "CONFIRMED" => "good",
-        "FAILED" | "ABORTED_BYZANTINE" => "bad",
-        "ABORTED_SPLIT" | "ABORTED_TIMEOUT" | "DECLINED" | "EXPIRED" | "SUPERSEDED"
-        | "CANCELLED" => "warn",
-        _ => "open",
+    match Status::named(word).outlook() {
+        Outlook::Good => "good",
+        Outlook::Bad => "bad",
+        Outlook::Stopped => "warn",
+        Outlook::Open => "open",
     }
 }
 

@@ -12,8 +12,8 @@ use quorate_protocol::wire::BallotState;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::shared::mailbox::{Gone, Mailbox, Pulse};
-use crate::watch::payments::Payments;
+use super::Assessor;
+use crate::shared::mailbox::{Gone, Pulse};
 
 /// How long the endpoints may take for one check.
 const ANSWER: Duration = Duration::from_secs(15);
@@ -28,7 +28,7 @@ const EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
 pub(crate) struct Destinations {
-    pub(crate) mailbox: Mailbox,
+    pub(crate) assessor: Arc<Assessor>,
     pub(crate) provider: Arc<dyn ChainProvider>,
 }
 
@@ -49,6 +49,7 @@ impl Destinations {
     /// Checks the destination of a ballot now, because a client is about to vote for it.
     pub(crate) async fn before_vote(&self, tx_id: TxId) -> Result<(), Gone> {
         let wanted = self
+            .assessor
             .mailbox
             .look(move |engine, _| engine.destination(&tx_id));
         if let Some(it) = wanted
@@ -56,9 +57,32 @@ impl Destinations {
             .filter(|it| it.state != BallotState::Submitted)
         {
             let found = self.verify(&it).await;
-            self.mailbox.event(Event::Destination(it, found)).await?;
+            self.assessor
+                .mailbox
+                .event(Event::Destination(it, found))
+                .await?;
         }
         Ok(())
+    }
+
+    /// Names the tokens of this trustee's address book that the proposer has left out of the handover.
+    async fn left_behind(&self, it: &Destination) -> Option<String> {
+        let (book, mut left) = (self.assessor.book.current_or_empty(), Vec::new());
+        let moved = &it.rules.chain().handover_assets;
+        for asset in book.assets() {
+            if asset
+                .token
+                .as_ref()
+                .is_some_and(|it| !moved.contains(&it.to_string()))
+                && self.assessor.balance(asset.token).await != Ok(0)
+            {
+                left.push(asset.symbol);
+            }
+        }
+        let left = Some(left.join(", ")).filter(|it| !it.is_empty())?;
+        Some(format!(
+            "the handover leaves your {left} with the old keys: the proposer can add tokens with --move"
+        ))
     }
 
     async fn check(&self, it: Destination) -> Result<(), Gone> {
@@ -68,17 +92,21 @@ impl Destinations {
             && it.rules.handover().is_some()
             && let Ok(Ok(start)) = timeout(ANSWER, self.provider.check_start(&it.rules)).await
         {
-            found = Verification::Right(start.is.err());
+            let all = start
+                .is
+                .err()
+                .into_iter()
+                .chain(self.left_behind(&it).await);
+            found = Verification::Right(all.reduce(|one, next| format!("{one}; {next}")));
         }
-        self.mailbox.event(Event::Destination(it, found)).await
+        self.assessor
+            .mailbox
+            .event(Event::Destination(it, found))
+            .await
     }
 
     /// Checks each proposal until it is verified, and a handover for as long as it waits.
-    pub(crate) async fn run(
-        self,
-        mut pulse: watch::Receiver<Pulse>,
-        payments: Arc<Payments>,
-    ) -> Result<(), Gone> {
+    pub(crate) async fn run(self, mut pulse: watch::Receiver<Pulse>) -> Result<(), Gone> {
         let mut times = BTreeMap::new();
         let look = |engine: &Engine, _| {
             let all = engine.destinations().into_iter();
@@ -86,13 +114,15 @@ impl Destinations {
         };
         loop {
             pulse.wait_for(|it| it.in_service).await.map_err(|_| Gone)?;
-            let (all, now) = (self.mailbox.look(look).await?, Instant::now());
+            let (all, now) = (self.assessor.mailbox.look(look).await?, Instant::now());
             let mut voted = all
                 .iter()
                 .filter(|(_, it)| it.state != BallotState::Unspecified);
-            payments.unverified(voted.find_map(|(found, it)| {
-                Some(format!("{}: {}", it.tx_id, found.as_ref()?.problem()?))
-            }));
+            self.assessor
+                .payments
+                .unverified(voted.find_map(|(found, it)| {
+                    Some(format!("{}: {}", it.tx_id, found.as_ref()?.problem()?))
+                }));
             let (mut before, mut due) = (std::mem::take(&mut times), Vec::new());
             for (found, it) in all {
                 let key = (it.tx_id.clone(), it.state);

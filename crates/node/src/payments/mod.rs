@@ -1,3 +1,79 @@
-//! Checks where money goes before this node signs for it.
+//! Describes and checks payments, in the same way for every origin.
+//!
+//! `item` reads what a client gives, `book` decodes it into movements, and `facts` adds what the
+//! replicated log says. [`assess::assess`] then runs the checks: `examine` asks the chain, and
+//! `duplicates`, `totals` and `limits` compare the payment with those from `known`. `review`, `screen`
+//! and the services only choose a purpose, and look the response up in [`quorate_invoice::Finding`].
+//! `destinations` verifies the account of proposed rules.
 
+pub(crate) mod assess;
+pub(crate) mod book;
+mod calls;
 pub(crate) mod destinations;
+mod duplicates;
+mod examine;
+pub(crate) mod facts;
+pub(crate) mod item;
+mod known;
+pub(crate) mod limits;
+pub(crate) mod notifier;
+pub(crate) mod outcome;
+mod recent;
+pub(crate) mod review;
+mod screen;
+mod totals;
+mod uses;
+pub(crate) mod view;
+
+use std::sync::Arc;
+
+use quorate_engine::Engine;
+use quorate_protocol::NodeId;
+
+use self::book::{AddressBook, Book};
+use crate::record::claims::Claims;
+use crate::record::feed::Feed;
+use crate::record::journal::SharedJournal;
+use crate::record::replica::Replica;
+use crate::shared::clock::Clock;
+use crate::shared::mailbox::Mailbox;
+use crate::shared::rules::InForce;
+use crate::shared::status::{ApiError, in_time};
+use crate::watch::payments::Payments;
+
+/// The most items in one call.
+pub(crate) const MOST_ITEMS: usize = 1_000;
+
+/// How many questions one call puts to the chain at once.
+pub(crate) const AT_ONCE: usize = 8;
+
+/// Everything that the checks read.
+pub(crate) struct Assessor {
+    pub(crate) own: NodeId,
+    pub(crate) rules: InForce,
+    pub(crate) clock: Clock,
+    pub(crate) mailbox: Mailbox,
+    pub(crate) book: Arc<AddressBook>,
+    pub(crate) claims: Option<Arc<Claims>>,
+    pub(crate) journal: SharedJournal,
+    pub(crate) feed: Arc<Feed>,
+    pub(crate) kept: Arc<Replica>,
+    pub(crate) payments: Arc<Payments>,
+    pub(crate) recent: recent::Recent,
+}
+
+impl Assessor {
+    pub(crate) async fn look<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Engine) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        Ok(in_time(self.mailbox.look(|engine, _| look(engine))).await??)
+    }
+
+    pub(crate) fn address_book(&self) -> Result<Arc<Book>, ApiError> {
+        self.book.current().map_err(|why| ApiError::NotPossible {
+            reason: "BAD_ADDRESS_BOOK",
+            why: format!("{why}. The node's operator must correct the file"),
+        })
+    }
+}

@@ -30,6 +30,9 @@ pub(crate) struct Approved {
     pub(crate) expires_ms: u64,
     /// Whether the approval replaces this trustee's decline.
     pub(crate) overrules: bool,
+    /// The decisive warnings that the person was shown, if the page has named them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shown: Option<Vec<String>>,
 }
 
 /// What a passkey signs. The audit record keeps it as JSON.

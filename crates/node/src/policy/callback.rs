@@ -6,18 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::Reject;
+use quorate_invoice::warning::is_decisive;
 use quorate_protocol::Value;
 use quorate_protocol::payment::{Action, Asset};
 use quorate_protocol::request::MAX_LIFETIME_MS;
 use quorate_protocol::statement::{RequestBody, check_memo};
-use quorate_protocol::wire::RequestAct;
+use quorate_protocol::wire::{Payment, RequestAct};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::program::{Desk, Later, Waiting, answer};
-use crate::shared::mailbox::Gone;
+use crate::payments::assess::{Purpose, assess};
+use crate::payments::facts::Viewer;
+use crate::payments::item::Item;
+use crate::payments::review::rows;
+use crate::shared::status::ApiError;
 use crate::watch::notify::{Message, Webhook};
 
 const EVERY: Duration = Duration::from_secs(1);
@@ -28,6 +33,9 @@ const LONGEST: Duration = Duration::from_secs(300);
 /// How many questions are open at once. Those that have failed before get at most half of the
 /// places, so that they cannot keep new requests waiting.
 const AT_ONCE: usize = 8;
+
+/// How many requests are assessed together at most. A slow service gets fewer.
+const ASSESSED: usize = 256;
 
 /// A `[callback.NAME]` table.
 pub(super) struct Callback {
@@ -60,6 +68,7 @@ impl Callback {
     pub(super) async fn run(self, desk: Desk) {
         let (mut later, mut failures) = (Later::default(), BTreeMap::new());
         let (this, mut tasks, mut open) = (Arc::new(self), JoinSet::new(), BTreeSet::new());
+        let mut asked = 0;
         while let Ok(waiting) = desk.awaited(&this.name, String::new()).await {
             let mut before = std::mem::take(&mut failures);
             failures.extend(
@@ -69,9 +78,23 @@ impl Callback {
             );
             let mut due = later.due(waiting);
             due.retain(|(_, it)| !open.contains(&it.digest));
+            due.sort_by_key(|(_, it)| failures.contains_key(&it.digest));
+            let room = (2 * std::mem::take(&mut asked)).clamp(2 * AT_ONCE, ASSESSED);
+            let has_more = due.len() > room;
+            due.truncate(room);
+            let payments = match assessed(&desk, &due).await {
+                Ok(payments) => payments,
+                Err(error) => {
+                    let why = tonic::Status::from(error).message().to_owned();
+                    desk.oversight.program(&this.name, 0, Some(why));
+                    tokio::time::sleep(EVERY).await;
+                    continue;
+                }
+            };
             let (mut failed, mut fresh): (VecDeque<_>, VecDeque<_>) = due
                 .into_iter()
-                .partition(|(_, it)| failures.contains_key(&it.digest));
+                .zip(payments)
+                .partition(|((_, it), _)| failures.contains_key(&it.digest));
             let round_ends = Instant::now() + EVERY;
             loop {
                 while open.len() < AT_ONCE {
@@ -79,17 +102,23 @@ impl Callback {
                     let next = fresh
                         .pop_front()
                         .or_else(|| failed.pop_front_if(|_| may_repeat));
-                    let Some(waiting) = next else { break };
+                    let Some((waiting, payment)) = next else {
+                        break;
+                    };
+                    asked += 1;
                     open.insert(waiting.1.digest);
                     let (this, desk) = (this.clone(), desk.clone());
                     tasks.spawn(async move {
-                        let result = this.settle(&desk, &waiting).await;
+                        let result = this.settle(&desk, &waiting, &payment).await;
                         // A failure keeps its place for the round, which spares a service that is down.
                         if result.is_err() {
                             sleep_until(round_ends).await;
                         }
                         (waiting, result)
                     });
+                }
+                if has_more && fresh.is_empty() && failed.is_empty() {
+                    break;
                 }
                 let Ok(Some(Ok(((tx_id, request), result)))) =
                     timeout_at(round_ends, tasks.join_next()).await
@@ -114,12 +143,19 @@ impl Callback {
                 format!("it has no valid answer for {ids}: {why}")
             });
             desk.oversight.program(&this.name, 0, trouble);
-            sleep_until(round_ends).await;
+            if !has_more {
+                sleep_until(round_ends).await;
+            }
         }
     }
 
     /// Asks about one request, and acts on the answer. Returns when to ask again if it still waits.
-    async fn settle(&self, desk: &Desk, waiting: &Waiting) -> Result<Duration, String> {
+    async fn settle(
+        &self,
+        desk: &Desk,
+        waiting: &Waiting,
+        payment: &Payment,
+    ) -> Result<Duration, String> {
         let (tx_id, request) = waiting;
         let never = Duration::from_millis(MAX_LIFETIME_MS);
         if !self.takes_batches && desk.rules.get().batch_rules(&request.value).is_some() {
@@ -129,7 +165,7 @@ impl Callback {
                 .answered(&self.name, waiting, "hold".into(), why);
             return Ok(never);
         }
-        let question = self.question(desk, waiting).await?;
+        let question = Self::question(desk, waiting, payment);
         let body = self.service.ask(&question, desk.clock.wall_ms()).await?;
         let reply: Reply =
             serde_json::from_slice(&body).map_err(|error| format!("{error:.200}"))?;
@@ -174,15 +210,10 @@ impl Callback {
         }
     }
 
-    async fn question(&self, desk: &Desk, (tx_id, request): &Waiting) -> Result<Message, String> {
-        let (rules, id, value) = (desk.rules.get(), tx_id.clone(), request.value.clone());
-        let attachment = request.attachment.as_deref();
-        let payment = desk
-            .book
-            .current()?
-            .describe(&rules, tx_id, &value, attachment);
+    fn question(desk: &Desk, (_, request): &Waiting, payment: &Payment) -> Message {
+        let rules = desk.rules.get();
         let calls = rules
-            .payment_with(&value, attachment)
+            .payment_with(&request.value, request.attachment.as_deref())
             .filter(|it| it.batch.is_some());
         let calls = payment.calls.iter().zip(calls.iter().flat_map(Action::parts)).map(|(it, action)| {
             let wei = if action.asset == Some(Asset::Money(None)) { action.units } else { 0 };
@@ -199,10 +230,7 @@ impl Callback {
             })
         });
         let calls = Vec::from_iter(calls);
-        let signals = desk
-            .mailbox
-            .look(move |engine, _| engine.signals(&engine.state().action(&id, &value)));
-        let signals = signals.await.map_err(|it: Gone| it.to_string())?;
+        let warnings = Vec::from_iter(payment.warnings.iter().map(|it| &it.reason));
         let mut body = json!({
             "type": "request.review",
             "data": {
@@ -222,8 +250,9 @@ impl Callback {
                 "chain_memo": payment.chain_memo,
                 "unverified_memo": request.memo,
                 "requested_by": request.by.as_str(),
-                "warnings": payment.warnings.iter().map(|it| &it.reason).collect::<Vec<_>>(),
-                "signals": signals.iter().map(|it| it.reason).collect::<Vec<_>>(),
+                "warnings": warnings,
+                "decisive_warnings": Vec::from_iter(warnings.iter().filter(|it| is_decisive(it))),
+                "signals": Vec::from_iter(payment.signals.iter().map(|it| &it.reason)),
             },
         });
         if !calls.is_empty() {
@@ -231,9 +260,21 @@ impl Callback {
         }
         // The answer's signature covers this id, so an earlier answer cannot be replayed.
         let id = format!("msg_{:032x}", rand::random::<u128>());
-        Ok(Message {
+        Message {
             id,
             body: body.to_string(),
-        })
+        }
     }
+}
+
+/// The requests with the findings that a person would see.
+async fn assessed(desk: &Desk, due: &[Waiting]) -> Result<Vec<Payment>, ApiError> {
+    if due.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut viewer = Viewer::new(&desk.assessor)?;
+    let items = due.iter().map(|(tx_id, it)| Item::of_request(tx_id, it));
+    let (mut rows, _) = rows(&mut viewer, items.collect()).await?;
+    assess(&viewer, &mut rows, Purpose::Callback, &[]).await?;
+    Ok(rows.into_iter().map(|it| it.payment).collect())
 }

@@ -21,7 +21,8 @@ use toml::Spanned;
 
 use super::callback::Callback;
 use super::watcher::Watcher;
-use crate::shared::book::{AddressBook, Book, Seen};
+use crate::payments::book::{AddressBook, Book};
+use crate::record::journal::Seen;
 
 /// The list that holds all payees of the address book.
 const BOOK: &str = "address-book";

@@ -25,8 +25,8 @@ use tokio::task::{JoinSet, spawn_blocking};
 use super::file::{Loaded, load_with};
 use super::program::Desk;
 use crate::config::PolicyFile;
+use crate::payments::book::Book;
 use crate::record::journal::SharedJournal;
-use crate::shared::book::Book;
 
 const EVERY: Duration = Duration::from_millis(500);
 

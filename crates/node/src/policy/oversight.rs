@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_engine::signals::{PAYMENT_SIGNALS, Patterns};
-use quorate_engine::{Engine, Ruled};
+use quorate_engine::{Engine, Ruled, Screening};
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{
     BallotState, BoardEntry, GetPolicyResponse, PolicyRuling, ProgramState, Request, RequestChange,
@@ -177,6 +177,15 @@ impl Oversight {
         );
     }
 
+    /// A watcher approves an event again, because an earlier request for it has ended unpaid.
+    pub(super) fn pursued(&self, watcher: &str, ended: &Request) {
+        let (tx_id, requested_by) = (&ended.tx_id, &ended.requested_by);
+        tracing::warn!(watcher, tx_id, requested_by, "watcher.pursued");
+        self.raise(Name::EventUnpaid, format!(
+"the request of {requested_by} for the event {tx_id} was cancelled or has expired, so \
+                 {watcher} approves a new one. Decline that request if the event must not be paid"));
+    }
+
     /// A callback has answered.
     pub(super) fn answered(
         &self,
@@ -315,12 +324,13 @@ impl Oversight {
         }
         let look = |engine: &Engine, _| {
             (
+                held_by_findings(engine),
                 engine.paused().and(engine.shut()),
                 engine.lacks_policy(),
                 engine.policy().cloned(),
             )
         };
-        while let Ok((paused, lacks_policy, policy)) = mailbox.look(look).await {
+        while let Ok((held, paused, lacks_policy, policy)) = mailbox.look(look).await {
             self.state().shortage = policy
                 .filter(|it| !it.only_reports)
                 .and_then(|it| people.shortage(&it));
@@ -333,6 +343,7 @@ impl Oversight {
             let stopped = view.programs.iter().filter(|it| !it.trouble.is_empty());
             let stopped: Vec<_> = stopped
                 .map(|it| format!("{} is held up, because {}", it.name, it.trouble))
+                .chain(held)
                 .collect();
             let invalid = (!view.error.is_empty())
                 .then(|| format!("{consequence}, because of an error in {}", view.error));
@@ -380,6 +391,22 @@ impl Oversight {
             tokio::time::sleep(EVERY).await;
         }
     }
+}
+
+/// Names the requests that would be approved without a person, if it were not for a finding.
+fn held_by_findings(engine: &Engine) -> Option<String> {
+    let mut all = engine
+        .doubted()
+        .filter_map(|((tx_id, _), it)| match it {
+            Screening::Held(why) => Some((tx_id, why)),
+            _ => None,
+        })
+        .peekable();
+    let (first, why) = *all.peek()?;
+    let ids = quorate_invoice::listed(all.map(|it| it.0), 10);
+    Some(format!(
+        "a person must approve or decline {ids}. For {first}, the reason is that {why}"
+    ))
 }
 
 /// The value of a new request, or of a ballot that a direct vote has opened.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use quorate_engine::{OperatorAct, Reject};
+use quorate_engine::{Accepted, OperatorAct, Reject};
 use quorate_protocol::TxId;
 use quorate_protocol::request::Request;
 use quorate_protocol::statement::RequestBody;
@@ -16,7 +16,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::oversight::Oversight;
-use crate::shared::book::AddressBook;
+use crate::payments::Assessor;
+use crate::payments::book::AddressBook;
 use crate::shared::clock::Clock;
 use crate::shared::mailbox::{Gone, Mailbox, Pulse};
 use crate::shared::rules::InForce;
@@ -24,6 +25,7 @@ use crate::shared::rules::InForce;
 /// A program's access to its node.
 #[derive(Clone)]
 pub(crate) struct Desk {
+    pub(crate) assessor: Arc<Assessor>,
     pub(crate) mailbox: Mailbox,
     pub(crate) next_request: Arc<AtomicU64>,
     pub(crate) pulse: watch::Receiver<Pulse>,
@@ -63,7 +65,7 @@ impl Desk {
         &self,
         program: &str,
         all: Vec<RequestBody>,
-    ) -> Result<Vec<Result<(), Reject>>, Gone> {
+    ) -> Result<Vec<Result<Accepted, Reject>>, Gone> {
         let acts = all
             .into_iter()
             .map(|said| OperatorAct::Request(said, program.into()));

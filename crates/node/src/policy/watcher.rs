@@ -6,6 +6,7 @@
 //! a slow or failing one does not delay new deposits.
 
 mod cursor;
+mod duties;
 mod ids;
 mod inspect;
 mod requests;
@@ -66,6 +67,8 @@ enum Job {
     Retry,
     /// Lists all blocks a second time, because a log query can omit events without an error.
     Relist,
+    /// Requests a deposit again whose request has ended unpaid.
+    Pursue,
 }
 
 struct Running {
@@ -111,7 +114,13 @@ impl Watcher {
             paying: tokio::sync::Mutex::default(),
             memory: Mutex::default(),
         };
-        let jobs = [Job::Examine, Job::CheckRequests, Job::Retry, Job::Relist];
+        let jobs = [
+            Job::Examine,
+            Job::CheckRequests,
+            Job::Retry,
+            Job::Relist,
+            Job::Pursue,
+        ];
         let jobs = join_all(jobs.map(|job| running.work(job)));
         join(jobs, Box::pin(running.follow(self.source))).await;
     }
@@ -159,6 +168,7 @@ impl Running {
             let result = match job {
                 Job::Examine => self.examine(&source).await,
                 Job::CheckRequests => self.check_requests(&source, &mut later).await,
+                Job::Pursue => self.pursue(&source).await,
                 Job::Retry => self.retry(&source).await,
                 Job::Relist => self.relist(&mut source).await,
             };

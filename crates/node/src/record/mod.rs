@@ -8,7 +8,6 @@ pub(crate) mod custody;
 pub(crate) mod feed;
 pub mod first_start;
 pub mod journal;
-pub(crate) mod notifier;
 pub(crate) mod own_copy;
 pub(crate) mod projector;
 pub(crate) mod put_back;

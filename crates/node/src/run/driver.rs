@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 
 use quorate_chain::{Chain, Ownership};
 use quorate_crypto::CachedVerifier;
-use quorate_engine::{Answer, Effect, Engine, Event, Now, Reject, RequestId, StreamId};
+use quorate_engine::{Accepted, Answer, Effect, Engine, Event, Now, Reject, RequestId, StreamId};
 use quorate_log::LogStore;
 use quorate_protocol::wire::{Goodbye, GoodbyeReason, MessageReceived};
 use quorate_telemetry::Exporter;
@@ -119,7 +119,7 @@ pub(crate) struct Driver {
     inbox: mpsc::Receiver<Message>,
     streams: HashMap<StreamId, Queue>,
     clients: HashMap<RequestId, oneshot::Sender<Result<Answer, Reject>>>,
-    operators: HashMap<RequestId, oneshot::Sender<Result<(), Reject>>>,
+    operators: HashMap<RequestId, oneshot::Sender<Result<Accepted, Reject>>>,
     /// Events that resulted from effects. They are handled before any new message.
     own: VecDeque<(Event, Span)>,
     /// Messages that arrived while the journal could not be written.
@@ -431,6 +431,7 @@ impl Driver {
             position: self.engine.position(),
             protocol: self.engine.state().protocol(),
             has_requests: self.engine.state().requests().next().is_some(),
+            awaits_screening: self.engine.unscreened().next().is_some(),
             room: true,
         };
         self.ports.pace.set(self.engine.in_progress());

@@ -1,6 +1,7 @@
 //! Reads the account's balances and simulates batches for the engine, and reports the requests that
 //! wait. The chain is asked only while a released request is not known to be covered.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ use quorate_protocol::payment::Token;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::shared::book::AddressBook;
+use crate::payments::Assessor;
 use crate::shared::mailbox::{Gone, Mailbox, Pulse};
 use crate::watch::payments::Payments;
 
@@ -32,7 +33,7 @@ pub(crate) struct Funds {
     pub(crate) mailbox: Mailbox,
     pub(crate) pulse: watch::Receiver<Pulse>,
     pub(crate) payments: Arc<Payments>,
-    pub(crate) book: Arc<AddressBook>,
+    pub(crate) assessor: Arc<Assessor>,
 }
 
 impl Funds {
@@ -53,13 +54,20 @@ impl Funds {
                 (known, since, next) = (claims, Instant::now(), Instant::now());
             }
             match &known {
-                None => self.payments.funded(&self.book, &BTreeMap::new()),
+                None => self.report(&BTreeMap::new()),
                 Some(claims) if next <= Instant::now() => {
                     let funding = claims.allot(
                         &self.balances(claims, count).await,
                         &self.doubts(claims).await,
                     );
-                    self.payments.funded(&self.book, &funding);
+                    self.report(&funding);
+                    // The vote must not pass a check that an endpoint's outage has prevented.
+                    if funding
+                        .values()
+                        .any(|it| matches!(it, Funding::Covered { .. }))
+                    {
+                        self.assessor.screen_unchecked().await?;
+                    }
                     self.mailbox.event(Event::Funding(funding)).await?;
                     next = Instant::now() + (since.elapsed() / 16).clamp(SOONEST, LATEST);
                 }
@@ -73,6 +81,11 @@ impl Funds {
                 requested.map_err(|_| Gone)?;
             }
         }
+    }
+
+    fn report(&self, funding: &BTreeMap<TxId, Funding>) {
+        let book = LazyCell::new(|| self.assessor.book.current_or_empty());
+        self.payments.funded(|it| book.asset_of(it), funding);
     }
 
     /// The batches that have not passed their simulation.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_engine::{
-    Answer, Engine, Event, Now, OperatorAct, Reject, RequestId, StreamId, Submit,
+    Accepted, Answer, Engine, Event, Now, OperatorAct, Reject, RequestId, StreamId, Submit,
 };
 use quorate_protocol::NodeId;
 use quorate_protocol::wire::Frame;
@@ -70,7 +70,7 @@ pub(crate) enum Message {
     Operate(
         RequestId,
         Box<OperatorAct>,
-        oneshot::Sender<Result<(), Reject>>,
+        oneshot::Sender<Result<Accepted, Reject>>,
     ),
     /// A frame of a stream.
     Frame(Box<Received>),
@@ -168,7 +168,7 @@ impl Mailbox {
         &self,
         next_request: &AtomicU64,
         acts: Vec<OperatorAct>,
-    ) -> Result<Vec<Result<(), Reject>>, Gone> {
+    ) -> Result<Vec<Result<Accepted, Reject>>, Gone> {
         let mut results = Vec::with_capacity(acts.len());
         for act in acts {
             let request = RequestId(next_request.fetch_add(1, Ordering::Relaxed));
@@ -204,6 +204,8 @@ pub(crate) struct Pulse {
     pub(crate) protocol: u32,
     /// Whether any request is open.
     pub(crate) has_requests: bool,
+    /// Whether an approval without a person waits for its screening.
+    pub(crate) awaits_screening: bool,
     /// The journal can be written.
     pub(crate) room: bool,
 }
@@ -216,6 +218,7 @@ impl Default for Pulse {
             position: 0,
             protocol: 0,
             has_requests: false,
+            awaits_screening: false,
             room: true,
         }
     }

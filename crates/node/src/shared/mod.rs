@@ -2,14 +2,12 @@
 //! clock and the rules in force.
 
 pub(crate) mod beats;
-pub(crate) mod book;
 pub(crate) mod clock;
 pub(crate) mod faults;
 pub(crate) mod human;
 pub(crate) mod keys;
 pub(crate) mod mailbox;
 pub(crate) mod network;
-pub(crate) mod outcome;
 pub(crate) mod pace;
 pub(crate) mod pages;
 pub(crate) mod prewarm;

@@ -30,6 +30,7 @@
 //! and DEADLINE_EXCEEDED mean that the outcome is unknown, and that the caller should
 //! repeat the same request.
 
+use super::mailbox::Gone;
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -319,7 +320,6 @@ fn rejected(reject: Reject) -> Status {
             Row::new(Code::FailedPrecondition, error.reason()).status(message)
         }
         Reject::Policy { reason, .. } => Row::new(Code::FailedPrecondition, reason).status(message),
-        Reject::Held(_) => Row::new(Code::FailedPrecondition, "POLICY_HOLD").status(message),
         Reject::Refused(refusal) => refused(&refusal, message),
     }
 }
@@ -389,6 +389,28 @@ pub(crate) fn no_room() -> Reject {
             .to_owned(),
         retry_ms: 1000,
     }
+}
+
+/// How long a call may take when it names no deadline of its own.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
+
+impl From<Gone> for ApiError {
+    fn from(_: Gone) -> Self {
+        shutting_down()
+    }
+}
+
+pub(crate) fn shutting_down() -> ApiError {
+    unavailable(
+        "SHUTTING_DOWN",
+        "the node is stopping: if this was a vote, it may be recorded; repeating it is safe",
+    )
+}
+
+/// Waits as long as a call may take.
+pub(crate) async fn in_time<T>(future: impl Future<Output = T>) -> Result<T, ApiError> {
+    let waited = tokio::time::timeout(DEADLINE, future).await;
+    waited.map_err(|_| ApiError::DeadlineExceeded)
 }
 
 #[cfg(test)]

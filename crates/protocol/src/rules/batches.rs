@@ -7,7 +7,7 @@ use super::Rules;
 use super::settlement::UnusableValue;
 use crate::choice::Value;
 use crate::ids::TxId;
-use crate::payment::Action;
+use crate::payment::{Action, Movement};
 use crate::wire::{Attachment, Reservation};
 
 /// The calls in an attachment. They are empty unless it belongs to a batch.
@@ -72,6 +72,23 @@ impl Rules {
         if let Some((batch, format)) = action.batch.as_mut().zip(self.settlement.payments()) {
             batch.calls = format.decode_calls(calls_of(attachment));
         }
+    }
+
+    /// What an action takes from the account, whether it is a payment, a contract call or a batch.
+    pub fn movements(&self, action: &Action) -> Vec<Movement> {
+        let (chain, mut all) = (&self.settlement, Vec::new());
+        for (number, part) in (1..).zip(action.parts()) {
+            let (call, plain) = (action.batch.as_ref().map(|_| number), part.transfer());
+            let is_plain = plain.is_some();
+            let others = || Some(chain.payments()?.debits(part, chain.account().as_deref()));
+            let debits = plain.map(|it| vec![it]).or_else(others).unwrap_or_default();
+            all.extend(debits.into_iter().map(|transfer| Movement {
+                call,
+                transfer,
+                is_plain,
+            }));
+        }
+        all
     }
 
     /// [`Self::payment`] with the calls of a batch.

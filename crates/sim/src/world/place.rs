@@ -84,6 +84,7 @@ impl Journal {
                 self.policy.consents.remove(&tx_id);
                 self.policy.consents.extend(consents.map(|it| (tx_id, it)));
             }
+            Record::Veto { digest, veto } => drop(self.policy.vetoes.insert(digest, veto)),
             Record::Pause(paused) => self.policy.paused = paused,
             Record::Learned { nonce, time_ms } => {
                 self.policy.learned.remove(&nonce);

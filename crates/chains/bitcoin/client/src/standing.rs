@@ -10,6 +10,7 @@ use quorate_bitcoin_rules::{
     Account, Coin, DUST, LEAST_RATE, MAX_DEPOSITS, MAX_NONCES, Trail, btc, id_of, root_of,
 };
 use quorate_chain::{Cost, Doubt, Trouble, TroubleKind};
+use quorate_invoice::Finding;
 use quorate_protocol::Rules;
 use quorate_protocol::attempt::AttemptId;
 
@@ -141,7 +142,7 @@ impl Standing {
     pub(crate) fn doubt(&self, payment: &TxOut) -> Option<Doubt> {
         let (needs, has) = (self.fee(1)? + payment.value.to_sat() + DUST, self.balance());
         let (reason, detail) = if let Some(why) = self.blocked() {
-            ("ACCOUNT_BLOCKED", why)
+            (Finding::AccountBlocked, why)
         } else if scripts_of(&self.demand.owners).contains(&payment.script_pubkey) {
             let why = match script_of(self.rules()).as_ref() == Some(&payment.script_pubkey) {
                 true => "the payee is the paying account itself",
@@ -150,21 +151,18 @@ impl Standing {
                      pay from it now, and keys that are not in the current rules may spend from it"
                 }
             };
-            ("OWN_ADDRESS", why.into())
+            (Finding::OwnAddress, why.into())
         } else if needs > has {
             let (needs, has) = (btc(needs), btc(has));
             let why = format!(
                 "the payment needs {needs} with its fee and change, but the account can spend \
                  {has}: send a deposit first"
             );
-            ("INSUFFICIENT_FUNDS", why)
+            (Finding::InsufficientFunds, why)
         } else {
             return None;
         };
-        Some(Doubt {
-            reason: reason.into(),
-            detail,
-        })
+        Some(Doubt { reason, detail })
     }
 
     pub(crate) fn unknown_spends(&self) -> Vec<AttemptId> {

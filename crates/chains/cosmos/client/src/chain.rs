@@ -14,6 +14,7 @@ use quorate_cosmos_rules::{
     Payments, Terms, account_trouble, fee_for, is_cancellation, next_nonce, sequence_of, tag_of,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
+use quorate_invoice::Finding;
 use quorate_protocol::Value;
 use quorate_protocol::attempt::{Cause, Plan, Task, Work};
 use quorate_protocol::payment::{Token, Transfer};
@@ -493,9 +494,12 @@ impl Chain for Cosmos {
             .node
             .simulate(rules, payment(rules, &transfer))
             .await?;
-        Ok(simulated
-            .err()
-            .map(|why| Doubt::new("WOULD_FAIL", format!("the payment would fail now: {why}"))))
+        Ok(simulated.err().map(|why| {
+            Doubt::new(
+                Finding::WouldFail,
+                format!("the payment would fail now: {why}"),
+            )
+        }))
     }
 
     async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
@@ -508,9 +512,9 @@ impl Chain for Cosmos {
         let state = locked(&self.follower.state);
         let inspect = |Transfer { payee, token, .. }: &Transfer| {
             let denom = format.denom(token.as_ref());
-            let refusal = if state.modules.contains(payee.as_str()) {
+            let doubt = if state.modules.contains(payee.as_str()) {
                 Some(Doubt::new(
-                    "UNPAYABLE_PAYEE",
+                    Finding::UnpayablePayee,
                     format!(
                         "{payee} belongs to a module of the chain, and not to a person: ask the payee for its own address"
                     ),
@@ -518,13 +522,13 @@ impl Chain for Cosmos {
             } else {
                 frozen.contains(denom).then(|| {
                     Doubt::new(
-                        "UNPAYABLE_TOKEN",
+                        Finding::UnpayableToken,
                         format!("the chain has disabled transfers of {denom}"),
                     )
                 })
             };
             Inspection {
-                refusal,
+                doubt,
                 ..Inspection::default()
             }
         };

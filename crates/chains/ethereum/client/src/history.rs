@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use quorate_chain::ChainError;
 use quorate_chain::history::{History, Kept, Movement, Stretch};
 use quorate_ethereum_rules::{ChainAddress, abi, keccak};
-use quorate_protocol::payment::{Action, Address, Asset, Token};
+use quorate_protocol::payment::{Address, Token};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -203,15 +203,6 @@ impl History for Past {
 
     fn lists_deposits(&self) -> bool {
         true
-    }
-
-    fn is_debit(&self, action: &Action) -> bool {
-        let data = action.call.as_ref().map_or(&[][..], |it| &it.data);
-        let calls = |function| data.starts_with(&abi::selector(function));
-        let is_own = data.get(4..36) == Some(&abi::address(&self.account)[..]);
-        action.asset == Some(Asset::Money(None))
-            || calls("transfer(address,uint256)")
-            || calls("transferFrom(address,address,uint256)") && is_own
     }
 
     fn fee_note(&self) -> Option<&'static str> {

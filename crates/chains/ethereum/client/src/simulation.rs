@@ -6,6 +6,7 @@ use quorate_engine::Delivery;
 use quorate_ethereum_rules::contracts::{COURIER, FACTORY};
 use quorate_ethereum_rules::erc20::STANDARD;
 use quorate_ethereum_rules::{Call, ChainAddress, Safe, abi};
+use quorate_invoice::Finding;
 use quorate_protocol::wire::Reservation;
 use serde_json::{Value, json};
 
@@ -58,17 +59,12 @@ pub async fn simulate_call(
     safe: &Safe,
     call: &Call,
 ) -> Result<Option<Doubt>, RpcError> {
-    let doubt = |reason: &str, detail| {
-        Ok(Some(Doubt {
-            reason: reason.to_owned(),
-            detail,
-        }))
-    };
+    let doubt = |reason, detail| Ok(Some(Doubt { reason, detail }));
     let network = network(endpoints, safe).await?;
     if !call.data.is_empty() && endpoints.code(&call.to, &json!("latest")).await?.is_empty() {
         let to = call.to;
         return doubt(
-            "NO_CONTRACT",
+            Finding::NoContract,
             format!("there is no contract at {to}: the call would do nothing"),
         );
     }
@@ -93,7 +89,7 @@ pub async fn simulate_call(
         Err(error) => match &error {
             RpcError::Refused { message, .. } if error.is_verdict() => {
                 return doubt(
-                    "WOULD_FAIL",
+                    Finding::WouldFail,
                     format!("if the call were made now, it would fail: {message}"),
                 );
             }
@@ -105,7 +101,7 @@ pub async fn simulate_call(
         .any(|it| call.data.starts_with(&it.selector));
     if is_token_call && returned == [0; 32] {
         return doubt(
-            "ANSWERS_FALSE",
+            Finding::AnswersFalse,
             format!("{} answers \"false\": nothing would be paid", call.to),
         );
     }
@@ -115,7 +111,7 @@ pub async fn simulate_call(
     // An account without ether cannot simulate the plain payment that the headroom is taken from.
     let is_delivered = needs <= signed_gas(safe) + chain.plain().await.unwrap_or(0);
     doubt(
-        "GAS_TOO_SMALL",
+        Finding::GasTooSmall,
         too_little_gas(safe, "this call", needs, is_delivered),
     )
 }

@@ -1,13 +1,15 @@
 //! Offers the notation of Ethereum's contracts to the node, which knows no particular chain.
 
 use alloy_dyn_abi::DynSolType;
+use quorate_chain::ChainError;
 use quorate_chain::contracts::{Contracts, Encoded, Parameter, Signature, Watch};
 use quorate_chain::source::DepositSource;
-use quorate_chain::{ChainError, Doubt};
 use quorate_ethereum_rules::{ChainAddress, SafeRules as _, Word};
+use quorate_invoice::warning::item_error;
 use quorate_protocol::Rules;
 use quorate_protocol::payment::Address;
 use quorate_protocol::wire::CallsOrder;
+use quorate_protocol::wire::ItemError;
 
 use crate::calls;
 use crate::signature::{self, one_line};
@@ -17,10 +19,13 @@ use crate::source::Deposits;
 pub struct Solidity;
 
 impl Contracts for Solidity {
-    fn encode(&self, rules: &Rules, order: &CallsOrder) -> Result<Encoded, Doubt> {
+    fn encode(&self, rules: &Rules, order: &CallsOrder) -> Result<Encoded, ItemError> {
         let safe = rules.safe().filter(|it| it.template.is_none());
         let why = "this cluster does not vote on the contract calls of a Safe";
-        calls::encode(safe.ok_or_else(|| Doubt::new("NO_CALLS_HERE", why))?, order)
+        calls::encode(
+            safe.ok_or_else(|| item_error("value", "NO_CALLS_HERE", why))?,
+            order,
+        )
     }
 
     fn built_in(&self) -> &'static [&'static str] {

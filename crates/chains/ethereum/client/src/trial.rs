@@ -12,6 +12,7 @@ use quorate_ethereum_rules::abi::{self, Arg};
 use quorate_ethereum_rules::erc20::{STANDARD, TRANSFER};
 use quorate_ethereum_rules::safe::signed_gas;
 use quorate_ethereum_rules::{Amount, CALL_GAS, Call, ChainAddress, Mark, Safe, Word};
+use quorate_invoice::Finding;
 use quorate_protocol::payment::Address;
 use serde_json::json;
 
@@ -149,7 +150,7 @@ pub(super) async fn try_calls(
     );
     let reverts = |why: String| {
         let why = format!("if the calls were made now, all of them would be undone: {why}");
-        Some(Doubt::new("WOULD_FAIL", why))
+        Some(Doubt::new(Finding::WouldFail, why))
     };
     let mut trial = Trial::default();
     match needs {
@@ -166,7 +167,7 @@ pub(super) async fn try_calls(
             ),
         };
         let why = format!("the calls take about {needs} gas, but get only {gas}. {advice}");
-        trial.failure = Some(Doubt::new("GAS_TOO_SMALL", why));
+        trial.failure = Some(Doubt::new(Finding::GasTooSmall, why));
     }
     let records = match records {
         Err(error) if error.is_verdict() => {
@@ -179,7 +180,9 @@ pub(super) async fn try_calls(
         let why = "this node's endpoint does not support state overrides in eth_call, so it was only \
                    checked that no call reverts. It is not known what the calls change, or whether a \
                    token answers \"false\" instead of paying";
-        trial.warnings.push(Doubt::new("PARTLY_SIMULATED", why));
+        trial
+            .warnings
+            .push(Doubt::new(Finding::PartlySimulated, why));
         return Ok(trial);
     };
     for (number, (call, record)) in (1..).zip(calls.iter().zip(&records)) {
@@ -202,13 +205,13 @@ pub(super) async fn try_calls(
             let why = format!(
                 "call {number}: {to} answers \"false\", so this call would do nothing while the others take effect"
             );
-            trial.failure = Some(Doubt::new("ANSWERS_FALSE", why));
+            trial.failure = Some(Doubt::new(Finding::AnswersFalse, why));
             return Ok(trial);
         } else if !record.has_code && !call.data.is_empty() {
             let why = format!(
                 "call {number}: there is no contract at {to}, so the call would do nothing"
             );
-            trial.warnings.push(Doubt::new("NO_CONTRACT", why));
+            trial.warnings.push(Doubt::new(Finding::NoContract, why));
         }
     }
     if let Some(tokens) = tokens {
@@ -217,7 +220,9 @@ pub(super) async fn try_calls(
             _ => {
                 let why =
                     "the calls succeed, but the balances before and after them could not be read";
-                trial.warnings.push(Doubt::new("PARTLY_SIMULATED", why));
+                trial
+                    .warnings
+                    .push(Doubt::new(Finding::PartlySimulated, why));
                 Default::default()
             }
         };

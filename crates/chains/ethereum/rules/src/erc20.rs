@@ -33,6 +33,9 @@ const fn function(
 /// Pays tokens from the caller's balance.
 pub const TRANSFER: TokenFunction = function("transfer", 0xa905_9cbb, Kind::Payment, 1);
 
+/// Pays tokens from the balance of its first argument.
+pub const TRANSFER_FROM: TokenFunction = function("transferFrom", 0x23b8_72dd, Kind::Call, 2);
+
 /// Creates tokens. Many tokens have this function, although it is not part of ERC-20.
 pub const MINT: TokenFunction = function("mint", 0x40c1_0f19, Kind::Call, 1);
 
@@ -40,7 +43,7 @@ pub const MINT: TokenFunction = function("mint", 0x40c1_0f19, Kind::Call, 1);
 pub const STANDARD: &[TokenFunction] = &[
     TRANSFER,
     function("approve", 0x095e_a7b3, Kind::Allowance, 1),
-    function("transferFrom", 0x23b8_72dd, Kind::Call, 2),
+    TRANSFER_FROM,
 ];
 
 impl TokenFunction {

@@ -6,9 +6,9 @@ use quorate_protocol::payment::{
 };
 
 use crate::batch::unpack;
-use crate::erc20::{MINT, STANDARD, TRANSFER};
+use crate::erc20::{MINT, STANDARD, TRANSFER, TRANSFER_FROM};
 use crate::network::{address_prefix, network_name};
-use crate::{Amount, Batch, Call, ChainAddress, abi};
+use crate::{Amount, Batch, Call, ChainAddress, Word, abi};
 
 /// Payments in ether and in ERC-20 tokens.
 #[derive(Clone, Copy, Debug)]
@@ -95,6 +95,23 @@ impl PaymentFormat for EvmPayments {
         })
     }
 
+    fn debits(&self, call: &Action, account: Option<&str>) -> Vec<Transfer> {
+        let Some(ContractCall { to, data }) = &call.call else {
+            return Vec::new();
+        };
+        let ether =
+            (call.asset == Some(Asset::Money(None))).then(|| (to.clone(), None, call.units));
+        let tokens =
+            token_debit(data, account).map(|(payee, units)| (payee, Some(to.clone()), units));
+        let transfer = |(payee, token, units)| Transfer {
+            payee,
+            token,
+            units,
+            memo: String::new(),
+        };
+        ether.into_iter().chain(tokens).map(transfer).collect()
+    }
+
     fn decode_calls(&self, calls: &[u8]) -> Vec<Action> {
         let calls = unpack(calls).unwrap_or_default();
         calls.into_iter().map(Action::from).collect()
@@ -121,6 +138,26 @@ impl From<Call> for Action {
             batch: None,
         }
     }
+}
+
+/// The payee and the amount as a token reads them. Tokens ignore bytes after the arguments, and older
+/// ones also ignore the padding of an address, so neither may hide a payment.
+fn token_debit(data: &[u8], account: Option<&str>) -> Option<(Address, u128)> {
+    let address = |word: &Word| word.last_chunk().copied().map(ChainAddress).map(neutral);
+    let is_own =
+        |word| account.is_none_or(|own| address(word).is_some_and(|it| it.as_str() == own));
+    let (selector, arguments) = data.split_first_chunk()?;
+    let (payee, amount) = match arguments.as_chunks().0 {
+        [payee, amount, ..] if *selector == TRANSFER.selector => (payee, amount),
+        [from, payee, amount, ..] if *selector == TRANSFER_FROM.selector && is_own(from) => {
+            (payee, amount)
+        }
+        _ => return None,
+    };
+    Some((
+        address(payee)?,
+        abi::read_number(amount).unwrap_or(u128::MAX),
+    ))
 }
 
 fn spending(data: &[u8]) -> Option<(Kind, Address, u128)> {

@@ -12,6 +12,7 @@ use quorate_chain::{
     Setup, Trouble, TroubleKind, Wallet, locked,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
+use quorate_invoice::Finding;
 use quorate_protocol::attempt::{Cause, Ceilings, Plan, Task, Work};
 use quorate_protocol::payment::{Token, Transfer};
 use quorate_protocol::wire::{ChainOutcome, Reservation};
@@ -395,7 +396,7 @@ impl Chain for Solana {
         let payment = format.payment(value).map_err(ChainError::Settings)?;
         Ok(match self.inspected(&[payment]).await?.pop().transpose() {
             Ok(Some(it)) if it.balance < payment.amount => Some(Doubt::new(
-                "WOULD_FAIL",
+                Finding::WouldFail,
                 "the payment would wait, because the account has too little of this asset",
             )),
             found => found.err(),
@@ -413,11 +414,13 @@ impl Chain for Solana {
         let marker = sol(locked(&self.follower.state).rent.of(TOKEN_ACCOUNT_BYTES));
         let describe = |found| match found {
             Err(refusal) => Inspection {
-                refusal: Some(refusal),
+                doubt: Some(refusal),
                 ..Inspection::default()
             },
-            Ok(Payable { mint, rent, .. }) => Inspection {
-                refusal: None,
+            Ok(Payable {
+                mint, rent, doubt, ..
+            }) => Inspection {
+                doubt,
                 decimals: mint.map(|it| it.decimals.into()),
                 cost: match rent {
                     0 => format!(

@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_chain::Doubt;
 use quorate_chain::rpc::RpcError;
+use quorate_invoice::Finding;
 use quorate_solana_rules::steps::{MULTISIG_BYTES, TOKEN_ACCOUNT_BYTES};
-use quorate_solana_rules::{Mint, Payment, Pubkey, Stored, TOKEN, TOKEN_2022, WRAPPED_SOL, sol};
+use quorate_solana_rules::{
+    Mint, Payment, Pubkey, SYSTEM, Stored, TOKEN, TOKEN_2022, WRAPPED_SOL, sol,
+};
 
 use crate::node::{Commitment, Node, Rent};
 
@@ -20,6 +23,8 @@ pub(crate) struct Payable {
     pub(crate) rent: u64,
     /// What the account holds of the asset.
     pub(crate) balance: u64,
+    /// Why the payee may still get nothing.
+    pub(crate) doubt: Option<Doubt>,
 }
 
 /// The SOL that a multisig can pay, given itself and its wrapped SOL account.
@@ -30,6 +35,27 @@ pub(crate) fn spendable(multisig: &Stored, wrapped: &Stored, rent: Rent) -> u64 
             .lamports
             .saturating_sub(rent.of(TOKEN_ACCOUNT_BYTES)),
     )
+}
+
+/// Only a wallet is known to be safe. Other addresses stay payable, because a vault is not a wallet.
+fn doubt_about(payee: Pubkey, stored: &Stored) -> Option<Doubt> {
+    let is_multisig =
+        [TOKEN, TOKEN_2022].contains(&stored.owner) && stored.data.len() as u64 == MULTISIG_BYTES;
+    if !is_multisig && (stored.owner != SYSTEM || !stored.data.is_empty()) {
+        let why = format!(
+            "{payee} is not a wallet, but an account of the program {}, so the money may be lost. \
+             Ask the payee for the address of its wallet or vault",
+            stored.owner
+        );
+        return Some(Doubt::new(Finding::NotAWallet, why));
+    }
+    (is_multisig || payee.is_keyless()).then(|| {
+        let why = format!(
+            "no private key controls {payee}. That is right for the vault of a multisig, but \
+             otherwise the address is mistyped. If it is new to you, send a small amount first"
+        );
+        Doubt::new(Finding::KeylessPayee, why)
+    })
 }
 
 impl Node {
@@ -70,10 +96,12 @@ impl Node {
         all.extend(self.by_address(accounts.into_iter()).await?);
 
         let judge = |(it, token): (&Payment, Result<Option<Accounts>, String>)| {
-            let (payee, refuse) = (&all[&it.payee], |why| Doubt::new("UNPAYABLE_PAYEE", why));
+            let (payee, refuse) = (&all[&it.payee], |why| {
+                Doubt::new(Finding::UnpayablePayee, why)
+            });
             payee.check_payee(it.payee).map_err(refuse)?;
             let Some((mint, [source, target])) =
-                token.map_err(|why| Doubt::new("UNPAYABLE_TOKEN", why))?
+                token.map_err(|why| Doubt::new(Finding::UnpayableToken, why))?
             else {
                 if payee.lamports.saturating_add(it.amount) < rent.0 {
                     return Err(refuse(format!(
@@ -83,6 +111,7 @@ impl Node {
                     )));
                 }
                 return Ok(Payable {
+                    doubt: doubt_about(it.payee, payee),
                     mint: None,
                     rent: 0,
                     balance: spendable(&all[&multisig], &all[&wrapped], rent),
@@ -91,7 +120,7 @@ impl Node {
             let (source, target) = (&all[&source], &all[&target]);
             if source.is_frozen() {
                 return Err(Doubt::new(
-                    "UNPAYABLE_TOKEN",
+                    Finding::UnpayableToken,
                     format!(
                         "the issuer of {} has frozen the account's tokens",
                         mint.address
@@ -104,6 +133,7 @@ impl Node {
                 .max(TOKEN_ACCOUNT_BYTES + 5 * u64::from(mint.program == TOKEN_2022));
             let rent = target.units().map_or(rent.of(bytes), |_| 0);
             Ok(Payable {
+                doubt: doubt_about(it.payee, payee),
                 mint: Some(mint),
                 rent,
                 balance: source.units().unwrap_or(0),

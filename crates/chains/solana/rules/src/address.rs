@@ -42,6 +42,11 @@ impl Pubkey {
         Self(Sha256::digest([&self.0, seed.as_bytes(), &program.0].concat()).into())
     }
 
+    /// Whether no private key can exist for it, because it is not on the curve.
+    pub fn is_keyless(&self) -> bool {
+        ed25519_dalek::VerifyingKey::from_bytes(&self.0).is_err()
+    }
+
     /// This owner's associated token account.
     pub fn token_account(self, mint: Self, program: Self) -> Self {
         let candidate = |bump: u8| {
@@ -56,11 +61,10 @@ impl Pubkey {
             Self(Sha256::digest(parts.concat()).into())
         };
         // Each candidate is off the curve with a probability of one half.
-        let is_keyless = |it: &Self| ed25519_dalek::VerifyingKey::from_bytes(&it.0).is_err();
         (1..=u8::MAX)
             .rev()
             .map(candidate)
-            .find(is_keyless)
+            .find(Self::is_keyless)
             .unwrap_or_default()
     }
 }

@@ -4,9 +4,10 @@
 use std::path::Path;
 
 use clap::Args;
+use quorate_invoice::Status;
 use quorate_node::policy::{Deposit, Sight};
 use quorate_protocol::{Rules, TxId, Value};
-use quorate_review::is_paid;
+use quorate_review::has_threshold;
 use quorate_wire::v1::Payment;
 use serde_json::json;
 
@@ -156,7 +157,7 @@ async fn payments(client: &Client, rules: &Rules, deposit: &Deposit) -> Outcome<
                 .into_iter()
                 .filter(|it| it.tx_id == tx_id.as_str() || deposit.matches(rules, it)),
         );
-        if all.iter().all(|it| it.status != "FAILED") {
+        if all.iter().all(|it| Status::of(it) != Status::Failed) {
             break;
         }
         id = format!("{tx_id}.{next}");
@@ -177,7 +178,13 @@ fn judge(rules: &Rules, deposit: &Deposit, payments: &[Payment]) -> Option<(&'st
         (Some(id), Ok(Value::Data(data))) => (id, format!("--data 0x{}", hex::encode(data))),
         (Some(id), Ok(Value::Number(number))) => (id, format!("--value {number}")),
         // People have settled it under its id.
-        (Some(_), Err(_)) if payments.iter().any(|it| it.status == "CONFIRMED") => return None,
+        (Some(_), Err(_))
+            if payments
+                .iter()
+                .any(|it| Status::of(it) == Status::Confirmed) =>
+        {
+            return None;
+        }
         (Some(_), Err(why)) => {
             return Some((
                 "UNPAYABLE",
@@ -200,11 +207,15 @@ fn judge(rules: &Rules, deposit: &Deposit, payments: &[Payment]) -> Option<(&'st
     };
     let (own, others): (Vec<_>, Vec<_>) =
         payments.iter().partition(|it| deposit.matches(rules, it));
-    let has = |status: &str| own.iter().any(|it| it.status == status);
-    let is_open = |it: &Payment| is_paid(it) || it.request.as_ref().is_some_and(|it| !it.closed);
-    Some(if has("CONFIRMED") {
+    let has = |status| own.iter().any(|it| Status::of(it) == status);
+    let is_open =
+        |it: &Payment| has_threshold(it) || it.request.as_ref().is_some_and(|it| !it.closed);
+    Some(if has(Status::Confirmed) {
         return None;
-    } else if others.iter().any(|it| is_paid(it) || it.status == "FAILED") {
+    } else if others
+        .iter()
+        .any(|it| has_threshold(it) || Status::of(it) == Status::Failed)
+    {
         (
             "ID_USED",
             format!(
@@ -220,7 +231,7 @@ fn judge(rules: &Rules, deposit: &Deposit, payments: &[Payment]) -> Option<(&'st
                 open.status, open.tx_id
             ),
         )
-    } else if let Some(failed) = own.iter().rfind(|it| it.status == "FAILED") {
+    } else if let Some(failed) = own.iter().rfind(|it| Status::of(it) == Status::Failed) {
         (
             "FAILED",
             format!(

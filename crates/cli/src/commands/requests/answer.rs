@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_protocol::TxId;
-use quorate_review::{Answered, Pick, Skipped, exact, is_open, is_paid, is_unconfirmed};
+use quorate_review::{Answered, Pick, Skipped, exact, has_threshold, is_open, is_unconfirmed};
 use quorate_wire::v1::{Payment, RequestAct, RequestItem};
 use serde_json::{Value, json};
 
@@ -28,7 +28,8 @@ Examples:
   quorate approve bip-218 --batch bip-218.json   only if the calls are those of your own copy
 
 The command shows a review and asks you to confirm. Without a terminal it fails instead, unless
-you give --yes. When enough trustees have approved a request, their nodes vote for it.
+you give --yes. A request that gets a new decisive warning while you read is left out, so that you
+can review it again. When enough trustees have approved a request, their nodes vote for it.
 
 With --file, your node encodes each row with its own address book, and approves a row only if a
 request has exactly that id and value. Memos are not compared. The command lists the rows that
@@ -171,7 +172,7 @@ impl Which {
                 all.retain(is_answered);
             }
         } else {
-            all.sort_by_key(|it| !is_paid(it));
+            all.sort_by_key(|it| !has_threshold(it));
             all.truncate(1);
         }
         if all.len() > 1 {
@@ -192,13 +193,12 @@ impl Which {
 }
 
 /// Sends the answers, and prints those that are held or had no effect.
-async fn send<'a>(
+async fn send(
     client: &Client,
     (act, reason): (RequestAct, &str),
-    payments: impl Iterator<Item = &'a Payment>,
+    picks: Vec<Pick>,
     out: Out,
 ) -> Outcome<Answered> {
-    let picks: Vec<_> = payments.map(Pick::from).collect();
     let report = client
         .session(&progress(out, "signing"))
         .answer(act, reason, &picks)
@@ -289,7 +289,10 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
     review::confirm(out, &parts, "Approve", args.yes).await?;
     let mut results = Part::results(&parts, remote);
     for mut part in parts {
-        let (approved, account) = (approve_part(&mut part, out).await, part.client.account());
+        let (approved, account) = (
+            approve_part(&mut part, args.yes, out).await,
+            part.client.account(),
+        );
         if let Ok((report, _)) = &approved
             && let Err(failure) = finish(report, out, (&part.label(), "approved"))
         {
@@ -302,15 +305,19 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
 
 async fn approve_part(
     Part { client, plan, .. }: &mut Part,
+    yes: bool,
     out: Out,
 ) -> Outcome<(Answered, Value)> {
-    let mut report = send(
-        client,
-        (RequestAct::Approve, ""),
-        plan.entries.iter().map(|it| &it.payment),
-        out,
-    )
-    .await?;
+    // `--yes` accepts every warning, whenever it has arisen.
+    let picks = match yes {
+        true => plan
+            .entries
+            .iter()
+            .map(|it| Pick::from(&it.payment))
+            .collect(),
+        false => plan.picks(),
+    };
+    let mut report = send(client, (RequestAct::Approve, ""), picks, out).await?;
     report.paid += plan.done.len();
     report.unconfirmed += plan
         .done
@@ -368,7 +375,7 @@ async fn answer_at(
     let client = Client::connect(target)?;
     let payments = which.find(&client, act.0).await?;
     client.announce(out).await?;
-    let report = send(&client, act, payments.iter(), out).await?;
+    let report = send(&client, act, payments.iter().map(Pick::from).collect(), out).await?;
     show::print_table(out, &report.recorded);
     out.json_pretty(&to_json(&report, out));
     finish(&report, out, ("", done))

@@ -80,6 +80,13 @@ fn print(out: Out, page: &ListPaymentsResponse, on: &str) {
     review::print_around(out, &review::notices(&page.payments), || {
         show::print_table(out, &page.payments)
     });
+    let unchecked = page.payments.iter().filter(|it| it.unchecked);
+    let unchecked = quorate_invoice::listed(unchecked.map(|it| &it.tx_id), usize::MAX);
+    if !unchecked.is_empty() {
+        out.line(format!(
+            "Not compared with the chain yet, so a review may have more warnings: {unchecked}"
+        ));
+    }
     for advice in page.payments.iter().filter_map(vote_advice) {
         out.line(advice + on);
     }

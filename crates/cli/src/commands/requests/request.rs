@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args};
 use quorate_protocol::TxId;
 use quorate_protocol::request::MAX_LIFETIME_MS;
-use quorate_review::{Entry, Plan, is_paid, is_unconfirmed};
+use quorate_review::{Entry, Plan, has_threshold, is_unconfirmed};
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::request_item::What;
 use quorate_wire::v1::{CallOrder, CallsOrder, Choice, PaymentOrder, RequestAct, RequestItem};
@@ -302,7 +302,7 @@ async fn create(part: &Part, args: &RequestArgs, out: Out) -> Outcome<Value> {
         answer.created as usize,
         plan.done.iter().map(|it| &it.payment),
     );
-    let paid = known.clone().filter(|it| is_paid(it)).count();
+    let paid = known.clone().filter(|it| has_threshold(it)).count();
     let unconfirmed = known.clone().filter(|it| is_unconfirmed(it)).count();
     let requested = (new.len() + known.len()).saturating_sub(created + paid);
     out.line(format!(

@@ -1,13 +1,12 @@
 //! Builds and checks the value of `quorate vote --pay`, in the notation of the cluster's chain.
 
-use quorate_console::doubts::{Doubt, ask, in_recent_ballots, is_void, simulate};
+use quorate_console::doubts::Intended;
 use quorate_protocol::payment::Transfer;
 use quorate_protocol::{Rules, TxId, Value};
-use quorate_wire::v1::Ballot;
 
 use crate::client::Client;
-use crate::failure::{Exit, Failure, Outcome};
-use crate::output::{Out, state_word};
+use crate::failure::{Failure, Outcome};
+use crate::output::Out;
 
 /// A payment as the user has typed it.
 pub(super) struct Typed<'a> {
@@ -16,13 +15,6 @@ pub(super) struct Typed<'a> {
     pub(super) amount: &'a str,
     pub(super) memo: Option<&'a str>,
     pub(super) yes: bool,
-}
-
-fn voted(ballot: &Ballot) -> impl Iterator<Item = Value> {
-    ballot
-        .tally
-        .iter()
-        .filter_map(|it| Value::try_from(it.value.as_ref()?).ok())
 }
 
 impl Typed<'_> {
@@ -72,45 +64,14 @@ impl Typed<'_> {
         let Value::Data(bytes) = &value else {
             return Err(Failure::usage("this cluster votes on numbers").hint("use --value"));
         };
-        let words = |it: &Value| {
-            rules
-                .settlement()
-                .words(it)
-                .unwrap_or_else(|| it.to_string())
+        out.line(format!("{}  {}", out.bold(tx_id), rules.words(&value)));
+        let vote = Intended {
+            tx_id,
+            value: &value,
+            doubt: None,
+            simulated: None,
         };
-        out.line(format!("{}  {}", out.bold(tx_id), words(&value)));
-        let ballot = match client.status(tx_id.as_str()).await {
-            Err(failure) if failure.exit() == Exit::NotFound => Ballot::default(),
-            ballot => ballot?,
-        };
-        let mut doubts = Vec::new();
-        if let Some(other) = voted(&ballot).find(|it| *it != value) {
-            let text = format!(
-                "{tx_id} has votes to {}, which is not this payment. A vote cannot be changed, and \
-                 a trustee that votes against t others is banned",
-                words(&other)
-            );
-            doubts.push(Doubt::new("DISSENT", text));
-        }
-        let is_same = |it: &Ballot| {
-            it.tx_id != tx_id.as_str() && !is_void(it) && voted(it).any(|it| it == value)
-        };
-        let name = |it: &Ballot| {
-            is_same(it).then(|| format!("{} ({})", it.tx_id, state_word(it.state()).0))
-        };
-        let same = in_recent_ballots(client, name).await?.join(", ");
-        if !same.is_empty() {
-            let text = format!(
-                "the same payment already has votes in {same}. If you vote here too, both can be \
-                 paid. Unless you mean a separate payment, follow docs/guides/repeat.md"
-            );
-            doubts.push(Doubt::new("SAME_CALL", text));
-        }
-        // A late vote changes nothing, and the development ledger has no simulation.
-        if ballot.submission.is_none() && !rules.settlement().is_immediate() {
-            doubts.extend(simulate(client, bytes.to_vec(), out).await);
-        }
-        ask(&doubts, self.yes, out)?;
+        vote.confirm(client, rules, self.yes, out).await?;
         Ok(bytes.to_vec())
     }
 }

@@ -21,7 +21,7 @@ const RECORDED: Duration = Duration::from_secs(60);
 
 /// In one round, so many requests are checked against their receipts. A trustee's requests are left
 /// for the next round after so many were not confirmed, so that a liar cannot use up the quota.
-const CHECKS: usize = 200;
+pub(super) const CHECKS: usize = 200;
 const MISSES: usize = 2;
 
 /// The longest wait before a request that was not confirmed is checked again.
@@ -32,6 +32,11 @@ const POSITIONS: usize = 1_000;
 
 /// A request's memo begins with this text and the block's height.
 const MEMO: &str = "event in block ";
+
+/// The block that a request's memo names. It is only a hint.
+pub(super) fn block_in(memo: &str) -> Option<u64> {
+    memo.strip_prefix(MEMO)?.split(' ').next()?.parse().ok()
+}
 
 impl Running {
     /// Whether the cluster has decided a payment for every log of a transaction that can be paid.
@@ -77,10 +82,7 @@ impl Running {
                 continue;
             };
             later.defer(&request, self.every, LONGEST);
-            let block = request
-                .memo
-                .strip_prefix(MEMO)
-                .and_then(|it| it.split(' ').next()?.parse().ok());
+            let block = block_in(&request.memo);
             let events: Vec<_> = match checked.remove(&hash) {
                 Some(events) => events,
                 None => source.events_of(hash, block).await.unwrap_or_else(|error| {
@@ -121,6 +123,8 @@ impl Running {
                 }
             }
             let crowded = self.request(&wanted).await?;
+            wanted.retain(|it| !crowded.contains(&it.tx_id));
+            self.owe(&wanted).await?;
             for event in events {
                 if self.ids.id(event).is_some_and(|id| crowded.contains(&id)) {
                     let place = SourcePlace {
@@ -133,6 +137,7 @@ impl Running {
             let wanted: BTreeSet<_> = wanted.into_iter().map(|it| (it.tx_id, it.value)).collect();
             let mut waiting = desk.awaited(&self.name, self.ids.prefix.clone()).await?;
             waiting.retain(|(tx_id, it)| wanted.contains(&(tx_id.clone(), it.value.clone())));
+            self.report_repeated(&waiting).await?;
             // The engine reports a refusal, and the request then stays in the inbox.
             let approvals = waiting
                 .iter()
@@ -191,7 +196,7 @@ impl Running {
 }
 
 /// Whether the last ballot of an id was decided for this very payment.
-fn was_decided(engine: &Engine, tx_id: &TxId, value: &Value) -> bool {
+pub(super) fn was_decided(engine: &Engine, tx_id: &TxId, value: &Value) -> bool {
     let last = engine.state().ballots_of(tx_id).pop();
     let decided =
         last.and_then(|it| Value::try_from(&engine.state().view_of_any_age(&it)?.value?).ok());

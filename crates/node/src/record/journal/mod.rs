@@ -23,10 +23,11 @@ use quorate_protocol::wire::{self, BallotState, SignedStatement};
 use quorate_protocol::{Choice, ClusterId, Domain, NodeId, TxId};
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Transaction, params};
 
+pub(crate) use policy::{Duty, Seen, VetoReader};
 pub(crate) use segments::{Retention, SegmentReader};
 
 /// The version of the tables.
-const SCHEMA: i64 = 11;
+const SCHEMA: i64 = 12;
 
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -192,6 +193,7 @@ impl Journal {
             (9, policy::V9),
             (10, schema::V10),
             (11, policy::V11),
+            (12, policy::V12),
         ] {
             if version < since {
                 transaction.execute_batch(tables)?;
@@ -505,6 +507,7 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
         Record::Consents { tx_id, consents } => {
             policy::set_consents(transaction, tx_id, consents.as_ref())
         }
+        Record::Veto { digest, veto } => policy::set_veto(transaction, digest, veto.as_ref()),
         Record::Pause(paused) => policy::set(
             transaction,
             "pause",

@@ -1,15 +1,22 @@
-//! Stores what the trustee's policy must not forget: the pause, which clients have approved, when
-//! payments were learned of, the addresses that payees have had, and that the node has had a policy.
+//! Stores what the trustee's policy must not forget: the pause, which clients have approved or
+//! declined, what watchers still owe, when payments were learned of, the addresses that payees have
+//! had, and that the node has had a policy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 
 use prost::Message;
-use quorate_engine::{Consents, PolicyRecords};
+use quorate_engine::{Consents, PolicyRecords, StoredVetoes, Veto};
 use quorate_protocol::TxId;
 use quorate_protocol::payment::Address;
 use rusqlite::types::FromSqlError;
-use rusqlite::{OptionalExtension as _, Row, ToSql, Transaction, params};
+use rusqlite::{Connection, OptionalExtension as _, Row, ToSql, Transaction, params};
 
 use super::{Journal, JournalError};
-use crate::shared::book::Seen;
+
+/// Every name of a payee with every address that it has had.
+pub(crate) type Seen = BTreeSet<(String, Address)>;
 
 /// What version 8 adds. Each table maps a key to one value.
 pub(super) const V8: &str = "
@@ -29,6 +36,60 @@ CREATE TABLE payee (name TEXT, address TEXT, PRIMARY KEY (name, address)) WITHOU
 pub(super) const V11: &str = "
 CREATE TABLE approvers (key BLOB PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
 ";
+
+/// What version 12 adds: the vetoes of ended requests by their digests, and the unpaid deposits of
+/// watchers by their ids.
+pub(super) const V12: &str = "
+CREATE TABLE veto (key BLOB PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
+CREATE TABLE duty (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
+";
+
+/// A deposit that a watcher has seen, and whose payment is not decided yet.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Duty {
+    #[prost(string, tag = "1")]
+    pub(crate) watcher: String,
+    /// The right payment.
+    #[prost(message, required, tag = "2")]
+    pub(crate) value: quorate_protocol::wire::Choice,
+    /// The deposit's block on the source chain.
+    #[prost(uint64, optional, tag = "3")]
+    pub(crate) block: Option<u64>,
+}
+
+/// Reads vetoes on a connection of its own, so that the engine never waits for a commit.
+pub(crate) struct VetoReader(Mutex<Connection>);
+
+impl VetoReader {
+    pub(crate) fn open(data_dir: &Path) -> Result<Self, JournalError> {
+        Ok(Self(Connection::open(data_dir.join("journal.db"))?.into()))
+    }
+}
+
+impl StoredVetoes for VetoReader {
+    fn find(&self, digest: &[u8]) -> Option<Veto> {
+        let connection = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let select = connection.prepare_cached("SELECT * FROM veto WHERE key = ?1");
+        let found = select.and_then(|mut it| it.query_row([digest], message).optional());
+        found.unwrap_or_else(|error| {
+            tracing::error!(%error, "policy.veto_unreadable");
+            Some(Veto::default())
+        })
+    }
+}
+
+pub(super) fn set_veto(
+    transaction: &Transaction<'_>,
+    digest: &[u8],
+    veto: Option<&Veto>,
+) -> Result<(), JournalError> {
+    set(
+        transaction,
+        "veto",
+        digest,
+        veto.map(Message::encode_to_vec),
+    )
+}
 
 fn request_key(digest: &[u8], expires_ms: u64) -> Vec<u8> {
     [digest, &expires_ms.to_be_bytes()].concat()
@@ -75,6 +136,11 @@ fn message<M: Message + Default>(row: &Row<'_>) -> rusqlite::Result<M> {
     Ok(M::decode(row.get_ref(1)?.as_blob()?).map_err(FromSqlError::other)?)
 }
 
+fn by_id<M: Message + Default>(row: &Row<'_>) -> rusqlite::Result<(TxId, M)> {
+    let tx_id = TxId::new(row.get_ref(0)?.as_str()?).map_err(FromSqlError::other)?;
+    Ok((tx_id, message(row)?))
+}
+
 impl Journal {
     fn rows<T, C: FromIterator<T>>(
         &self,
@@ -88,11 +154,9 @@ impl Journal {
     /// What the engine starts from.
     pub(crate) fn policy_records(&self) -> Result<PolicyRecords, JournalError> {
         Ok(PolicyRecords {
+            vetoes: BTreeMap::new(),
             paused: self.rows::<_, Vec<_>>("pause", message)?.pop(),
-            consents: self.rows("consent", |row| {
-                let tx_id = TxId::new(row.get_ref(0)?.as_str()?).map_err(FromSqlError::other)?;
-                Ok((tx_id, message(row)?))
-            })?,
+            consents: self.rows("consent", by_id)?,
             learned: self.rows("learned", |row| {
                 Ok((
                     row.get(0).map(i64::cast_unsigned)?,
@@ -118,6 +182,20 @@ impl Journal {
             .lines()
             .map(str::to_owned)
             .collect())
+    }
+
+    pub(crate) fn duties(&self) -> Result<BTreeMap<TxId, Duty>, JournalError> {
+        self.rows("duty", by_id)
+    }
+
+    /// Stores duties, and removes those that are `None`.
+    pub(crate) fn set_duties(&mut self, all: &[(TxId, Option<Duty>)]) -> Result<(), JournalError> {
+        let transaction = self.connection.transaction()?;
+        for (tx_id, duty) in all {
+            let value = duty.as_ref().map(Message::encode_to_vec);
+            set(&transaction, "duty", tx_id.as_str(), value)?;
+        }
+        Ok(transaction.commit()?)
     }
 
     pub(crate) fn payees(&self) -> Result<Seen, JournalError> {

@@ -43,11 +43,22 @@ fn call_key(action: &Action) -> Key {
     ])
 }
 
-/// The key of an action, and those of the plain payments in its batch.
-pub(crate) fn call_keys(action: &Action) -> impl Iterator<Item = Key> {
+/// The key of an action, and those of the payments within it. Any other movement also has the key of
+/// the plain payment that does the same.
+pub(crate) fn call_keys(format: &dyn PaymentFormat, action: &Action) -> Vec<Key> {
     let calls = action.batch.iter().flat_map(|it| &it.calls);
-    let payments = calls.filter(|it| it.kind == Kind::Payment);
-    [action].into_iter().chain(payments).map(call_key)
+    let paying = calls.filter(|it| it.kind != Kind::Allowance && it.asset.is_some());
+    let others = action.parts().iter().filter(|it| it.kind == Kind::Call);
+    let plain = |it| Some(call_key(&format.decode(&format.encode(&it).ok()?)?));
+    let moved = others
+        .flat_map(|it| format.debits(it, None))
+        .filter_map(plain);
+    [action]
+        .into_iter()
+        .chain(paying)
+        .map(call_key)
+        .chain(moved)
+        .collect()
 }
 
 /// Identifies an id, whatever its letter case and leading zeros are.
@@ -55,14 +66,26 @@ pub(crate) fn id_key(id: &str) -> Key {
     hash(&[b"id ", id::folded(id).as_bytes()])
 }
 
-/// Identifies a payee's invoice, whatever name the payee has in the id.
-pub(crate) fn invoice_key(id: &str, action: &Action) -> Option<Key> {
-    Some(hash(&[
-        b"invoice ",
-        action.transfer()?.payee.as_str().as_bytes(),
-        b" ",
-        id::folded_number(id).as_bytes(),
-    ]))
+/// Identifies the invoice of each payee, whatever name the payee has in the id.
+pub(crate) fn invoice_keys(format: &dyn PaymentFormat, id: &str, action: &Action) -> Vec<Key> {
+    let number = id::folded_number(id);
+    let debits = action.parts().iter().flat_map(|it| format.debits(it, None));
+    debits
+        .map(|it| {
+            hash(&[
+                b"invoice ",
+                it.payee.as_str().as_bytes(),
+                b" ",
+                number.as_bytes(),
+            ])
+        })
+        .collect()
+}
+
+/// The keys under which a decided action is stored.
+fn stored_keys(format: &dyn PaymentFormat, id: &str, action: &Action) -> Vec<Key> {
+    let invoices = id::invoice_number(id).map(|_| invoice_keys(format, id, action));
+    [call_keys(format, action), invoices.unwrap_or_default()].concat()
 }
 
 /// The request that an event closes, if it closes one.
@@ -130,21 +153,20 @@ pub(super) fn note(
     {
         let (id, call) = (tx_id.as_str(), format.and_then(|it| it.decode(&value)));
         // Most ids need no key, because they are their own folded form and are found directly.
-        let keys = [
-            call.as_ref().map(call_key),
-            (id::folded(id) != id).then(|| id_key(id)),
-            id::invoice_number(id)
-                .and(call)
-                .and_then(|call| invoice_key(id, &call)),
-        ];
-        index(&mut keys.into_iter().flatten(), id)?;
+        let folded = (id::folded(id) != id).then(|| id_key(id));
+        let keys = format
+            .zip(call)
+            .map(|(format, it)| stored_keys(format, id, &it));
+        index(&mut keys.into_iter().flatten().chain(folded), id)?;
     } else if let (Some(Event::Certified(it)), Some(format)) = (&event.event, format)
         && let Some(proof) = it.proof.as_ref().filter(|it| !it.calls.is_empty())
         && let Ok(tx_id) = TxId::new(&event.tx_id)
     {
         let calls = format.decode_calls(&proof.calls);
         index(
-            &mut calls.iter().flat_map(call_keys),
+            &mut calls
+                .iter()
+                .flat_map(|it| stored_keys(format, tx_id.user_id().as_str(), it)),
             tx_id.user_id().as_str(),
         )?;
     }

@@ -19,7 +19,10 @@ use super::shutdown::Shutdown;
 use super::storage::Storage;
 use super::threads::Life;
 use crate::config::AccountsSection;
+use crate::payments::Assessor;
+use crate::payments::book::AddressBook;
 use crate::payments::destinations::Destinations;
+use crate::payments::notifier::Notifier;
 use crate::peers::certificates::trust;
 use crate::people::People;
 use crate::people::challenges::Challenges;
@@ -28,15 +31,13 @@ use crate::policy::keeper::Keeper;
 use crate::policy::oversight::Oversight;
 use crate::record::claims::{Claims, Sources};
 use crate::record::feed::Feed;
-use crate::record::journal::{Journal, SharedJournal};
-use crate::record::notifier::Notifier;
+use crate::record::journal::{Journal, SharedJournal, VetoReader};
 use crate::record::replica::Replica;
 use crate::record::seen::SeenAudit;
 use crate::run::parts::{Parts, StartError};
 use crate::run::stores::create_local_dir;
 use crate::serve::service::Quota;
 use crate::shared::beats::Beats;
-use crate::shared::book::AddressBook;
 use crate::shared::clock::Clock;
 use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::shared::network::Distant;
@@ -140,14 +141,30 @@ pub(super) async fn assemble(
     if accounts.is_some() {
         tokio::spawn(people.clone().follow());
     }
+    let assessor = Arc::new(Assessor {
+        own: parts.node_id.clone(),
+        rules: in_force.clone(),
+        clock,
+        mailbox: mailbox.clone(),
+        book: Arc::new(AddressBook::new(
+            parts.address_book,
+            quorate_chains::payment_format(Some(&rules)),
+            journal.run(|it| it.payees()).await?,
+        )),
+        claims: claims.clone(),
+        journal: journal.clone(),
+        feed: storage.feed(),
+        kept: storage.replica(),
+        payments: payments.clone(),
+        recent: Default::default(),
+    });
     let common = Common {
         destinations: Destinations {
-            mailbox: mailbox.clone(),
+            assessor: assessor.clone(),
             provider: parts.provider,
         },
         claims,
         people,
-        journal: journal.clone(),
         is_added,
         node_id: parts.node_id,
         keys: parts.keys,
@@ -155,11 +172,8 @@ pub(super) async fn assemble(
         storage,
         shutdown,
         data_dir: parts.data_dir,
-        book: Arc::new(AddressBook::new(
-            parts.address_book,
-            quorate_chains::payment_format(Some(&rules)),
-            journal.run(|it| it.payees()).await?,
-        )),
+        book: assessor.book.clone(),
+        assessor,
         notify_trouble: watch::Sender::new(None),
         rules: in_force.clone(),
         clock,
@@ -214,6 +228,8 @@ pub(super) async fn assemble(
     let engine = engine
         .governed(mandate, records)
         .checking_funds()
+        .screening()
+        .reading_vetoes(Arc::new(VetoReader::open(&common.data_dir)?))
         .claiming(common.claims.clone().map(|it| it as _))
         .trusting(trust(&parts.tls), passkeys);
     let engine = match common.faults.skips_destinations {

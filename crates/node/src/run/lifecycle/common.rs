@@ -18,6 +18,8 @@ use tokio_util::sync::CancellationToken;
 use super::network::Network;
 use super::shutdown::Shutdown;
 use super::storage::Storage;
+use crate::payments::Assessor;
+use crate::payments::book::AddressBook;
 use crate::payments::destinations::Destinations;
 use crate::peers::certificates::{self, Certificates};
 use crate::peers::exchange::Sessions;
@@ -38,7 +40,6 @@ use crate::serve::probes::sample::Sampler;
 use crate::serve::server;
 use crate::serve::service::{Api, Cluster, GateRules, Quota};
 use crate::shared::beats::Beats;
-use crate::shared::book::AddressBook;
 use crate::shared::clock::{Clock, wall_ms};
 use crate::shared::faults::Faults;
 use crate::shared::keys::Keys;
@@ -65,7 +66,7 @@ pub(super) struct Common {
     pub(super) data_dir: PathBuf,
     pub(super) claims: Option<Arc<Claims>>,
     pub(super) people: Arc<crate::people::People>,
-    pub(super) journal: SharedJournal,
+    pub(super) assessor: Arc<Assessor>,
     /// Whether this node shares the TLS certificates of its trustee's first account.
     pub(super) is_added: bool,
     pub(super) notify_trouble: watch::Sender<Option<String>>,
@@ -136,6 +137,7 @@ impl Common {
     /// What the policy's watchers and callbacks work with.
     pub(super) fn desk(&self) -> Desk {
         Desk {
+            assessor: self.assessor.clone(),
             mailbox: self.mailbox.clone(),
             next_request: self.next_request.clone(),
             pulse: self.pulse.clone(),
@@ -198,19 +200,16 @@ impl Common {
             self.alerts.clone(),
         );
         tokio::spawn(wanted.run());
+        tokio::spawn(self.assessor.clone().keep_screening(self.pulse.clone()));
         if self.rules.get().settlement().attempts().is_some() {
-            tokio::spawn(
-                self.destinations
-                    .clone()
-                    .run(self.pulse.clone(), self.payments.clone()),
-            );
+            tokio::spawn(self.destinations.clone().run(self.pulse.clone()));
         }
         if self.rules.get().settlement().payments().is_some() {
             let funds = Funds {
                 mailbox: self.mailbox.clone(),
                 pulse: self.pulse.clone(),
                 payments: self.payments.clone(),
-                book: self.book.clone(),
+                assessor: self.assessor.clone(),
             };
             tokio::spawn(funds.run());
         }
@@ -318,12 +317,10 @@ impl Common {
             destinations: self.destinations.clone(),
             statements: tokio::sync::Semaphore::new(crate::serve::service::MOST_STATEMENTS).into(),
             certificates,
-            claims: self.claims.clone(),
+            assessor: self.assessor.clone(),
             people: self.people.clone(),
-            journal: self.journal.clone(),
             history: History::new(SegmentReader::in_dir(&self.data_dir), self.rules.clone()).into(),
             streams: Arc::default(),
-            kept: self.storage.replica(),
             book: self.book.clone(),
             oversight: self.oversight.clone(),
             rules: self.rules.clone(),

@@ -31,7 +31,7 @@ impl Operators {
             .mailbox
             .ask(|answer| Message::Operate(request, Box::new(act), answer));
         match tokio::time::timeout(limit, asked).await {
-            Ok(answer) => Ok(answer??),
+            Ok(answer) => Ok(answer?.map(drop)?),
             Err(_) => {
                 let abandon = self.mailbox.event(Event::Abandon { request });
                 // Nobody waits for a node that is gone.

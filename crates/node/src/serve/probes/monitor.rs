@@ -16,12 +16,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::progress;
+use crate::payments::book::AddressBook;
 use crate::peers::clocks::PeerClocks;
 use crate::peers::pbft::Streams;
 use crate::policy::oversight::Oversight;
 use crate::record::seen::SeenAudit;
 use crate::shared::beats::{Beats, Loop};
-use crate::shared::book::AddressBook;
 use crate::shared::clock::wall_ms;
 use crate::shared::human;
 use crate::shared::keys::Keys;

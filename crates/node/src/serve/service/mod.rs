@@ -13,7 +13,6 @@ mod sessions;
 mod simulate;
 mod stream;
 mod unban;
-mod view;
 mod watch;
 
 use std::sync::Arc;
@@ -39,31 +38,29 @@ use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::payments::Assessor;
+use crate::payments::book::AddressBook;
 use crate::payments::destinations::Destinations;
+use crate::payments::view::ballot_of;
 use crate::peers::certificates::Certificates;
 use crate::peers::clocks::PeerClocks;
 use crate::policy::oversight::Oversight;
 use crate::record::compaction::serve;
 use crate::record::feed::Feed;
-use crate::record::replica::Replica;
 use crate::record::requests::VoteRequests;
 use crate::record::seen::SeenAudit;
-use crate::shared::book::AddressBook;
 use crate::shared::clock::Clock;
 use crate::shared::mailbox::{Gone, Handover, Mailbox, Message, Pulse};
 use crate::shared::rules::InForce;
-use crate::shared::status::{ApiError, invalid, no_room, unavailable};
+use crate::shared::status::{ApiError, invalid, no_room};
 use crate::watch::metrics::Meter;
 use crate::watch::payments::Payments;
-use view::ballot_of;
 
+pub(crate) use crate::shared::status::{DEADLINE, in_time, shutting_down};
 pub(crate) use gate::{Cluster, GateLayer, Rules as GateRules};
 pub(crate) use quota::Quota;
 pub(crate) use requests::{MAX_ITEMS_LEN, MOST_STATEMENTS};
 pub(crate) use route::Routes;
-
-/// How long a call may take when it names no deadline of its own.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// The largest request: a statement of 16 KiB with its signature fits many times.
 pub(crate) const MAX_REQUEST: usize = 256 * 1024;
@@ -74,15 +71,13 @@ pub(crate) const MAX_RESPONSE: usize = 3 * 1024 * 1024;
 /// What the methods need.
 #[derive(Clone)]
 pub(crate) struct Api {
+    pub(crate) assessor: Arc<Assessor>,
     pub(crate) destinations: Destinations,
-    pub(crate) claims: Option<Arc<crate::record::claims::Claims>>,
     pub(crate) people: Arc<crate::people::People>,
-    pub(crate) journal: crate::record::journal::SharedJournal,
     pub(crate) rules: InForce,
     pub(crate) own: quorate_protocol::NodeId,
     pub(crate) mailbox: Mailbox,
     pub(crate) feed: Arc<Feed>,
-    pub(crate) kept: Arc<Replica>,
     pub(crate) book: Arc<AddressBook>,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) oversight: Arc<Oversight>,
@@ -106,19 +101,6 @@ pub(crate) struct Api {
     pub(crate) streams: Arc<stream::OpenStreams>,
     /// A permit for each account statement that may be made at once.
     pub(crate) statements: Arc<tokio::sync::Semaphore>,
-}
-
-impl From<Gone> for ApiError {
-    fn from(_: Gone) -> Self {
-        shutting_down()
-    }
-}
-
-pub(crate) fn shutting_down() -> ApiError {
-    unavailable(
-        "SHUTTING_DOWN",
-        "the node is stopping: if this was a vote, it may be recorded; repeating it is safe",
-    )
 }
 
 /// Tells the engine that a request was abandoned, when its caller disconnects.
@@ -188,18 +170,11 @@ impl Api {
             return Err(why);
         }
         let tx_id = named(&submit);
-        // A ballot that others have opened still takes votes, so that nobody is marked silent.
-        if let Some(why) = self.payments.blocked()
-            && let Some(id) = tx_id.clone().filter(|it| !it.is_rules())
-            && self
-                .look(move |it| it.state().view_of_any_age(&id).is_none())
-                .await?
-        {
-            self.meter.client_votes.of(["refused"]).inc();
-            return Err(ApiError::NotPossible {
-                reason: "ACCOUNT_BLOCKED",
-                why,
-            });
+        if let Some(tx_id) = &tx_id {
+            let checked = self.assessor.check_submit(tx_id, &submit.handed).await;
+            checked.inspect_err(|_| {
+                self.meter.client_votes.of(["refused"]).inc();
+            })?;
         }
         let entered = match client.zip(tx_id.as_ref()) {
             Some((client, tx_id)) => self.enter(client, tx_id).await?,
@@ -281,14 +256,8 @@ impl Api {
         &self,
         look: impl FnOnce(&Engine) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        Ok(in_time(self.mailbox.look(|engine, _| look(engine))).await??)
+        self.assessor.look(look).await
     }
-}
-
-/// Waits as long as a call may take.
-pub(crate) async fn in_time<T>(future: impl Future<Output = T>) -> Result<T, ApiError> {
-    let waited = tokio::time::timeout(DEADLINE, future).await;
-    waited.map_err(|_| ApiError::DeadlineExceeded)
 }
 
 /// The name by which the policy knows a client.

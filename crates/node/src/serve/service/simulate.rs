@@ -9,7 +9,7 @@ use quorate_protocol::wire::simulate_request::Subject;
 use quorate_protocol::wire::{SimulateRequest, SimulateResponse};
 use quorate_protocol::{Settlement, Value};
 
-use crate::shared::book::Book;
+use crate::payments::book::Book;
 use crate::shared::status::{ApiError, invalid};
 
 /// The most gas that can be signed for one transaction of the account, with room to spare.
@@ -46,10 +46,10 @@ pub(super) async fn simulate(
                 ));
             }
             let transfer = book.format.decode(&value).and_then(|it| it.transfer());
-            if let Some(error) = transfer.and_then(|it| book.check_memo(&it).err()) {
+            if let Some(error) = transfer.and_then(|it| book.missing_memo(&it)) {
                 (response.doubt, response.detail) = (error.reason, error.message);
             } else if let Some(doubt) = chain.simulate(&value).await.map_err(unavailable)? {
-                (response.doubt, response.detail) = (doubt.reason, doubt.detail);
+                (response.doubt, response.detail) = (doubt.reason.to_string(), doubt.detail);
             }
         }
         Some(Subject::Execution(execution)) => {

@@ -1,5 +1,5 @@
 //! Posts notifications about requests to a trustee's webhook, and signs them as the Standard
-//! Webhooks specification describes. `record::notifier` decides what is sent and when.
+//! Webhooks specification describes. `payments::notifier` decides what is sent and when.
 
 mod message;
 mod notices;

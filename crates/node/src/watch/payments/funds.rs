@@ -1,14 +1,13 @@
 //! Describes the approved requests that wait for money.
 
-use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use quorate_engine::Funding;
 use quorate_invoice::amount;
 use quorate_protocol::TxId;
+use quorate_protocol::payment::{Denomination, Token};
 
 use super::{BLOCKED, Payments};
-use crate::shared::book::{AddressBook, Book};
 use crate::watch::metrics::number;
 
 /// How many requests a warning names.
@@ -16,7 +15,11 @@ const NAMED: usize = 3;
 
 impl Payments {
     /// Says what a request waits for, as a sentence without its subject.
-    pub(crate) fn lack(&self, book: &Book, funding: &Funding) -> Option<String> {
+    pub(crate) fn lack(
+        &self,
+        asset_of: impl Fn(&Token) -> Denomination,
+        funding: &Funding,
+    ) -> Option<String> {
         match funding {
             Funding::Covered { .. } => None,
             Funding::Unknown(why) if why.starts_with(BLOCKED) => {
@@ -34,7 +37,7 @@ impl Payments {
                 balance,
                 taken,
             } => {
-                let asset = book.asset_of(token);
+                let asset = asset_of(token);
                 let write =
                     |units| format!("{} {}", amount::write(units, asset.decimals), asset.symbol);
                 let pays_fees = token.is_none() && self.has_attempts;
@@ -53,11 +56,14 @@ impl Payments {
     }
 
     /// Notes the latest comparison of the released requests with the balances.
-    pub(crate) fn funded(&self, book: &AddressBook, funding: &BTreeMap<TxId, Funding>) {
-        let book = LazyCell::new(|| book.current_or_empty());
+    pub(crate) fn funded(
+        &self,
+        asset_of: impl Fn(&Token) -> Denomination,
+        funding: &BTreeMap<TxId, Funding>,
+    ) {
         let lacks = funding
             .iter()
-            .filter_map(|(ballot, it)| Some((ballot, self.lack(&book, it)?)));
+            .filter_map(|(ballot, it)| Some((ballot, self.lack(&asset_of, it)?)));
         let mut all: Vec<_> = lacks
             .map(|(ballot, lack)| format!("{} {lack}", ballot.user_id()))
             .collect();

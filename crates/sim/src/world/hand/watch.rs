@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::{Answer, ChainAnswer, ChainAsk, Delivery, Effect, Event, Reject};
+use quorate_engine::{Accepted, Answer, ChainAnswer, ChainAsk, Delivery, Effect, Event, Reject};
 use quorate_protocol::wire::{Frame, frame};
 use quorate_protocol::{Address, Domain, NodeId};
 
@@ -40,7 +40,7 @@ pub struct Seen {
     /// Answers to clients, by request.
     pub answers: BTreeMap<u64, Result<Answer, Reject>>,
     /// Answers to operators.
-    pub operated: BTreeMap<u64, Result<(), Reject>>,
+    pub operated: BTreeMap<u64, Result<Accepted, Reject>>,
     /// Direct messages that were shown: at which node, from whom, what.
     pub messages: Vec<(usize, NodeId, Vec<u8>)>,
     /// Who has signed which bytes.

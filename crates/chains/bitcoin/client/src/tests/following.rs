@@ -42,7 +42,7 @@ async fn a_payment_is_final_in_the_block_that_survives() {
                 .simulate(&value)
                 .await
                 .unwrap()
-                .map(|it| it.reason)
+                .map(|it| it.reason.to_string())
                 .as_deref(),
             reason
         );

@@ -8,6 +8,9 @@ use quorate_chain::Doubt;
 use quorate_ethereum_rules::batch::MAX_CALLS;
 use quorate_ethereum_rules::network::network_name;
 use quorate_ethereum_rules::{Amount, Call, ChainAddress, Safe, abi, keccak};
+use quorate_invoice::Finding;
+use quorate_invoice::warning::item_error;
+use quorate_protocol::wire::ItemError;
 use serde_json::{Value as Json, json};
 
 use super::Named;
@@ -20,15 +23,15 @@ pub const MAX_FILE_LEN: usize = 1 << 20;
 /// The most calls whose errors are listed.
 const LISTED: usize = 20;
 
-fn invalid(why: impl ToString) -> Doubt {
-    Doubt::new("BAD_BATCH_FILE", why)
+fn invalid(why: impl ToString) -> ItemError {
+    item_error("value", "BAD_BATCH_FILE", why)
 }
 
 pub(crate) fn read(
     bytes: &[u8],
     safe: &Safe,
     warnings: &mut Vec<Doubt>,
-) -> Result<Vec<Named>, Doubt> {
+) -> Result<Vec<Named>, ItemError> {
     if bytes.len() > MAX_FILE_LEN {
         return Err(invalid(
             "a Transaction Builder file may have 1 MiB, and this one is larger",
@@ -55,7 +58,7 @@ pub(crate) fn read(
     for (number, entry) in (1..).zip(listed) {
         let mut warn = |why| {
             warnings.push(Doubt::new(
-                "DATA_OVERRIDES",
+                Finding::DataOverrides,
                 format!("call {number}: {why}"),
             ))
         };
@@ -82,7 +85,7 @@ pub(crate) fn read(
 }
 
 /// Checks for which chain and Safe the file was made, and whether it was edited since.
-fn check_origin(file: &Json, safe: &Safe, warnings: &mut Vec<Doubt>) -> Result<(), Doubt> {
+fn check_origin(file: &Json, safe: &Safe, warnings: &mut Vec<Doubt>) -> Result<(), ItemError> {
     let (chain, meta, own) = (&file["chainId"], &file["meta"], network_name(safe.chain_id));
     let in_text = chain
         .as_str()
@@ -98,10 +101,10 @@ fn check_origin(file: &Json, safe: &Safe, warnings: &mut Vec<Doubt>) -> Result<(
                 "the file is for {}, but this cluster pays on {own}",
                 network_name(id)
             );
-            return Err(Doubt::new("WRONG_CHAIN", why));
+            return Err(item_error("value", "WRONG_CHAIN", why));
         }
         None => warnings.push(Doubt::new(
-            "FILE_WITHOUT_CHAIN",
+            Finding::FileWithoutChain,
             format!(
                 "the file has no valid chainId, so check that its addresses are those on {own}"
             ),
@@ -115,10 +118,10 @@ fn check_origin(file: &Json, safe: &Safe, warnings: &mut Vec<Doubt>) -> Result<(
                 "the file was made for the Safe {other}, but this cluster pays from {}",
                 safe.account
             );
-            return Err(Doubt::new("WRONG_SAFE", why));
+            return Err(item_error("value", "WRONG_SAFE", why));
         }
         Err(_) if !address.is_empty() => warnings.push(Doubt::new(
-            "FILE_WITHOUT_SAFE",
+            Finding::FileWithoutSafe,
             format!(
                 "the file names its Safe as {}, so check that it is meant for {}",
                 quoted(named),
@@ -135,7 +138,7 @@ fn check_origin(file: &Json, safe: &Safe, warnings: &mut Vec<Doubt>) -> Result<(
             .all(|named| checksum(file, *named) != it)
     }) {
         let why = "the file was changed after the Transaction Builder saved it, because its checksum is wrong";
-        warnings.push(Doubt::new("EDITED_FILE", why));
+        warnings.push(Doubt::new(Finding::EditedFile, why));
     }
     Ok(())
 }

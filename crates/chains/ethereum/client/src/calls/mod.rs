@@ -8,11 +8,12 @@ pub mod builder;
 mod decode;
 mod values;
 
-use quorate_chain::Doubt;
 use quorate_chain::contracts::Encoded;
 use quorate_ethereum_rules::{Amount, Call, Safe};
+use quorate_invoice::warning::item_error;
 use quorate_protocol::Value;
 use quorate_protocol::request::MAX_FUNCTIONS_LEN;
+use quorate_protocol::wire::ItemError;
 use quorate_protocol::wire::{CallOrder, CallsOrder};
 
 pub use arguments::{Mistake, checksummed, encode_call};
@@ -24,26 +25,31 @@ const LONGEST_SINGLE: usize = 896;
 /// A call, and the signature of the function that its author names.
 pub(crate) type Named = (Call, Option<String>);
 
-pub(crate) fn encode(safe: &Safe, order: &CallsOrder) -> Result<Encoded, Doubt> {
+pub(crate) fn encode(safe: &Safe, order: &CallsOrder) -> Result<Encoded, ItemError> {
     let mut encoded = Encoded::default();
     let named = match (&order.calls[..], &order.builder_file[..]) {
         ([], []) | ([_, ..], [_, ..]) => {
             let why = "give either calls or a Transaction Builder file that is not empty";
-            return Err(Doubt::new("BAD_CALLS", why));
+            return Err(item_error("value", "BAD_CALLS", why));
         }
         ([], file) => builder::read(file, safe, &mut encoded.warnings)?,
         ([only], _) => vec![typed(only)?],
         (calls, _) => {
             let numbered = (1..).zip(calls).map(|(number, call)| {
-                typed(call)
-                    .map_err(|it| Doubt::new(&it.reason, format!("call {number}: {}", it.detail)))
+                typed(call).map_err(|it| {
+                    item_error(
+                        "value",
+                        &it.reason,
+                        format!("call {number}: {}", it.message),
+                    )
+                })
             });
             numbered.collect::<Result<_, _>>()?
         }
     };
     encoded.calls = named.iter().flat_map(|(call, _)| call.packed()).collect();
     safe.calls(&encoded.calls)
-        .map_err(|why| Doubt::new("BAD_CALLS", why))?;
+        .map_err(|why| item_error("value", "BAD_CALLS", why))?;
     if let ([(call, _)], [_], 0) = (&named[..], &order.calls[..], order.gas) {
         let value = Some(call.to_value()).filter(|it| it.len() <= LONGEST_SINGLE);
         encoded.single = value.and_then(|it| Value::data(&it).ok());
@@ -59,19 +65,20 @@ pub(crate) fn encode(safe: &Safe, order: &CallsOrder) -> Result<Encoded, Doubt> 
     Ok(encoded)
 }
 
-fn typed(order: &CallOrder) -> Result<Named, Doubt> {
+fn typed(order: &CallOrder) -> Result<Named, ItemError> {
     let explain = |it: Mistake| {
         let hint = it.hint.map(|hint| format!(" ({hint})"));
-        Doubt::new(it.reason, it.message + &hint.unwrap_or_default())
+        item_error("value", it.reason, it.message + &hint.unwrap_or_default())
     };
     let to = order
         .to
         .parse()
-        .map_err(|why| Doubt::new("BAD_ADDRESS", why))?;
+        .map_err(|why| item_error("value", "BAD_ADDRESS", why))?;
     let amount = match order.amount.trim() {
         "" => Amount(0),
         text => text.parse().map_err(|why| {
-            Doubt::new(
+            item_error(
+                "value",
                 "BAD_AMOUNT",
                 format!("the ether {text:.60} is not valid: {why}"),
             )
@@ -82,16 +89,16 @@ fn typed(order: &CallOrder) -> Result<Named, Doubt> {
         (Some(function), []) => encode_call(function, &order.args).map_err(explain)?,
         _ if !order.args.is_empty() => {
             let why = "arguments need a function, and cannot be given together with call data";
-            return Err(Doubt::new("BAD_ARGUMENT", why));
+            return Err(item_error("value", "BAD_ARGUMENT", why));
         }
         (None, []) if amount == Amount(0) => {
             let why = "the call does nothing: give a function, call data or an amount";
-            return Err(Doubt::new("BAD_CALLS", why));
+            return Err(item_error("value", "BAD_CALLS", why));
         }
         (_, data) => data.to_vec(),
     };
     let function = function.map(crate::signature::function).transpose();
-    let function = function.map_err(|why| Doubt::new("BAD_FUNCTION", why))?;
+    let function = function.map_err(|why| item_error("value", "BAD_FUNCTION", why))?;
     let again = None;
     Ok((
         Call {

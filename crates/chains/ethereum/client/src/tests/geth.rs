@@ -193,7 +193,7 @@ async fn signed_gas_that_is_too_small_is_named_beforehand() {
                 .await
                 .unwrap()
         };
-        let reason = async |call| doubt(call).await.map(|doubt| doubt.reason);
+        let reason = async |call| doubt(call).await.map(|doubt| doubt.reason.to_string());
         assert_eq!(
             reason(pay(fresh())).await,
             is_too_small.then(|| "GAS_TOO_SMALL".into())

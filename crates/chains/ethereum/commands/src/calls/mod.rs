@@ -5,7 +5,6 @@
 //! warnings that the user must confirm. `sendable` turns a decision certificate into a
 //! transaction that any wallet can send.
 
-mod doubts;
 mod rpc;
 mod sendable;
 #[cfg(test)]
@@ -13,18 +12,20 @@ mod tests;
 mod typed;
 
 use prost::Message as _;
+use quorate_chain_ethereum::simulate_call;
 use quorate_chains::CHAINS;
 use quorate_crypto::Ed25519Verifier;
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::{Amount, Call, Safe};
+use quorate_invoice::Finding;
 use quorate_protocol::ballot::is_aborted;
 use quorate_protocol::choice::MAX_DATA_LEN;
 use quorate_protocol::proof::{self, Fact, Verified};
 use quorate_protocol::{Rules, TxId, Value};
-use quorate_wire::v1::{Ballot, BallotState, Choice, Proof};
+use quorate_wire::v1::{Ballot, BallotState, Choice, Proof, Warning};
 
 use quorate_console::client::Client;
-use quorate_console::doubts::{Doubt, ask, first_rules};
+use quorate_console::doubts::{Intended, first_rules, not_simulated};
 use quorate_console::failure::{Exit, Failure, Outcome};
 use quorate_console::output::Out;
 use quorate_console::remote::{RemoteArgs, Target};
@@ -92,24 +93,19 @@ pub async fn wanted(
     let call = call_of(typed, earlier.as_ref())?;
     let value = value_of(&call, safe)?;
     out.line(format!("{}  {call}", out.bold(&tx_id)));
-    let mut doubts = Vec::new();
-    doubts.extend(earlier.as_ref().and_then(Earlier::doubt));
-    let ballot = match client.status(tx_id.as_str()).await {
-        Err(failure) if failure.exit() == Exit::NotFound => None,
-        ballot => Some(ballot?),
+    let mut vote = Intended {
+        tx_id: &tx_id,
+        value: &Value::Data(value[..].into()),
+        doubt: earlier.as_ref().and_then(Earlier::doubt),
+        simulated: None,
     };
-    let is_decided = ballot
-        .as_ref()
-        .is_some_and(|ballot| ballot.submission.is_some());
-    doubts.extend(ballot.and_then(|ballot| doubts::dissent(&ballot, &call)));
-    doubts.extend(doubts::in_ballots(&client, &tx_id, &call).await?);
-    // A late vote changes nothing, and its simulation would see the payment's own effects.
-    if !is_decided {
-        doubts.extend(
-            doubts::on_chain(rpc::of_chain(endpoint, safe), &client, safe, &call, out).await,
-        );
+    if let Some(endpoint) = rpc::of_chain(endpoint, safe) {
+        vote.simulated = Some(match simulate_call(&endpoint, safe, &call).await {
+            Ok(doubt) => doubt.map(Warning::from),
+            Err(why) => Some(not_simulated(why)),
+        });
     }
-    ask(&doubts, args.yes, out)?;
+    vote.confirm(&client, &rules, args.yes, out).await?;
     Ok((Wanted { tx_id, value }, targets))
 }
 
@@ -208,12 +204,12 @@ impl Earlier {
         ))
     }
 
-    fn doubt(&self) -> Option<Doubt> {
+    fn doubt(&self) -> Option<Warning> {
         let text = format!(
             "{} is already CONFIRMED, so its payment marker is used and this payment would fail",
             self.tx_id
         );
-        self.is_paid.then_some(Doubt::new("PAID_ALREADY", text))
+        self.is_paid.then_some(Finding::PaidAlready.warning(text))
     }
 }
 

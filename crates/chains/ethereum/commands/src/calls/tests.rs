@@ -1,7 +1,6 @@
 //! Tests the parsing of payments and calls, and the warnings that are given before a vote.
 
 use quorate_ethereum_rules::{Amount, Call, ChainAddress};
-use quorate_wire::v1::{Ballot, BallotState, Choice, Tally, choice::Kind};
 
 use super::*;
 
@@ -269,44 +268,4 @@ fn the_account_makes_no_call_that_is_refused_or_too_long() {
     call.data.clear();
     call.to = account;
     assert_eq!(reason(&call), Some("NO_PAYLOAD".into()));
-}
-
-fn ballot(tx_id: &str, state: BallotState, call: &Call) -> Ballot {
-    let value = Choice {
-        kind: Some(Kind::Data(call.to_value())),
-    };
-    Ballot {
-        tx_id: tx_id.into(),
-        state: state.into(),
-        tally: vec![Tally {
-            value: Some(value),
-            count: 1,
-        }],
-        ..Ballot::default()
-    }
-}
-
-#[test]
-fn only_what_could_pay_the_same_twice_is_asked_about() {
-    let (call, new) = (earlier(&[]).call, TxId::new("new").unwrap());
-    let named = |tx_id, state, theirs: &Call, ours: &Call| {
-        doubts::same_call(&ballot(tx_id, state, theirs), &new, ours).is_some()
-    };
-    assert!(named("rent", BallotState::Confirmed, &call, &call));
-    assert!(named("rent", BallotState::Failed, &call, &call));
-    assert!(!named("rent", BallotState::AbortedSplit, &call, &call));
-    let mut unproven = ballot("rent", BallotState::AbortedSplit, &call);
-    unproven.set_failure(quorate_wire::v1::FailureEvidence::Unproven);
-    assert!(doubts::same_call(&unproven, &new, &call).is_some());
-    assert!(!named("new", BallotState::Collecting, &call, &call));
-    let again = call_of(Typed::default(), Some(&earlier(&[]))).unwrap();
-    assert!(!named("rent", BallotState::Confirmed, &call, &again));
-    assert!(!named("rent.3", BallotState::Collecting, &again, &again));
-    let other = Call {
-        amount: Amount(6),
-        ..call.clone()
-    };
-    assert!(!named("rent", BallotState::Confirmed, &other, &call));
-    assert!(doubts::dissent(&ballot("new", BallotState::Collecting, &other), &call).is_some());
-    assert!(doubts::dissent(&ballot("new", BallotState::Collecting, &call), &call).is_none());
 }

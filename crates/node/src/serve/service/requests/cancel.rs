@@ -11,8 +11,8 @@ use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::{AnswerResult, ItemError, RequestAct, RequestName, RequestState};
 use quorate_tls::Role;
 
-use super::facts::{Facts, Viewer};
 use super::say::{Call, read_names, repeat};
+use crate::payments::facts::{Facts, Viewer};
 use crate::serve::service::name_of;
 use crate::shared::clock::wall_ms;
 use crate::shared::status::ApiError;
@@ -47,7 +47,7 @@ impl Call<'_> {
             .client
             .as_ref()
             .is_some_and(|it| it.identity.role == Role::Operator);
-        let mut viewer = Viewer::with(self.api, self.api.book.current_or_empty());
+        let mut viewer = Viewer::with(&self.api.assessor, self.api.book.current_or_empty());
         let judge = |(said, maker): (RequestBody, Option<String>)| match maker {
             _ if is_operator => Ok(said),
             Some(maker) if maker == caller => Ok(said),

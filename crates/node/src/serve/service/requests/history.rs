@@ -1,22 +1,28 @@
 //! Finds payments of any age: those of one transaction id, and pages of the whole history.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use quorate_chain::ChainTransaction;
 use quorate_engine::Engine;
-use quorate_protocol::TxId;
 use quorate_protocol::state::ListCursor;
-use quorate_protocol::wire::{BallotState, GetPaymentResponse, ListPaymentsResponse, Payment};
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{
+    Attachment, BallotState, GetPaymentResponse, ListPaymentsResponse, Payment,
+};
+use quorate_protocol::{TxId, Value};
 
 use super::AT_ONCE;
-use super::facts::{Facts, Viewer};
 use super::list::Filter;
+use crate::payments::assess::{Purpose, Row, assess};
+use crate::payments::facts::{Facts, Viewer};
+use crate::payments::item::Item;
+use crate::payments::outcome::Tries;
 use crate::record::replica::history::{is_untried, stands_for};
 use crate::serve::service::{Api, ballot_of};
-use crate::shared::outcome::Tries;
 use crate::shared::status::ApiError;
 
 /// How many entries of the history one call searches.
@@ -38,7 +44,7 @@ const DECIDED: usize = 100;
 const CLOCKS_MS: u64 = 3_600_000;
 
 pub(super) async fn get(api: &Api, tx_id: TxId) -> Result<GetPaymentResponse, ApiError> {
-    let mut viewer = Viewer::new(api)?;
+    let mut viewer = Viewer::new(&api.assessor)?;
     let (id, waits) = (tx_id.clone(), api.payments.waits());
     let look = move |engine: &Engine| {
         let open = engine
@@ -90,13 +96,54 @@ pub(super) async fn get(api: &Api, tx_id: TxId) -> Result<GetPaymentResponse, Ap
         .await?
     {
         facts.failure = failure;
+        let is_open = facts.request.as_ref().is_some_and(|it| !it.closed);
+        let item = facts
+            .value()
+            .map(|it| Item::new(tx_id.clone(), it, facts.attachment.clone()));
+        if let Some(item) = item
+            .as_ref()
+            .filter(|it| it.attachment.is_none() && payments.len() < 2)
+        {
+            facts.attachment = ended_calls(&viewer, &tx_id, &item.value).await;
+        }
         let mut found = Found::new(&viewer, &tx_id, facts);
+        if let Some(item) = item.filter(|_| is_open) {
+            let mut rows = [Row::of(found.payment, item)];
+            assess(&viewer, &mut rows, Purpose::Lookup, &[]).await?;
+            [found.payment] = rows.map(|it| it.payment);
+        }
         // The payment is shown even if the endpoint is slow or unavailable.
         let _ = tokio::time::timeout(PAGE_TIME, found.add_details(&viewer)).await;
         payments.push(found.payment);
     }
     viewer.add_people(&mut payments).await?;
     Ok(GetPaymentResponse { payments, ballots })
+}
+
+/// The calls of a batch whose request has ended unpaid. Only the entry that requested it has them.
+async fn ended_calls(viewer: &Viewer<'_>, tx_id: &TxId, value: &Value) -> Option<Arc<Attachment>> {
+    viewer.rules.batch_rules(value)?;
+    let (feed, mut after) = (&viewer.node.feed, 0);
+    for _ in 0..SEARCHED / 1_024 {
+        let entries = feed
+            .read(feed.skip_others(tx_id, after), 1_024)
+            .await
+            .ok()?;
+        after = entries.last()?.revision;
+        for entry in entries
+            .iter()
+            .filter(|it| it.events.iter().any(|it| it.tx_id == tx_id.as_str()))
+        {
+            if let Some(Op::AttachedRequest(request)) =
+                entry.op.as_ref().and_then(|it| it.op.as_ref())
+                && let Some(attachment) = &request.attachment
+                && viewer.rules.check_calls(value, &attachment.calls).is_ok()
+            {
+                return Some(Arc::new(attachment.clone()));
+            }
+        }
+    }
+    None
 }
 
 /// A payment, and the hash that the trustees observed for it.
@@ -114,7 +161,7 @@ impl Found {
     }
 
     pub(super) async fn add_details(&mut self, viewer: &Viewer<'_>) -> Result<(), String> {
-        let (chain, block) = (viewer.api.payments.chain(), self.payment.block_number);
+        let (chain, block) = (viewer.node.payments.chain(), self.payment.block_number);
         let Ok(observed) = <[u8; 32]>::try_from(&*self.observed) else {
             return Ok(());
         };
@@ -146,7 +193,7 @@ pub(super) async fn page(
         let opened_ms = wanted.until_ms.saturating_add(CLOCKS_MS);
         after = TxId::new("-").ok().map(|least| (Reverse(opened_ms), least));
     }
-    let asks_endpoints = wanted.chain_details && viewer.api.payments.chain().report().is_some();
+    let asks_endpoints = wanted.chain_details && viewer.node.payments.chain().report().is_some();
     let (mut page, mut searched) = (ListPaymentsResponse::default(), 0);
     let count = |page: &ListPaymentsResponse| page.payments.len() + page.undone.len();
     let mut len = 0;
@@ -241,14 +288,14 @@ async fn places(
     };
     let from = after.clone();
     let list = move |engine: &Engine| engine.state().list(states, from.as_ref(), limit);
-    let mut places = viewer.api.look(list).await?;
+    let mut places = viewer.node.look(list).await?;
     if !confirmed_only {
         viewer.catch_up().await?;
         let recent = viewer.unkept.iter().filter(|it| is_untried(it));
         let recent =
             recent.filter_map(|it| Some((Reverse(it.opened_ms), TxId::new(&it.tx_id).ok()?)));
         places.extend(recent.filter(|place| Some(place) > after.as_ref()));
-        places.extend(viewer.api.kept.untried_requests(after.as_ref(), limit));
+        places.extend(viewer.node.kept.untried_requests(after.as_ref(), limit));
         places.sort_unstable();
         places.dedup();
         places.truncate(limit);
@@ -293,7 +340,15 @@ fn at(
     let found = all.into_iter().map(|facts| {
         let mut found = Found::new(viewer, &tx_id, facts);
         found.payment.opened_ms = opened.0;
-        found.payment.calls.retain(|it| filter.matches_call(it));
+        let Payment {
+            calls, movements, ..
+        } = &mut found.payment;
+        calls.retain(|call| {
+            filter.pays(
+                viewer,
+                movements.iter().filter(|it| it.call.max(1) == call.number),
+            )
+        });
         found
     });
     found

@@ -13,8 +13,10 @@ use quorate_protocol::wire::{
 use quorate_protocol::{TxId, Value};
 
 use super::MOST_ITEMS;
-use super::facts::{Facts, Viewer};
 use super::history;
+use crate::payments::assess::{Purpose, Row, assess};
+use crate::payments::facts::{Facts, Viewer};
+use crate::payments::item::Item;
 use crate::serve::service::Api;
 use crate::serve::service::list::{read_token, token};
 use crate::shared::status::unavailable;
@@ -32,21 +34,28 @@ fn has(text: &str, part: &str) -> bool {
 impl Filter {
     pub(super) fn matches(&self, viewer: &Viewer<'_>, payment: &Payment) -> bool {
         let (wanted, memo) = (&self.0, payment.request.as_ref().map_or("", |it| &it.memo));
-        let former = viewer.former_name(payment).map_or("", |it| it);
-        (self.pays(
-            &[&payment.payee, &payment.payee_name, former],
-            [&payment.asset, &payment.token],
-        ) || payment.calls.iter().any(|it| self.matches_call(it)))
+        self.pays(viewer, &payment.movements)
             && (has(&payment.tx_id, &wanted.text) || has(memo, &wanted.text))
     }
 
-    pub(super) fn matches_call(&self, call: &wire::CallReview) -> bool {
-        self.pays(&[&call.payee, &call.payee_name], [&call.asset, &call.token])
-    }
-
-    fn pays(&self, payee: &[&str], asset: [&str; 2]) -> bool {
-        payee.iter().any(|it| has(it, &self.0.payee))
-            && (self.0.asset.is_empty() || asset.iter().any(|it| it.to_lowercase() == self.0.asset))
+    /// Whether one of these movements has the wanted payee and asset, if any are wanted.
+    pub(super) fn pays<'a>(
+        &self,
+        viewer: &Viewer<'_>,
+        movements: impl IntoIterator<Item = &'a wire::Movement>,
+    ) -> bool {
+        let (payee, asset) = (&self.0.payee, &self.0.asset);
+        payee.is_empty() && asset.is_empty()
+            || movements.into_iter().any(|it| {
+                let mut names = [&it.payee, &it.payee_name]
+                    .into_iter()
+                    .chain(viewer.former_name(&it.payee));
+                names.any(|it| has(it, payee))
+                    && (asset.is_empty()
+                        || [&it.asset, &it.token]
+                            .iter()
+                            .any(|it| it.to_lowercase() == *asset))
+            })
     }
 
     pub(super) fn has_state(&self, payment: &Payment) -> bool {
@@ -102,7 +111,7 @@ impl Filter {
 
 /// An entry of the inbox or of the open requests.
 #[derive(Clone)]
-enum Row {
+enum Entry {
     Request(Arc<Requested>, usize),
     /// A ballot that others have opened with a direct vote.
     Ballot(u64, Value),
@@ -132,11 +141,12 @@ pub(super) async fn list(
             "is not a token of this list: start again without it",
         )
     };
-    let (filter, mut viewer) = (Filter(request), Viewer::new(api)?);
+    let (filter, mut viewer) = (Filter(request), Viewer::new(&api.assessor)?);
     let given = Some(&*filter.0.page_token).filter(|token| !token.is_empty());
     if let PaymentScope::Inbox | PaymentScope::Open = scope {
         let skip = given.map_or(Ok(0), str::parse).map_err(|_| bad_token())?;
         let inbox_of = (scope == PaymentScope::Inbox).then_some(caller);
+        viewer.catch_up().await?;
         return open(&viewer, &filter, inbox_of, skip, size).await;
     }
     let after = given
@@ -144,7 +154,7 @@ pub(super) async fn list(
         .transpose()?;
     // An export has no place for a warning, so it would pass for a correct one.
     if filter.0.confirmed_only
-        && let Some(doubt) = viewer.api.payments.doubt()
+        && let Some(doubt) = viewer.node.payments.doubt()
     {
         return Err(unavailable("FINALITY_BROKEN", doubt));
     }
@@ -157,7 +167,7 @@ pub(super) async fn list(
 }
 
 /// The inbox of a client, or else all open requests.
-fn rows(engine: &Engine, inbox_of: Option<&str>) -> Vec<(TxId, Row)> {
+fn rows(engine: &Engine, inbox_of: Option<&str>) -> Vec<(TxId, Entry)> {
     let is_inbox = inbox_of.is_some();
     let (state, own, mut rows) = (engine.state(), engine.node_id(), Vec::new());
     for (tx_id, requested) in state.requests() {
@@ -180,7 +190,7 @@ fn rows(engine: &Engine, inbox_of: Option<&str>) -> Vec<(TxId, Row)> {
                 }
             };
             if !is_inbox || waits() {
-                rows.push((tx_id.clone(), Row::Request(requested.clone(), at)));
+                rows.push((tx_id.clone(), Entry::Request(requested.clone(), at)));
             }
         }
     }
@@ -197,7 +207,7 @@ fn rows(engine: &Engine, inbox_of: Option<&str>) -> Vec<(TxId, Row)> {
         {
             rows.push((
                 ballot.tx_id.clone(),
-                Row::Ballot(ballot.opened_ms, value.clone()),
+                Entry::Ballot(ballot.opened_ms, value.clone()),
             ));
         }
     }
@@ -206,7 +216,7 @@ fn rows(engine: &Engine, inbox_of: Option<&str>) -> Vec<(TxId, Row)> {
             .ballot(&it.tx_id)
             .is_none_or(|it| it.is_open() && !it.votes.contains_key(own));
         if waits && state.collected(&it.tx_id).is_none() {
-            let row = Row::Proposal(
+            let row = Entry::Proposal(
                 it.time_ms,
                 rules_value(it.rules.digest()),
                 it.rules.changes_in_words(),
@@ -225,23 +235,23 @@ async fn open(
     size: usize,
 ) -> Result<ListPaymentsResponse, ApiError> {
     let rows = viewer
-        .api
+        .node
         .look(move |engine| rows(engine, inbox_of.as_deref()))
         .await?;
     // Decoding thousands of values takes time, so it is done only if a filter or the order needs it.
     let decodes = !(filter.0.payee.is_empty() && filter.0.asset.is_empty())
         || matches!(filter.0.sort(), PaymentSort::Amount | PaymentSort::Payee);
-    let outline = |(tx_id, row): (TxId, Row)| {
+    let outline = |(tx_id, row): (TxId, Entry)| {
         let (opened_ms, value, memo) = match &row {
-            Row::Request(all, at) => (
+            Entry::Request(all, at) => (
                 all.all[*at].opened_ms,
                 &all.all[*at].value,
                 &*all.all[*at].memo,
             ),
-            Row::Ballot(at_ms, value) | Row::Proposal(at_ms, value, _) => (*at_ms, value, ""),
+            Entry::Ballot(at_ms, value) | Entry::Proposal(at_ms, value, _) => (*at_ms, value, ""),
         };
         let attachment = match &row {
-            Row::Request(all, at) => all.all[*at].attachment.as_deref(),
+            Entry::Request(all, at) => all.all[*at].attachment.as_deref(),
             _ => None,
         };
         let mut payment = match decodes {
@@ -270,28 +280,37 @@ async fn open(
         .map(|(_, row)| row)
         .collect();
     let facts = viewer.look_up(&page, |engine, (tx_id, row)| match row {
-        Row::Request(all, at) => {
+        Entry::Request(all, at) => {
             let request = engine
                 .state()
                 .requested(tx_id)?
                 .of_digest(&all.all[*at].digest)?;
             Some(Facts::of_request(engine, tx_id, request))
         }
-        Row::Ballot(..) | Row::Proposal(..) => Some(Facts::of_ballot(engine, tx_id)),
+        Entry::Ballot(..) | Entry::Proposal(..) => Some(Facts::of_ballot(engine, tx_id)),
     });
     let facts = facts.await?;
-    let payments = page
-        .into_iter()
-        .zip(facts)
-        .filter_map(|((tx_id, row), facts)| {
-            let mut payment = viewer.payment(&tx_id, facts?);
-            (payment.calls, payment.attachment) = (Vec::new(), None);
-            if let Row::Proposal(at_ms, value, changes) = row {
+    let row = |((tx_id, entry), facts): ((TxId, Entry), Option<Facts>)| {
+        let mut payment = viewer.payment(&tx_id, facts?);
+        let item = match entry {
+            Entry::Request(all, at) => Item::of_request(&tx_id, &all.all[at]),
+            Entry::Ballot(_, value) => Item::new(tx_id, value, None),
+            Entry::Proposal(at_ms, value, changes) => {
                 (payment.opened_ms, payment.value) = (at_ms, Some((&value).into()));
                 payment.description = format!("a change of the rules: {changes}");
+                Item::new(tx_id, value, None)
             }
-            Some(payment)
-        });
+        };
+        Some(Row::of(payment, item))
+    };
+    let mut rows = Vec::from_iter(page.into_iter().zip(facts).filter_map(row));
+    assess(viewer, &mut rows, Purpose::List, &[]).await?;
+    let payments = rows.into_iter().map(|it| Payment {
+        calls: Vec::new(),
+        movements: Vec::new(),
+        attachment: None,
+        ..it.payment
+    });
     let next = Some(skip.saturating_add(size)).filter(|next| *next < total);
     Ok(ListPaymentsResponse {
         payments: payments.collect(),

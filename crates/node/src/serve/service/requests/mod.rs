@@ -1,35 +1,19 @@
 //! Implements `RequestService`, with which people request, review and approve payments.
 //!
-//! `facts` gathers what the replicated log says about a payment, `say` has the engine sign requests
-//! and answers, `cancel` ends requests, and `list` and `history` list payments. `review` checks values with `duplicates`,
-//! `limits` and `totals`, which compare them with the payments from `known`. `payable` finds those
-//! that would not reach their payee, and `calls` encodes and simulates contract calls. `policy`
-//! implements `PolicyService`, and `statement` makes account statements.
+//! `say` has the engine sign requests and answers, `cancel` ends requests, and `list` and `history`
+//! list payments. `policy` implements `PolicyService`, and `statement` makes account statements. All
+//! checks of a payment are in [`crate::payments`].
 
-mod calls;
 mod cancel;
-mod duplicates;
-mod facts;
 mod history;
-mod known;
-mod limits;
 mod list;
-mod payable;
 mod policy;
-mod review;
 pub(super) mod say;
-mod simulated;
 mod statement;
-mod totals;
-mod uses;
-
-use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use quorate_grpc::v1::request_service_server::RequestService;
 use quorate_invoice::{amount, id};
-use quorate_protocol::payment::Token;
 use quorate_protocol::wire::{
     self, AnswerRequestsRequest, AnswerRequestsResponse, ApproveUnlessDeclinedRequest,
     ApproveUnlessDeclinedResponse, CancelRequestsRequest, CancelRequestsResponse,
@@ -40,22 +24,13 @@ use quorate_protocol::wire::{
 use tonic::{Request, Response, Status};
 
 use super::{Api, tx_id};
-use crate::shared::book::Book;
+use crate::payments::{AT_ONCE, MOST_ITEMS, review};
 use crate::shared::status::{ApiError, invalid};
 
 pub(crate) use statement::MOST_STATEMENTS;
 
-/// The most items in one call.
-const MOST_ITEMS: usize = 1_000;
-
 /// The largest request. It fits the most items with the largest values and memos.
 pub(crate) const MAX_ITEMS_LEN: usize = 2 << 20;
-
-/// How many questions one call puts to the chain at once.
-const AT_ONCE: usize = 8;
-
-/// How long an answer waits for a balance.
-const BALANCE: Duration = Duration::from_secs(3);
 
 fn check_count(field: &'static str, count: usize) -> Result<(), ApiError> {
     match count {
@@ -67,33 +42,15 @@ fn check_count(field: &'static str, count: usize) -> Result<(), ApiError> {
     }
 }
 
-impl Api {
-    fn address_book(&self) -> Result<Arc<Book>, ApiError> {
-        self.book.current().map_err(|why| ApiError::NotPossible {
-            reason: "BAD_ADDRESS_BOOK",
-            why: format!("{why}. The node's operator must correct the file"),
-        })
-    }
-
-    async fn balance(&self, token: Token) -> Result<u128, String> {
-        match tokio::time::timeout(BALANCE, self.payments.chain().balance(token)).await {
-            Ok(balance) => balance.map_err(|error| error.to_string()),
-            Err(_) => Err(format!(
-                "no endpoint answered within {} s",
-                BALANCE.as_secs()
-            )),
-        }
-    }
-}
-
 #[tonic::async_trait]
 impl RequestService for Api {
     async fn review(
         &self,
         request: Request<ReviewRequest>,
     ) -> Result<Response<ReviewResponse>, Status> {
+        check_count("items", request.get_ref().items.len())?;
         Ok(Response::new(
-            review::review(self, request.into_inner()).await?,
+            review::review(&self.assessor, request.into_inner()).await?,
         ))
     }
 
@@ -169,7 +126,7 @@ impl RequestService for Api {
         &self,
         request: Request<GetAddressBookRequest>,
     ) -> Result<Response<GetAddressBookResponse>, Status> {
-        let (book, with_balances) = (self.address_book()?, request.get_ref().balances);
+        let (book, with_balances) = (self.assessor.address_book()?, request.get_ref().balances);
         let pays = self.rules.get().settlement().payments().is_some();
         let mut assets: Vec<_> = book.assets().filter(|_| pays).collect();
         // A second unit of one asset would look like more money.
@@ -177,6 +134,7 @@ impl RequestService for Api {
         let assets = stream::iter(assets).map(|asset| async move {
             let balance = match with_balances {
                 true => self
+                    .assessor
                     .balance(asset.token.clone())
                     .await
                     .map(|it| amount::write(it, asset.decimals)),

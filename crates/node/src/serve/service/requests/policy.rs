@@ -4,7 +4,6 @@ use quorate_engine::policy::Usage;
 use quorate_engine::{Engine, OperatorAct};
 use quorate_grpc::v1::policy_service_server::PolicyService;
 use quorate_invoice::amount;
-use quorate_invoice::warning::warning;
 use quorate_protocol::statement::check_memo;
 use quorate_protocol::wire::{
     ExplainPolicyRequest, ExplainPolicyResponse, GetPolicyRequest, GetPolicyResponse, LimitUse,
@@ -12,11 +11,11 @@ use quorate_protocol::wire::{
 };
 use tonic::{Request, Response, Status};
 
-use super::facts::Viewer;
-use super::limits::unit_of;
-use super::review::read_item;
+use crate::payments::book::Book;
+use crate::payments::facts::Viewer;
+use crate::payments::item::read_item;
+use crate::payments::limits::unit_of;
 use crate::serve::service::{Api, in_time, name_of};
-use crate::shared::book::Book;
 use crate::shared::status::{ApiError, invalid};
 use crate::watch::notify::{Kind, Notice};
 
@@ -48,7 +47,7 @@ impl Api {
     async fn set_paused(&self, paused: Option<Paused>) -> Result<(), ApiError> {
         let acts = vec![OperatorAct::Pause(paused)];
         let results = in_time(self.mailbox.operate(&self.next_request, acts)).await??;
-        Ok(results.into_iter().collect::<Result<(), _>>()?)
+        Ok(results.into_iter().try_for_each(|it| it.map(drop))?)
     }
 }
 
@@ -82,7 +81,7 @@ impl PolicyService for Api {
         &self,
         request: Request<ExplainPolicyRequest>,
     ) -> Result<Response<ExplainPolicyResponse>, Status> {
-        let (viewer, now_ms) = (Viewer::new(self)?, self.clock.wall_ms());
+        let (viewer, now_ms) = (Viewer::new(&self.assessor)?, self.clock.wall_ms());
         let caller = name_of(request.extensions().get());
         let ExplainPolicyRequest { item, client } = request.into_inner();
         let client = if client.is_empty() { caller } else { client };
@@ -114,7 +113,7 @@ impl PolicyService for Api {
                     payment.signals = case
                         .all_signals()
                         .into_iter()
-                        .map(|it| warning(it.reason, it.message))
+                        .map(crate::payments::assess::signal)
                         .collect();
                     ExplainPolicyResponse {
                         payment: Some(payment),

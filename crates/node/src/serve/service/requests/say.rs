@@ -4,25 +4,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_engine::{Caller, Engine, OperatorAct, Reject};
-use quorate_invoice::id;
+use quorate_engine::{Accepted, Caller, Engine, OperatorAct, Reject};
 use quorate_invoice::warning::item_error;
+use quorate_invoice::{Finding, Origin, id};
 use quorate_protocol::request::{
     DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS, MAX_OPEN_REQUESTS, RequestError,
 };
 use quorate_protocol::statement::{RequestBody, check_memo};
 use quorate_protocol::wire::{
     AnswerRequestsRequest, AnswerRequestsResponse, AnswerResult, CreateChallengeRequest,
-    CreateRequestsRequest, CreateRequestsResponse, RequestAct, RequestName,
+    CreateRequestsRequest, CreateRequestsResponse, ItemError, RequestAct, RequestName,
+    ShownWarnings,
 };
 use quorate_protocol::{Choice, TxId};
 use quorate_tls::PeerInfo;
 use tokio::time::Instant;
 
-use super::calls::forbids_approval;
-use super::facts::{Facts, Viewer, answer_of};
-use super::review::{describe, error_of, read_item, standing};
-use super::{check_count, duplicates, payable};
+use super::check_count;
+use crate::payments::assess::{Purpose, Row, assess};
+use crate::payments::facts::{Facts, Viewer, answer_of};
+use crate::payments::item::{Item, read_item};
+use crate::payments::review::{error_of, rows};
 use crate::people::challenges::Approved;
 use crate::serve::service::sessions::SignedIn;
 use crate::serve::service::{Api, deadline, name_of, tx_id};
@@ -75,7 +77,7 @@ pub(in crate::serve::service) async fn challenged(
     api: &Api,
     wanted: &CreateChallengeRequest,
 ) -> Result<Vec<Approved>, ApiError> {
-    let (names, viewer) = (read_names(&wanted.requests)?, Viewer::new(api)?);
+    let (names, viewer) = (read_names(&wanted.requests)?, Viewer::new(&api.assessor)?);
     let expiries = viewer.look_up(&names, |engine, (tx_id, digest)| {
         Some(
             engine
@@ -86,16 +88,39 @@ pub(in crate::serve::service) async fn challenged(
         )
     });
     let overruled = BTreeSet::from_iter(wanted.overruled.iter().map(String::as_str));
-    let each = names
-        .iter()
-        .zip(expiries.await?)
-        .map(|((tx_id, digest), expires_ms)| Approved {
+    let each = names.iter().zip(expiries.await?).zip(&wanted.requests).map(
+        |(((tx_id, digest), expires_ms), name)| Approved {
+            shown: name.shown.clone().map(|it| it.reasons),
             tx_id: tx_id.to_string(),
             digest: hex::encode(digest),
             expires_ms: expires_ms.unwrap_or(0),
             overrules: overruled.contains(tx_id.as_str()),
-        });
+        },
+    );
     Ok(each.collect())
+}
+
+/// Why each of these requests must not be approved now. `shown` is what the caller has seen of each.
+async fn refusals(
+    viewer: &mut Viewer<'_>,
+    items: Vec<Item>,
+    shown: &[Option<&ShownWarnings>],
+) -> Result<Vec<Option<ItemError>>, ApiError> {
+    let (mut rows, purpose) = match shown.iter().any(Option::is_some) {
+        true => (rows(viewer, items).await?.0, Purpose::Confirmation),
+        false => (
+            items.into_iter().map(|it| Row::new(viewer, it)).collect(),
+            Purpose::Approval,
+        ),
+    };
+    assess(viewer, &mut rows, purpose, &[]).await?;
+    let all = rows.iter().zip(shown);
+    Ok(all
+        .map(|(row, shown)| {
+            row.stop(Origin::Approval)
+                .or_else(|| row.outdated(&(*shown)?.reasons))
+        })
+        .collect())
 }
 
 pub(super) fn repeat() -> ApiError {
@@ -132,6 +157,7 @@ impl<'a> Call<'a> {
         let name = |it: &Approved| RequestName {
             tx_id: it.tx_id.clone(),
             digest: hex::decode(&it.digest).unwrap_or_default(),
+            shown: it.shown.clone().map(|reasons| ShownWarnings { reasons }),
         };
         let request = AnswerRequestsRequest {
             act: RequestAct::Approve.into(),
@@ -149,7 +175,7 @@ impl<'a> Call<'a> {
     pub(super) async fn say(
         &self,
         all: Vec<RequestBody>,
-    ) -> Result<Vec<Result<(), Reject>>, ApiError> {
+    ) -> Result<Vec<Result<Accepted, Reject>>, ApiError> {
         let api = self.api;
         api.not_now().map_or(Ok(()), Err)?;
         let caller = Caller {
@@ -212,7 +238,7 @@ impl<'a> Call<'a> {
             ms @ LEAST_LIFETIME_MS..=MAX_LIFETIME_MS => ms,
             _ => return Err(invalid("lifetime_ms", "must be 0, or 1 s to 90 days")),
         };
-        let mut viewer = Viewer::new(self.api)?;
+        let mut viewer = Viewer::new(&self.api.assessor)?;
         let refused = |at: usize, why: &str| {
             invalid(
                 "items",
@@ -227,30 +253,31 @@ impl<'a> Call<'a> {
         check_distinct("items", items.iter().map(|it| &it.tx_id))?;
         let expires_ms = self.api.clock.wall_ms() + lifetime_ms;
         let mut new = Vec::new();
-        let standings = viewer.look_up(&items, standing).await?;
-        let mut payables = payable::judge(&viewer, &items).await.into_iter();
-        for (at, (item, standing)) in items.iter().zip(standings).enumerate() {
-            let unpayable = payables
-                .next()
-                .and_then(|it| it.refusal)
-                .filter(|_| standing.facts.is_none());
-            if let Some(error) = error_of(item, None).or(unpayable) {
+        let (mut checked, standings) = rows(&mut viewer, items.clone()).await?;
+        assess(&viewer, &mut checked, Purpose::Request, &[]).await?;
+        for (at, (row, standing)) in checked.iter().zip(standings).enumerate() {
+            let stop = row.stop(Origin::Request).filter(|_| row.is_new());
+            let unpayable = stop.clone().filter(|it| it.field != "tx_id");
+            if let Some(error) = error_of(&row.item, None).or(unpayable) {
                 return Err(refused(at, &error.message));
             }
-            let obstacle = standing.obstacle(self.api, item);
             standing
                 .refusal
                 .map_or(Ok(()), |it| Err(Reject::Request(it)))?;
-            if let (Some((reason, why)), None) = (obstacle, &standing.facts) {
-                let why = format!("{why}. Nothing was requested");
+            if let Some(error) = stop
+                && let Some(finding) = Finding::of(&error.reason)
+            {
+                let (reason, why) = (
+                    finding.reason(),
+                    format!("{}. Nothing was requested", error.message),
+                );
                 return Err(ApiError::NotPossible { reason, why });
             }
-            new.extend(standing.facts.is_none().then(|| RequestBody {
+            new.extend(row.is_new().then(|| RequestBody {
                 memo: request.items[at].memo.clone(),
-                ..item.request(expires_ms)
+                ..row.item.request(expires_ms)
             }));
         }
-        duplicates::refuse_second_ids(&viewer, &new).await?;
         let open = self
             .api
             .look(|engine| engine.state().requests_of(engine.node_id()));
@@ -262,22 +289,21 @@ impl<'a> Call<'a> {
         self.say(new)
             .await?
             .into_iter()
-            .collect::<Result<(), _>>()?;
+            .try_for_each(|it| it.map(drop))?;
         // A request that the log would now refuse has nothing more to wait for.
         let is_done = move |engine: &Engine, at: usize, _: &TxId| {
             engine.state().takes_request(engine.node_id(), &wanted[at]) != Ok(true)
         };
         self.wait(ids, is_done).await?;
-        let standings = viewer.look_up(&items, standing).await?;
-        viewer.catch_up().await?;
-        let mut payments = Vec::with_capacity(items.len());
-        for (item, standing) in items.iter().zip(standings) {
-            let lost = || Reject::Request(standing.refusal.unwrap_or(RequestError::Expiry));
-            payments.push(describe(
-                &viewer,
-                item,
-                Some(standing.facts.ok_or_else(lost)?),
-            ));
+        let (rows, standings) = rows(&mut viewer, items).await?;
+        let mut payments = Vec::with_capacity(rows.len());
+        for (row, standing) in rows.into_iter().zip(standings) {
+            if row.is_new() {
+                return Err(
+                    Reject::Request(standing.refusal.unwrap_or(RequestError::Expiry)).into(),
+                );
+            }
+            payments.push(row.payment);
         }
         Ok(CreateRequestsResponse { payments, created })
     }
@@ -304,9 +330,9 @@ impl<'a> Call<'a> {
             });
         }
         // A broken address book must not keep a trustee from taking an approval back.
-        let mut viewer = match Viewer::new(self.api) {
+        let mut viewer = match Viewer::new(&self.api.assessor) {
             Err(_) if act != RequestAct::Approve => {
-                Viewer::with(self.api, self.api.book.current_or_empty())
+                Viewer::with(&self.api.assessor, self.api.book.current_or_empty())
             }
             viewer => viewer?,
         };
@@ -316,47 +342,49 @@ impl<'a> Call<'a> {
             let request = engine.state().requested(tx_id)?.of_digest(digest)?;
             let is_approved = engine.approves(tx_id, request) && !engine.is_answering(tx_id);
             Some((
-                request.value.clone(),
-                request.attachment.clone(),
+                Item::of_request(tx_id, request),
                 request.expires_ms,
                 is_approved,
             ))
         });
+        let open = open.await?.into_iter().enumerate().filter_map(|(at, it)| {
+            let (item, expires_ms, is_approved) = it?;
+            (!is_approved || act != RequestAct::Approve).then_some(((at, expires_ms), item))
+        });
+        let (open, items): (Vec<_>, Vec<_>) = open.unzip();
+        let errors = match act {
+            RequestAct::Approve => {
+                let shown = Vec::from_iter(
+                    open.iter()
+                        .map(|(at, _)| request.requests[*at].shown.as_ref()),
+                );
+                refusals(&mut viewer, items.clone(), &shown).await?
+            }
+            _ => vec![None; items.len()],
+        };
         let (mut places, mut all) = (Vec::new(), Vec::new());
         let mut outcomes = vec![AnswerResult::default(); names.len()];
-        for (at, open) in open.await?.into_iter().enumerate() {
-            if let Some((value, attachment, expires_ms, is_approved)) = open
-                && !(is_approved && act == RequestAct::Approve)
-            {
-                if self
-                    .signed(&names[at].0)
-                    .is_some_and(|it| it.expires_ms != expires_ms)
-                {
-                    let why =
-                        "it was requested anew after your passkey was asked, so review it again";
-                    outcomes[at].error = Some(item_error("digest", "STALE_CHALLENGE", why));
-                } else if act == RequestAct::Approve {
-                    outcomes[at].error =
-                        forbids_approval(self.api, &value, attachment.as_deref()).await;
-                }
-                if outcomes[at].error.is_some() {
-                    continue;
+        for (((at, expires_ms), item), error) in open.into_iter().zip(items).zip(errors) {
+            let why = "it was requested anew after your passkey was asked, so review it again";
+            let stale = self
+                .signed(&item.tx_id)
+                .filter(|it| it.expires_ms != expires_ms);
+            outcomes[at].error = stale
+                .map(|_| item_error("digest", "STALE_CHALLENGE", why))
+                .or(error);
+            if outcomes[at].error.is_none() {
+                let mut said = RequestBody::new(act, item.tx_id, item.value, expires_ms);
+                if act == RequestAct::Decline {
+                    said.memo.clone_from(&request.reason);
                 }
                 places.push(at);
-                all.push(RequestBody {
-                    memo: if act == RequestAct::Decline {
-                        request.reason.clone()
-                    } else {
-                        String::new()
-                    },
-                    ..RequestBody::new(act, names[at].0.clone(), value, expires_ms)
-                });
+                all.push(said);
             }
         }
         let ids = all.iter().map(|it| it.tx_id.clone()).collect();
         for (at, verdict) in places.into_iter().zip(self.say(all).await?) {
             match verdict {
-                Ok(()) | Err(Reject::Request(RequestError::Unknown(_))) => {}
+                Ok(Accepted::Done) | Err(Reject::Request(RequestError::Unknown(_))) => {}
                 Err(Reject::Request(error)) => {
                     outcomes[at].error = Some(item_error("tx_id", error.reason(), error))
                 }
@@ -365,7 +393,7 @@ impl<'a> Call<'a> {
                         reason @ ("POLICY_REFUSED" | "DECLINED" | "NOT_FAILED" | "OTHER_ACCOUNT"),
                     why,
                 }) => outcomes[at].error = Some(item_error("value", reason, why)),
-                Err(Reject::Held(why)) => outcomes[at].held = why,
+                Ok(Accepted::Held(why)) => outcomes[at].held = why,
                 Err(reject) => return Err(reject.into()),
             }
         }

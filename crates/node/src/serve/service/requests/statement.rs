@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use self::period::{Bound, failure, patiently};
-use super::facts::Viewer;
+use crate::payments::facts::Viewer;
 use crate::serve::service::{Api, shutting_down};
 use crate::shared::status::{ApiError, invalid, unavailable};
 
@@ -132,7 +132,7 @@ async fn make(
     sender: &Sender,
     progress: &watch::Sender<String>,
 ) -> Result<AccountSummary, ApiError> {
-    let viewer = Viewer::new(api)?;
+    let viewer = Viewer::new(&api.assessor)?;
     let mut past = api.payments.chain().history().await.map_err(failure)?;
     let last = past.last_final().await.map_err(failure)?;
     let until_ms = Some(period.until_ms).filter(|it| *it > 0);
@@ -305,7 +305,7 @@ impl Making<'_> {
             time_ms,
             counterparty_name: name.unwrap_or_default().into(),
             counterparty: it.sender.iter().map(ToString::to_string).collect(),
-            transaction_hash: self.viewer.api.payments.chain().hash_text(&it.transaction),
+            transaction_hash: self.viewer.node.payments.chain().hash_text(&it.transaction),
             block_number: it.block,
             ..self.line(kind, &it.token, units)
         }

@@ -17,7 +17,7 @@ fn safe() -> Safe {
     }
 }
 
-fn order(builder_file: &[u8]) -> Result<Encoded, Doubt> {
+fn order(builder_file: &[u8]) -> Result<Encoded, ItemError> {
     crate::calls::encode(
         &safe(),
         &CallsOrder {
@@ -36,7 +36,11 @@ fn example(name: &str) -> Vec<u8> {
 }
 
 fn reasons(encoded: &Encoded) -> Vec<&str> {
-    encoded.warnings.iter().map(|it| &*it.reason).collect()
+    encoded
+        .warnings
+        .iter()
+        .map(|it| it.reason.reason())
+        .collect()
 }
 
 fn file_of(calls: Json) -> Json {
@@ -44,7 +48,7 @@ fn file_of(calls: Json) -> Json {
 }
 
 /// Reads a file with one call of `f`, whose one argument has this type and value.
-fn one(of: &str, value: Json) -> Result<Vec<u8>, Doubt> {
+fn one(of: &str, value: Json) -> Result<Vec<u8>, ItemError> {
     let input = match of.strip_prefix('(').and_then(|it| it.rsplit_once(')')) {
         Some((inner, brackets)) => {
             let components = Json::from_iter(inner.split(',').map(|it| json!({ "type": it })));
@@ -91,7 +95,7 @@ fn the_examples_give_the_bytes_of_the_builder_however_they_are_saved() {
 
 #[test]
 fn what_the_builder_misreads_is_refused_with_each_call_and_argument() {
-    let why = order(&example("5-misread")).unwrap_err().detail;
+    let why = order(&example("5-misread")).unwrap_err().message;
     assert!(
         why.contains("call 1: argument \"terms\"") && why.contains("call 2: argument \"entry\""),
         "{why}"
@@ -154,7 +158,7 @@ fn arguments_are_read_as_the_builder_reads_them() {
     ] {
         let why = one(of, written.clone())
             .expect_err(&format!("{of} {written}"))
-            .detail;
+            .message;
         assert!(
             why.contains("call 1: ") && (why.contains("\"x\"") || of == "uint"),
             "{why}"
@@ -218,7 +222,7 @@ fn files_for_something_else_and_forbidden_calls_are_refused() {
         (json!(vec![&pay; 257]), "257 calls"),
         (long(49_153), "48 KiB"),
     ] {
-        let why = with("transactions", calls).unwrap_err().detail;
+        let why = with("transactions", calls).unwrap_err().message;
         assert!(why.to_lowercase().contains(&words.to_lowercase()), "{why}");
     }
     for file in [

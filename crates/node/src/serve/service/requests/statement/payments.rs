@@ -126,12 +126,18 @@ impl Making<'_> {
             };
             if let Some(call) = payment.calls.get(at).filter(|_| payment.gas > 0) {
                 line.description = format!("call {} of a batch: {}", call.number, call.description);
-                line.counterparty_name.clone_from(&call.payee_name);
+            }
+            if let Some(it) = payment
+                .movements
+                .iter()
+                .find(|it| it.call.max(1) as usize == at + 1 && it.payee == line.counterparty)
+            {
+                line.counterparty_name.clone_from(&it.payee_name);
             }
             if let Some(Asset::Money(token)) = &part.asset
                 && part.kind != Kind::Allowance
                 && part.units < u128::MAX
-                && self.past.is_debit(part)
+                && !self.viewer.rules.movements(part).is_empty()
             {
                 let sum = &mut self.sums.entry(token.clone()).or_default().payments;
                 *sum = sum.saturating_add(part.units);

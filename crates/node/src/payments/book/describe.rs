@@ -2,9 +2,9 @@
 //! is always decoded from those bytes, and never taken from the requester.
 
 use quorate_engine::replacements::predecessors;
+use quorate_invoice::Finding;
 use quorate_invoice::amount;
-use quorate_invoice::warning::{item_error, warning};
-use quorate_protocol::attempt::Exclusion;
+use quorate_invoice::warning::item_error;
 use quorate_protocol::payment::{Address, Denomination, Transfer};
 use quorate_protocol::statement::request_digest;
 use quorate_protocol::wire::{Attachment, ItemError, Payment, PaymentOrder};
@@ -51,16 +51,6 @@ impl Book {
                 format!("this trustee's address book has no asset {symbol:?}, only {known}");
             item_error("asset", "UNKNOWN_ASSET", message)
         })
-    }
-
-    /// Refuses a payment without a chain memo if its payee needs one.
-    pub(crate) fn check_memo(&self, transfer: &Transfer) -> Result<(), ItemError> {
-        let why = "this trustee's address book says that the payee needs a chain memo to credit the \
-                   payment. The requester must give it with --chain-memo, or in the column chain_memo";
-        match transfer.memo.is_empty() && self.needs_memo.contains(&transfer.payee) {
-            true => Err(item_error("chain_memo", "CHAIN_MEMO_REQUIRED", why)),
-            false => Ok(()),
-        }
     }
 
     /// The value for a payment.
@@ -134,21 +124,23 @@ impl Book {
             };
             return payment;
         };
+        self.add_movements(rules, &action, &mut payment);
+        let mut names_marker = false;
         match action.transfer() {
-            Some(transfer) => self.describe_transfer(rules, transfer, &mut payment),
-            None => {
-                if !self.describe_calls(rules, &action, attachment, &mut payment) {
-                    payment.description = rules.words(value);
-                    return payment;
-                }
-            }
+            Some(transfer) => self.describe_transfer(&transfer, &mut payment),
+            None if self.describe_calls(rules, &action, attachment, &mut payment) => {}
+            None => (payment.description, names_marker) = (rules.words(value), true),
         }
         if let Some(first) = &action.again {
-            payment.description += &format!(", in the place of {first}");
+            if !names_marker {
+                payment.description += &format!(", in the place of {first}");
+            }
             let message = format!(
                 "it uses the payment marker of {first}, so only one of the two can be paid"
             );
-            payment.warnings.push(warning("SHARED_MARKER", message));
+            payment
+                .warnings
+                .push(Finding::SharedMarker.warning(message));
         }
         if let Some(failed) = predecessors(rules, tx_id).next() {
             payment.description += &format!(", in the place of {failed}");
@@ -157,86 +149,24 @@ impl Book {
                  an endpoint or block explorer that is independent of the trustees' providers that \
                  the account has not made that payment (see docs/guides/repeat.md)"
             );
-            payment.warnings.push(warning("REPLACEMENT", message));
+            payment.warnings.push(Finding::Replacement.warning(message));
         }
         payment
     }
 
-    pub(super) fn describe_transfer(
-        &self,
-        rules: &Rules,
-        transfer: Transfer,
-        payment: &mut Payment,
-    ) {
-        let (asset, name) = (
-            self.asset_of(&transfer.token),
-            self.names.get(&transfer.payee),
-        );
-        payment.payee = transfer.payee.to_string();
-        payment.payee_name = name.cloned().unwrap_or_default();
-        payment.token = asset.token.map(|it| it.to_string()).unwrap_or_default();
-        payment.amount = amount::write(transfer.units, asset.decimals);
-        let (amount, payee) = (&payment.amount, &payment.payee);
-        let what = match asset.symbol == payment.token {
-            false => format!("{amount} {}", asset.symbol),
-            true => {
-                let message = format!(
-                    "the token {} is not in your address book, so the amount is shown in its \
-                     smallest unit",
-                    payment.token
-                );
-                payment.warnings.push(warning("UNKNOWN_TOKEN", message));
-                format!("{amount} units of the token {}", payment.token)
-            }
-        };
-        payment.description = match name {
-            Some(name) => format!("{what} to {name} ({payee})"),
-            None => {
-                let message = format!("the payee {payee} is not in your address book");
-                payment.warnings.push(warning("UNKNOWN_PAYEE", message));
-                // Without a checksum, nothing else reveals a typing error at either end.
-                let ends = |it: &str| {
-                    [it.get(..12), it.get(it.len().saturating_sub(12)..)]
-                        .map(|it| it.map(str::to_owned))
-                };
-                let is_alike = |it: &Address| {
-                    ends(it.as_str())
-                        .iter()
-                        .zip(ends(payee))
-                        .any(|(one, other)| *one == other)
-                };
-                let mut known = self
-                    .names
-                    .iter()
-                    .filter(|_| rules.exclusion() == Some(Exclusion::Marker));
-                if let Some((address, name)) = known.find(|it| is_alike(it.0)) {
-                    let message = format!(
-                        "{payee} differs only slightly from {address}, the address of {name}"
-                    );
-                    payment.warnings.push(warning("LOOKALIKE_PAYEE", message));
-                }
-                if let Some(name) = self.former_names.get(&transfer.payee) {
-                    let message = format!(
-                        "{payee} was the address of {name}, but has been removed from your \
-                         address book"
-                    );
-                    payment.warnings.push(warning("FORMER_ADDRESS", message));
-                }
-                format!("{what} to {payee}")
-            }
+    /// Fills in the description and the fields of a plain payment.
+    pub(super) fn describe_transfer(&self, transfer: &Transfer, payment: &mut Payment) {
+        let it = self.movement(transfer);
+        let what = self.sum(&transfer.token, transfer.units);
+        payment.description = match &*it.payee_name {
+            "" => format!("{what} to {}", it.payee),
+            name => format!("{what} to {name} ({})", it.payee),
         };
         if !transfer.memo.is_empty() {
             payment.description += &format!(" with the chain memo {:?}", transfer.memo);
         }
-        payment.chain_memo = transfer.memo;
-        if self
-            .assets
-            .iter()
-            .any(|it| it.token.as_ref() == Some(&transfer.payee))
-        {
-            let message = "the payee is a token's own contract, from which money rarely comes back";
-            payment.warnings.push(warning("PAYEE_IS_TOKEN", message));
-        }
-        payment.asset = asset.symbol;
+        (payment.payee, payment.payee_name) = (it.payee, it.payee_name);
+        (payment.asset, payment.token) = (it.asset, it.token);
+        (payment.amount, payment.chain_memo) = (it.amount, it.chain_memo);
     }
 }

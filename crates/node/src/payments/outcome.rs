@@ -7,7 +7,7 @@ use quorate_protocol::ballot::state_name;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::{Ballot, BallotState, ChainOutcome, FailureEvidence};
 
-use super::human::utc;
+use crate::shared::human::utc;
 
 /// Everything under one transaction id that decides whether its payment may be repeated.
 pub(crate) struct Tries {

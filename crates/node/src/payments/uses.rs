@@ -8,7 +8,7 @@ use quorate_protocol::TxId;
 use quorate_protocol::wire::{FailureEvidence, ItemReview, RequestItem, ReviewResponse};
 
 use super::facts::{Facts, Viewer};
-use super::review::{read_id, read_item};
+use super::item::{read_id, read_item};
 use crate::record::replica::history::id_key;
 use crate::shared::status::ApiError;
 
@@ -40,14 +40,14 @@ pub(super) async fn find(
             Vec::from_iter(it.state().requests().map(|it| it.0.clone())),
         )
     };
-    let (protocol, open) = viewer.api.look(open).await?;
+    let (protocol, open) = viewer.node.look(open).await?;
     let open = HashMap::<_, _>::from_iter(open.into_iter().map(|it| (id::folded(it.as_str()), it)));
     viewer.catch_up().await?;
     let candidates = |item: &RequestItem| {
         let own = read_id(&item.tx_id).ok()?;
         let (folded, decided) = (
             id::folded(own.as_str()),
-            viewer.api.kept.decided_for(&id_key(own.as_str())),
+            viewer.node.kept.decided_for(&id_key(own.as_str())),
         );
         Some(Vec::from_iter(
             [own]

@@ -19,9 +19,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::payments::book::AddressBook;
 use crate::record::feed::Feed;
 use crate::record::replica::Replica;
-use crate::shared::book::AddressBook;
 use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::shared::pages::PagesUrl;

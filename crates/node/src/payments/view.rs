@@ -5,7 +5,7 @@ use quorate_protocol::TxId;
 use quorate_protocol::ballot::{self, is_final};
 use quorate_protocol::wire::{self, Ballot};
 
-use crate::shared::outcome::advice;
+use crate::payments::outcome::advice;
 use crate::watch::payments::attempts::wait_of;
 use crate::watch::payments::waits::Waits;
 
@@ -19,7 +19,7 @@ fn asked_to_cancel(engine: &Engine, ballot: &ballot::Ballot) -> Option<String> {
 }
 
 /// Returns the view of a ballot of any age, with the reason why its payment waits.
-pub(super) fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Ballot> {
+pub(crate) fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Ballot> {
     let state = engine.state();
     let mut view = engine
         .view(tx_id)

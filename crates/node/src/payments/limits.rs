@@ -7,20 +7,20 @@ use std::collections::HashMap;
 
 use quorate_engine::Engine;
 use quorate_engine::policy::{Asset, Limit, Usage};
+use quorate_invoice::Finding;
 use quorate_invoice::amount;
-use quorate_invoice::warning::warning;
 use quorate_protocol::TxId;
 use quorate_protocol::wire::{LimitShare, Total, Warning};
 use quorate_protocol::words::span;
 
 use super::facts::Viewer;
 use super::known::{Known, Stage};
-use crate::shared::book::Book;
+use crate::payments::book::Book;
 use crate::shared::human::utc;
 use crate::shared::status::ApiError;
 
 /// The symbol and the decimals of a limit's asset.
-pub(super) fn unit_of(limit: &Limit, book: &Book) -> (String, u32) {
+pub(crate) fn unit_of(limit: &Limit, book: &Book) -> (String, u32) {
     let asset = match &limit.scope.asset {
         Some(Asset::Money(token)) => Some(book.asset_of(token)),
         Some(Asset::Number) | None => None,
@@ -73,7 +73,7 @@ pub(super) async fn waits(
             .map(|_| engine.usages().to_vec())
     };
     let mut warnings = vec![Vec::new(); items.len()];
-    let Some(usages) = viewer.api.look(look).await?.filter(|it| !it.is_empty()) else {
+    let Some(usages) = viewer.node.look(look).await?.filter(|it| !it.is_empty()) else {
         return Ok(warnings);
     };
     let action = |it: &Known| {
@@ -88,7 +88,7 @@ pub(super) async fn waits(
     pending.sort_by_key(|(it, _)| it.stage);
     let actions: Vec<_> = items.iter().map(action).collect();
     for usage in &usages {
-        let (limit, paid) = (&usage.limit, usage.paid(viewer.api.clock.wall_ms()));
+        let (limit, paid) = (&usage.limit, usage.paid(viewer.node.clock.wall_ms()));
         let counted = pending
             .iter()
             .filter_map(|(it, action)| Some((*it, limit.counts(action)?)));
@@ -156,7 +156,7 @@ fn wait(
     let windows = u64::try_from((sum - 1) / limit.most.max(1)).unwrap_or(u64::MAX);
     let until_ms = usage.has_room_at(sum).unwrap_or(
         viewer
-            .api
+            .node
             .clock
             .wall_ms()
             .saturating_add(limit.window_ms.saturating_mul(windows)),
@@ -176,14 +176,11 @@ fn wait(
     let behind = blocker
         .map(|id| format!(" behind {id:.128}"))
         .unwrap_or_default();
-    warning(
-        "LIMIT_WAIT",
-        format!(
-            "your node's vote would wait{behind} until at least {}, because the limit \"{}\" allows \
+    Finding::LimitWait.warning(format!(
+        "your node's vote would wait{behind} until at least {}, because the limit \"{}\" allows \
              {most} in {}, with {paid} paid and {ahead} ahead of this payment. {expiry}{sooner}",
-            utc(until_ms),
-            limit.name,
-            span(limit.window_ms)
-        ),
-    )
+        utc(until_ms),
+        limit.name,
+        span(limit.window_ms)
+    ))
 }

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use quorate_chain::Change;
 use quorate_chain::contracts::Signature;
 use quorate_chains::CONTRACTS;
+use quorate_invoice::Finding;
 use quorate_invoice::amount;
-use quorate_invoice::warning::{item_error, warning};
+use quorate_invoice::warning::item_error;
 use quorate_protocol::Rules;
-use quorate_protocol::payment::{Action, Address, Asset, ContractCall, Kind, Token};
-use quorate_protocol::wire::{AccountChange, Attachment, CallReview, ItemError, Payment};
+use quorate_protocol::payment::{Action, Address, Asset, ContractCall, Kind, Movement, Token};
+use quorate_protocol::wire::{AccountChange, Attachment, CallReview, ItemError, Payment, Warning};
 
 use super::Book;
 
@@ -69,7 +70,7 @@ impl Book {
     }
 
     /// An amount with its asset.
-    fn sum(&self, token: &Token, units: u128) -> String {
+    pub(super) fn sum(&self, token: &Token, units: u128) -> String {
         let asset = self.asset_of(token);
         let is_unknown = token.as_ref().is_some_and(|it| it.as_str() == asset.symbol);
         match (units, is_unknown) {
@@ -114,7 +115,10 @@ impl Book {
             payment
                 .warnings
                 .extend(own.warnings.into_iter().map(|it| match action.batch {
-                    Some(_) => warning(&it.reason, format!("call {number}: {}", it.message)),
+                    Some(_) => Warning {
+                        message: format!("call {number}: {}", it.message),
+                        ..it
+                    },
                     None => it,
                 }));
             payment.calls.push(CallReview {
@@ -135,11 +139,13 @@ impl Book {
         }
         let is_other = |it: &Action| it.kind != Kind::Allowance && it.transfer().is_none();
         if action.parts().iter().any(is_other) {
-            let message = "this calls a contract and is not a plain payment, so the totals do not show what it moves";
-            payment.warnings.push(warning("CONTRACT_CALL", message));
+            let message = "this calls a contract and is not a plain payment, so it may move more than the totals show";
+            payment
+                .warnings
+                .push(Finding::ContractCall.warning(message));
         }
         if let Some((function, _)) = functions.claimed.iter().find(|(_, is_used)| !is_used) {
-            payment.warnings.push(warning("FALSE_FUNCTION", format!(
+            payment.warnings.push(Finding::FalseFunction.warning(format!(
                 "the request claims to call {:.120}, but no call is that function. Ask the requester why",
                 function.canonical
             )));
@@ -148,7 +154,7 @@ impl Book {
         payment.gas = action.batch.as_ref().map_or(0, |it| it.gas);
         payment.description = match (&action.batch, &payment.calls[..]) {
             (_, []) => return false,
-            (Some(batch), _) => self.summary(&batch.calls),
+            (Some(batch), _) => self.summary(rules, &batch.calls),
             (None, [call, ..]) if !call.claim.is_empty() => {
                 format!("{} (unverified: {})", call.description, call.claim)
             }
@@ -156,7 +162,8 @@ impl Book {
                 if action
                     .call
                     .as_ref()
-                    .is_some_and(|it| self.contracts.contains_key(&it.to)) =>
+                    .is_some_and(|it| self.contracts.contains_key(&it.to))
+                    || payment.movements.iter().any(|it| !it.token.is_empty()) =>
             {
                 call.description.clone()
             }
@@ -165,18 +172,32 @@ impl Book {
         true
     }
 
-    fn summary(&self, calls: &[Action]) -> String {
+    fn summary(&self, rules: &Rules, calls: &[Action]) -> String {
         let count = |number: usize, noun: &str| {
             format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
         };
         let (mut sums, mut payments) = (BTreeMap::<Token, u128>::new(), 0);
-        for transfer in calls.iter().filter_map(Action::transfer) {
-            let sum = sums.entry(transfer.token).or_default();
-            (*sum, payments) = (sum.saturating_add(transfer.units), payments + 1);
+        for movements in calls.iter().map(|it| rules.movements(it)) {
+            payments += usize::from(
+                movements
+                    .iter()
+                    .any(|it| it.is_plain || it.transfer.token.is_some()),
+            );
+            for Movement { transfer, .. } in movements {
+                let sum = sums.entry(transfer.token).or_default();
+                *sum = sum.saturating_add(transfer.units);
+            }
         }
+        let with_ether = calls
+            .iter()
+            .any(|it| it.kind == Kind::Call && it.asset == Some(Asset::Money(None)));
         let sums =
             quorate_invoice::listed(sums.iter().map(|(token, units)| self.sum(token, *units)), 3);
         match (count(payments, "payment"), calls.len() - payments) {
+            _ if with_ether => format!(
+                "a batch of {} that sends {sums}",
+                count(calls.len(), "call")
+            ),
             (paid, 0) => format!("a batch of {paid} ({sums})"),
             (_, others) if payments == 0 => {
                 format!("a batch of {}", count(others, "contract call"))
@@ -218,13 +239,13 @@ impl Book {
             }
         }
         if let Some(transfer) = action.transfer() {
-            self.describe_transfer(rules, transfer, own);
+            self.describe_transfer(&transfer, own);
             return None;
         }
         own.description = match (&action.asset, &action.payee, known) {
             (Some(Asset::Money(token)), Some(spender), _) if action.kind == Kind::Allowance => {
                 let message = "this lets another address take tokens from the account later, without any approval";
-                own.warnings.push(warning("TOKEN_ALLOWANCE", message));
+                own.warnings.push(Finding::TokenAllowance.warning(message));
                 format!(
                     "allow {} to take {}",
                     name(spender),
@@ -241,6 +262,17 @@ impl Book {
         };
         if action.asset == Some(Asset::Money(None)) {
             own.description += &format!(", and send {}", self.sum(&None, action.units));
+        }
+        if let Some(Movement { transfer, .. }) = rules
+            .movements(action)
+            .iter()
+            .find(|it| it.transfer.token.is_some())
+        {
+            let (sum, payee) = (
+                self.sum(&transfer.token, transfer.units),
+                name(&transfer.payee),
+            );
+            own.description = format!("{sum} to {payee}: {}", own.description);
         }
         claim
     }

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use quorate_engine::{Engine, Funding, Holding, Staff};
-use quorate_invoice::warning::{rank, warning};
+use quorate_invoice::Finding;
+use quorate_invoice::warning::rank;
 use quorate_protocol::ballot::{is_final, state_name};
 use quorate_protocol::request::Request;
 use quorate_protocol::wire::{
@@ -13,25 +14,26 @@ use quorate_protocol::wire::{
 use quorate_protocol::words::{duration, request_word};
 use quorate_protocol::{NodeId, Rules, TxId, Value};
 
+use super::Assessor;
+use super::view::ballot_of;
+use crate::payments::book::Book;
+use crate::payments::outcome::Tries;
 use crate::record::replica::history::{closed_by, stands_for};
-use crate::serve::service::{Api, ballot_of, in_time, shutting_down};
-use crate::shared::book::Book;
 use crate::shared::clock::wall_ms;
-use crate::shared::outcome::Tries;
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, in_time, shutting_down};
 
 /// How many payments are looked up in one query of the engine, so that votes are not delayed.
 const LOOKED_UP: usize = 200;
 
 /// A request, a ballot, or both.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Facts {
-    pub(super) request: Option<wire::Request>,
-    pub(super) ballot: Option<wire::Ballot>,
+pub(crate) struct Facts {
+    pub(crate) request: Option<wire::Request>,
+    pub(crate) ballot: Option<wire::Ballot>,
     /// What came with the request.
-    attachment: Option<Arc<wire::Attachment>>,
+    pub(crate) attachment: Option<Arc<wire::Attachment>>,
     /// The evidence that no try under the id was paid.
-    pub(super) failure: FailureEvidence,
+    pub(crate) failure: FailureEvidence,
     /// Why this node holds its vote back.
     holding: Option<Holding>,
     /// The approvers of a released request that this node does not reach.
@@ -51,7 +53,7 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    pub(super) fn of_request(engine: &Engine, tx_id: &TxId, request: &Request) -> Self {
+    pub(crate) fn of_request(engine: &Engine, tx_id: &TxId, request: &Request) -> Self {
         let state = engine.state();
         let owed = engine
             .owed_vote(tx_id)
@@ -100,7 +102,7 @@ impl Facts {
     }
 
     /// A ballot with its request, if that is still open. See [`Viewer::add_closed`].
-    pub(super) fn of_ballot(engine: &Engine, ballot: &TxId) -> Self {
+    pub(crate) fn of_ballot(engine: &Engine, ballot: &TxId) -> Self {
         let tx_id = ballot.user_id();
         let mut open = engine
             .state()
@@ -124,14 +126,14 @@ impl Facts {
     }
 
     /// Adds what came with a request that has ended, which only its ballot still has.
-    pub(super) fn attached(mut self, engine: &Engine) -> Self {
+    pub(crate) fn attached(mut self, engine: &Engine) -> Self {
         let id = self.ballot.as_ref().filter(|_| self.attachment.is_none());
         let ballot = id.and_then(|it| engine.state().observable(&TxId::new(&it.tx_id).ok()?));
         self.attachment = self.attachment.or_else(|| ballot?.attachment.clone());
         self
     }
 
-    pub(super) fn of_closed(request: wire::Request) -> Self {
+    pub(crate) fn of_closed(request: wire::Request) -> Self {
         Self {
             request: Some(request),
             ..Self::default()
@@ -139,7 +141,7 @@ impl Facts {
     }
 
     /// Adds the ballot that stands for the request, out of all ballots of its id.
-    pub(super) fn choose_ballot(&mut self, ballots: &[wire::Ballot]) {
+    pub(crate) fn choose_ballot(&mut self, ballots: &[wire::Ballot]) {
         let Some(request) = &self.request else { return };
         let own = ballots.iter().filter(|it| stands_for(it, request));
         // An earlier try can be paid after all, when the chain undoes its failure.
@@ -162,13 +164,13 @@ impl Facts {
     }
 
     /// Whether it is paid, or can be paid whatever any trustee answers now.
-    pub(super) fn is_decided(&self) -> bool {
+    pub(crate) fn is_decided(&self) -> bool {
         let state = self.ballot.as_ref().map(wire::Ballot::state);
         matches!(state, Some(BallotState::Submitted | BallotState::Confirmed))
     }
 
     /// The requested value, or else the ballot's decided or leading value.
-    pub(super) fn value(&self) -> Option<Value> {
+    pub(crate) fn value(&self) -> Option<Value> {
         let of_ballot = || {
             let ballot = self.ballot.as_ref()?;
             ballot
@@ -182,30 +184,30 @@ impl Facts {
 }
 
 /// Describes payments for one call.
-pub(super) struct Viewer<'a> {
-    pub(super) api: &'a Api,
-    pub(super) book: Arc<Book>,
-    pub(super) rules: Arc<Rules>,
+pub(crate) struct Viewer<'a> {
+    pub(crate) node: &'a Arc<Assessor>,
+    pub(crate) book: Arc<Book>,
+    pub(crate) rules: Arc<Rules>,
     /// The ended requests that are not in `log.db` yet, oldest first.
-    pub(super) unkept: Vec<wire::Request>,
+    pub(crate) unkept: Vec<wire::Request>,
 }
 
 impl<'a> Viewer<'a> {
-    pub(super) fn new(api: &'a Api) -> Result<Self, ApiError> {
-        Ok(Self::with(api, api.address_book()?))
+    pub(crate) fn new(node: &'a Arc<Assessor>) -> Result<Self, ApiError> {
+        Ok(Self::with(node, node.address_book()?))
     }
 
-    pub(super) fn with(api: &'a Api, book: Arc<Book>) -> Self {
+    pub(crate) fn with(node: &'a Arc<Assessor>, book: Arc<Book>) -> Self {
         Self {
-            api,
+            node,
             book,
-            rules: api.rules.get(),
+            rules: node.rules.get(),
             unkept: Vec::new(),
         }
     }
 
     /// Asks the engine about each item.
-    pub(super) async fn look_up<I: Clone + Send + 'static, T: Send + 'static>(
+    pub(crate) async fn look_up<I: Clone + Send + 'static, T: Send + 'static>(
         &self,
         items: &[I],
         look: fn(&Engine, &I) -> T,
@@ -214,41 +216,41 @@ impl<'a> Viewer<'a> {
         for some in items.chunks(LOOKED_UP).map(<[I]>::to_vec) {
             let all =
                 move |engine: &Engine| some.iter().map(|it| look(engine, it)).collect::<Vec<_>>();
-            found.extend(self.api.look(all).await?);
+            found.extend(self.node.look(all).await?);
         }
         Ok(found)
     }
 
     /// Makes every request that has ended so far available to [`Self::closed`].
-    pub(super) async fn catch_up(&mut self) -> Result<(), ApiError> {
-        let revision = self.api.look(|engine| engine.state().revision()).await?;
-        let mut heads = self.api.feed.heads();
+    pub(crate) async fn catch_up(&mut self) -> Result<(), ApiError> {
+        let revision = self.node.look(|engine| engine.state().revision()).await?;
+        let mut heads = self.node.feed.heads();
         let fed = in_time(async { heads.wait_for(|head| *head >= revision).await.is_ok() });
         if !fed.await? {
             return Err(shutting_down());
         }
-        let entries = self.api.feed.unkept(usize::MAX);
+        let entries = self.node.feed.unkept(usize::MAX);
         let events = entries.iter().flat_map(|(entry, _)| &entry.events);
         self.unkept = events.filter_map(closed_by).cloned().collect();
         Ok(())
     }
 
     /// The ended requests for an id, newest first.
-    pub(super) fn closed(&self, tx_id: &TxId) -> Vec<wire::Request> {
+    pub(crate) fn closed(&self, tx_id: &TxId) -> Vec<wire::Request> {
         let recent = self
             .unkept
             .iter()
             .rev()
             .filter(|it| it.tx_id == tx_id.as_str());
         let mut all: Vec<_> = recent.cloned().collect();
-        let mut kept = self.api.kept.closed_requests(tx_id);
+        let mut kept = self.node.kept.closed_requests(tx_id);
         kept.retain(|request| !all.contains(request));
         all.extend(kept);
         all
     }
 
     /// The ended request with this digest, and its ballot as it is now.
-    pub(super) async fn ended(
+    pub(crate) async fn ended(
         &self,
         tx_id: &TxId,
         digest: &[u8],
@@ -269,18 +271,18 @@ impl<'a> Viewer<'a> {
             facts.failure = Tries::of(engine.state(), &tx_id).failure();
             Some(facts.attached(engine))
         };
-        self.api.look(look).await
+        self.node.look(look).await
     }
 
     /// Adds the ended request that a ballot was for, if there is one.
-    pub(super) fn add_closed(&self, tx_id: &TxId, facts: &mut Facts) {
+    pub(crate) fn add_closed(&self, tx_id: &TxId, facts: &mut Facts) {
         if let (None, Some(ballot)) = (&facts.request, &facts.ballot) {
             let mut closed = self.closed(tx_id).into_iter();
             facts.request = closed.find(|request| stands_for(ballot, request));
         }
     }
 
-    pub(super) fn payment(&self, tx_id: &TxId, mut facts: Facts) -> Payment {
+    pub(crate) fn payment(&self, tx_id: &TxId, mut facts: Facts) -> Payment {
         facts.correct_request();
         let mut payment = match facts.value() {
             Some(value) => {
@@ -297,13 +299,12 @@ impl<'a> Viewer<'a> {
             add_ballot(&mut payment, ballot);
             payment.set_failure(facts.failure);
             if ballot.state() == BallotState::Confirmed
-                && let Some(doubt) = self.api.payments.doubt()
+                && let Some(doubt) = self.node.payments.doubt()
             {
                 payment.advice = doubt.to_owned();
-                payment.warnings.push(warning(
-                    "FINALITY_BROKEN",
-                    "the chain may have undone this payment",
-                ));
+                payment.warnings.push(
+                    Finding::FinalityBroken.warning("the chain may have undone this payment"),
+                );
             }
         }
         if let Some(request) = &facts.request {
@@ -327,31 +328,41 @@ impl<'a> Viewer<'a> {
                 payment.approved_by.sort_unstable();
                 payment.approved_by.dedup();
             }
-            payment.set_own_answer(answer_of(request, &self.api.own));
+            payment.set_own_answer(answer_of(request, &self.node.own));
         }
         if facts.is_decided() {
             if let Some(name) = self
-                .former_name(&payment)
+                .former_name(&payment.payee)
                 .filter(|_| payment.payee_name.is_empty())
             {
                 payment.description += &format!(", a former address of {name}");
                 payment.payee_name.clone_from(name);
+            }
+            let calls = payment
+                .calls
+                .iter_mut()
+                .map(|it| (&it.payee, &mut it.payee_name));
+            let movements = payment
+                .movements
+                .iter_mut()
+                .map(|it| (&it.payee, &mut it.payee_name));
+            for (payee, name) in calls.chain(movements).filter(|it| it.1.is_empty()) {
+                *name = self.former_name(payee).cloned().unwrap_or_default();
             }
         } else if let Some(request) = facts.request.as_ref().filter(|it| !it.closed) {
             payment.warnings.extend(
                 request
                     .declines
                     .iter()
-                    .map(|it| warning("DECLINED", self.declined(it, "this request"))),
+                    .map(|it| Finding::Declined.warning(self.declined(it, "this request"))),
             );
             payment
                 .warnings
                 .extend(facts.staff.revoked.iter().map(|name| {
                     let why = "the person was removed, or a TLS certificate or its CA was revoked";
-                    warning(
-                        "APPROVAL_REVOKED",
-                        format!("the approval of {name} no longer counts, because {why}"),
-                    )
+                    Finding::ApprovalRevoked.warning(format!(
+                        "the approval of {name} no longer counts, because {why}"
+                    ))
                 }));
         }
         if let Some(holding) = facts.holding {
@@ -369,15 +380,15 @@ impl<'a> Viewer<'a> {
         if let Some(lack) = facts
             .funding
             .as_ref()
-            .and_then(|it| self.api.payments.lack(&self.book, it))
+            .and_then(|it| self.node.payments.lack(|it| self.book.asset_of(it), it))
         {
             let lack = format!("it {lack}");
             let reason = match facts.funding {
-                Some(Funding::Unknown(_)) => "BALANCE_UNKNOWN",
-                Some(Funding::Fails(_)) => "BATCH_HELD",
-                _ => "BALANCE_TOO_LOW",
+                Some(Funding::Unknown(_)) => Finding::BalanceUnknown,
+                Some(Funding::Fails(_)) => Finding::BatchHeld,
+                _ => Finding::BalanceTooLow,
             };
-            payment.warnings.push(warning(reason, &lack));
+            payment.warnings.push(reason.warning(&lack));
             if matches!(facts.holding, None | Some(Holding::Funds)) {
                 payment.waits_for = lack;
             }
@@ -396,11 +407,13 @@ impl<'a> Viewer<'a> {
         payment.awaited_trustees = facts.awaited;
         payment
             .warnings
-            .extend(facts.shut.map(|why| warning("NOT_SIGNING", why)));
+            .extend(facts.shut.map(|why| Finding::NotSigning.warning(why)));
         if facts.competing > 0 {
             let message =
                 "another request has the same id and a different value, and only one can be paid";
-            payment.warnings.push(warning("COMPETING_REQUEST", message));
+            payment
+                .warnings
+                .push(Finding::CompetingRequest.warning(message));
         }
         (payment.request, payment.due_vote) = (facts.request, facts.due_vote);
         payment.warnings.sort_by_key(|it| rank(&it.reason));
@@ -408,8 +421,8 @@ impl<'a> Viewer<'a> {
     }
 
     /// Adds the people who had approved requests that have ended. Only the journal remembers them.
-    pub(super) async fn add_people(&self, payments: &mut [Payment]) -> Result<(), ApiError> {
-        let own = self.api.own.as_str();
+    pub(crate) async fn add_people(&self, payments: &mut [Payment]) -> Result<(), ApiError> {
+        let own = self.node.own.as_str();
         let lacks = |it: &&mut Payment| {
             it.approved_by_people.is_empty() && it.approved_by.iter().any(|it| it == own)
         };
@@ -424,7 +437,7 @@ impl<'a> Viewer<'a> {
             )
         };
         let keys = Vec::from_iter(lacking.iter().map(|it| key(it)));
-        let read = self.api.journal.run(move |journal| {
+        let read = self.node.journal.run(move |journal| {
             keys.iter()
                 .map(|it| journal.approvers(&it.0, it.1))
                 .collect()
@@ -439,15 +452,15 @@ impl<'a> Viewer<'a> {
     }
 
     /// The name under which the address book had the payee's address earlier.
-    pub(super) fn former_name(&self, payment: &Payment) -> Option<&String> {
+    pub(crate) fn former_name(&self, payee: &str) -> Option<&String> {
         let names = Some(self.book.former_names()).filter(|it| !it.is_empty())?;
-        names.get(&self.book.format.address(&payment.payee).ok()?)
+        names.get(&self.book.format.address(payee).ok()?)
     }
 
     /// Says who has declined a request, and why.
-    pub(super) fn declined(&self, decline: &wire::Decline, what: &str) -> String {
+    pub(crate) fn declined(&self, decline: &wire::Decline, what: &str) -> String {
         let who = match &decline.node_id {
-            own if own == self.api.own.as_str() => format!("your own trustee {own}"),
+            own if own == self.node.own.as_str() => format!("your own trustee {own}"),
             other => other.clone(),
         };
         match decline.reason.as_str() {
@@ -458,7 +471,7 @@ impl<'a> Viewer<'a> {
 
     fn waits_for(&self, request: &wire::Request) -> String {
         let missing = (request.threshold as usize).saturating_sub(request.approved_by.len());
-        let wait_ms = request.retry_ms.saturating_sub(self.api.clock.wall_ms());
+        let wait_ms = request.retry_ms.saturating_sub(self.node.clock.wall_ms());
         match request.state() {
             _ if request.closed => String::new(),
             RequestState::Declined => "too many trustees have declined it".to_owned(),
@@ -476,7 +489,7 @@ RequestState::Released => "it waits for the approvers' nodes".to_owned(),
     }
 }
 
-pub(super) fn answer_of(request: &wire::Request, own: &NodeId) -> RequestAct {
+pub(crate) fn answer_of(request: &wire::Request, own: &NodeId) -> RequestAct {
     if request.approved_by.iter().any(|it| it == own.as_str()) {
         RequestAct::Approve
     } else if request.declines.iter().any(|it| it.node_id == own.as_str()) {
@@ -503,6 +516,6 @@ fn add_ballot(payment: &mut Payment, ballot: &wire::Ballot) {
     payment.block_number = ballot.submission.as_ref().map_or(0, |it| it.block_number);
     if ballot.tally.len() > 1 && !is_final(ballot.state()) {
         let message = "trustees have voted for different values, and a vote against t others gets its trustee banned";
-        payment.warnings.push(warning("DISSENT", message));
+        payment.warnings.push(Finding::Dissent.warning(message));
     }
 }

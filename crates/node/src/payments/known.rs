@@ -1,15 +1,18 @@
 //! Collects the payments that a review compares with each other.
 
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use quorate_engine::Engine;
 use quorate_engine::replacements::predecessors;
 use quorate_protocol::ballot::is_final;
-use quorate_protocol::payment::{Action, Transfer};
+use quorate_protocol::payment::{Action, Movement};
+use quorate_protocol::statement::request_digest;
 use quorate_protocol::wire::{Attachment, BallotState, FailureEvidence, RequestAct};
 use quorate_protocol::{Rules, TxId, Value};
 
 use super::facts::Viewer;
+use crate::record::replica::history::{Key, call_keys, id_key, invoice_keys};
 use crate::shared::human::utc;
 use crate::shared::status::ApiError;
 
@@ -40,17 +43,37 @@ impl Stage {
 /// A value, and what came with its request.
 type Attached = (Value, Option<Arc<Attachment>>);
 
-pub(super) struct Known {
+/// What follows from an id and a value.
+pub(super) struct Decoded {
     pub(super) tx_id: TxId,
     pub(super) value: Value,
+    pub(super) digest: [u8; 32],
     pub(super) attachment: Option<Arc<Attachment>>,
     /// What the value does, in a cluster that decides payments.
     pub(super) call: Option<Action>,
+    pub(super) movements: Vec<Movement>,
+    id_key: Key,
+    /// The first key is that of the whole value.
+    pub(super) call_keys: Vec<Key>,
+    pub(super) invoice_keys: Vec<Key>,
+    /// The first of the failed payments that it replaces.
+    replaces: Option<TxId>,
+}
+
+#[derive(Clone)]
+pub(super) struct Known {
+    decoded: Arc<Decoded>,
     pub(super) stage: Stage,
     /// Whether its money is spoken for, as far as this trustee is concerned.
     pub(super) is_committed: bool,
-    /// The first of the failed payments that it replaces.
-    replaces: Option<TxId>,
+}
+
+impl std::ops::Deref for Known {
+    type Target = Decoded;
+
+    fn deref(&self) -> &Decoded {
+        &self.decoded
+    }
 }
 
 impl Known {
@@ -60,28 +83,43 @@ impl Known {
         (value, attachment): Attached,
         stage: Stage,
     ) -> Self {
-        let call = rules.payment_with(&value, attachment.as_deref());
-        Self {
+        let (call, id) = (
+            rules.payment_with(&value, attachment.as_deref()),
+            tx_id.as_str(),
+        );
+        let keys = rules
+            .settlement()
+            .payments()
+            .zip(call.as_ref())
+            .map(|(format, it)| (call_keys(&*format, it), invoice_keys(&*format, id, it)));
+        let (call_keys, invoice_keys) = keys.unwrap_or_default();
+        let decoded = Arc::new(Decoded {
             replaces: predecessors(rules, &tx_id).last(),
+            digest: request_digest(rules.cluster_id(), &tx_id, &value),
+            movements: call.iter().flat_map(|it| rules.movements(it)).collect(),
+            id_key: id_key(id),
+            call_keys,
+            invoice_keys,
             tx_id,
             value,
             attachment,
             call,
+        });
+        Self {
+            decoded,
             stage,
             is_committed: false,
         }
     }
 
-    pub(super) fn transfer(&self) -> Option<Transfer> {
-        self.call.as_ref()?.transfer()
+    /// The keys under which its possible duplicates are found.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
+        let all = self.call_keys.iter().chain(&self.invoice_keys);
+        all.chain([&self.id_key])
     }
 
-    /// Its payments, if it consists of nothing else.
-    pub(super) fn transfers(&self) -> Vec<Transfer> {
-        self.call
-            .as_ref()
-            .and_then(Action::transfers)
-            .unwrap_or_default()
+    pub(super) fn is_batch(&self) -> bool {
+        self.call.as_ref().is_some_and(|it| it.batch.is_some())
     }
 
     /// The id of its payment marker. Of the payments that share a marker, at most one is made.
@@ -111,11 +149,18 @@ impl std::fmt::Display for Known {
     }
 }
 
-/// The open requests, and the ballots that are not archived yet.
+/// The open requests, and the ballots that are not archived yet. Programs make thousands of requests
+/// one at a time, so `like` selects only those that can be for the same invoices.
 pub(super) async fn in_memory(
     viewer: &Viewer<'_>,
-    is_wanted: impl Fn(&TxId) -> bool + Send + 'static,
+    like: Option<&[Known]>,
 ) -> Result<Vec<Known>, ApiError> {
+    let numbers = like.map(|it| BTreeSet::from_iter(it.iter().map(|it| last_digits(&it.tx_id))));
+    let is_wanted = move |it: &TxId| {
+        numbers
+            .as_ref()
+            .is_none_or(|all| all.contains(&last_digits(it)))
+    };
     let look = move |engine: &Engine| {
         let (state, mut all) = (engine.state(), Vec::new());
         for (tx_id, requested) in state.requests().filter(|(tx_id, _)| is_wanted(tx_id)) {
@@ -153,13 +198,31 @@ pub(super) async fn in_memory(
         }
         all
     };
-    let all = viewer.api.look(look).await?.into_iter();
-    Ok(all
-        .map(|(tx_id, value, stage, is_committed)| Known {
+    let all = viewer.node.look(look).await?;
+    let (cache, mut used) = (
+        &mut viewer.node.recent.answers().decoded,
+        HashMap::<_, Vec<_>>::new(),
+    );
+    let all = Vec::from_iter(all.into_iter().map(|(tx_id, value, stage, is_committed)| {
+        let is_same = |it: &&Arc<Decoded>| {
+            it.value == value.0 && it.attachment.is_some() == value.1.is_some()
+        };
+        let cached = cache
+            .get(&tx_id)
+            .and_then(|it| it.iter().find(is_same).cloned());
+        let decoded = cached
+            .unwrap_or_else(|| Known::new(&viewer.rules, tx_id.clone(), value, stage).decoded);
+        used.entry(tx_id).or_default().push(decoded.clone());
+        Known {
+            decoded,
+            stage,
             is_committed,
-            ..Known::new(&viewer.rules, tx_id, value, stage)
-        })
-        .collect())
+        }
+    }));
+    if like.is_none() {
+        *cache = used;
+    }
+    Ok(all)
 }
 
 /// What was or may have been decided under these ids, however long ago.
@@ -184,4 +247,15 @@ pub(super) async fn decided(viewer: &Viewer<'_>, ids: &[TxId]) -> Result<Vec<Kno
     Ok(found
         .map(|(tx_id, value, stage)| Known::new(&viewer.rules, tx_id, value, stage))
         .collect())
+}
+
+/// The number at the end of an id. All ids of one invoice have the same.
+pub(super) fn last_digits(tx_id: &TxId) -> Option<u64> {
+    let id = tx_id
+        .as_str()
+        .trim_end_matches(|c: char| !c.is_ascii_alphanumeric());
+    id.rsplit(|c: char| !c.is_ascii_digit())
+        .next()?
+        .parse()
+        .ok()
 }

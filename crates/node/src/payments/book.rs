@@ -5,6 +5,7 @@
 
 mod calls;
 mod describe;
+mod movements;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -14,6 +15,9 @@ use quorate_chain::contracts::Signature;
 use quorate_chains::CONTRACTS;
 use quorate_protocol::payment::{Address, Denomination, PaymentFormat};
 use serde::Deserialize;
+
+pub(super) use self::movements::burnt;
+use crate::record::journal::Seen;
 
 /// The largest address book, in bytes.
 const MOST_BYTES: u64 = 8 << 20;
@@ -38,9 +42,6 @@ pub(crate) struct Book {
     /// How the chain writes addresses and payments.
     pub(crate) format: Arc<dyn PaymentFormat>,
 }
-
-/// Every name of a payee with every address that it has had.
-pub(crate) type Seen = BTreeSet<(String, Address)>;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -1,22 +1,21 @@
-//! Turns an order of contract calls into a value, and simulates calls for reviews and approvals.
+//! Turns an order of contract calls into a value, and estimates the gas of a batch.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_chain::{Doubt, Trial};
+use quorate_chain::Trial;
 use quorate_chains::CONTRACTS;
 use quorate_engine::Engine;
-use quorate_invoice::warning::{item_error, warning};
-use quorate_protocol::payment::Address;
+use quorate_invoice::Finding;
+use quorate_invoice::warning::item_error;
 use quorate_protocol::request::RequestError;
-use quorate_protocol::rules::batches::calls_of;
 use quorate_protocol::state::WITH_ATTACHMENTS;
-use quorate_protocol::wire::{Attachment, CallsOrder, Effects, ItemError, Warning};
+use quorate_protocol::wire::{Attachment, CallsOrder, ItemError, Warning};
 use quorate_protocol::{TxId, Value};
 
+use super::Assessor;
 use super::facts::Viewer;
-use super::review::{Item, busy};
-use crate::serve::service::Api;
+use super::item::{Item, busy};
 
 /// How long one simulation may take.
 const TRYING: Duration = Duration::from_secs(10);
@@ -25,17 +24,8 @@ const TRYING: Duration = Duration::from_secs(10);
 const LEAST_GAS: u64 = 100_000;
 const MOST_GAS: u64 = 10_000_000;
 
-fn refusal(doubt: Doubt) -> ItemError {
-    item_error("value", &doubt.reason, doubt.detail)
-}
-
-async fn try_calls(
-    api: &Api,
-    value: &Value,
-    calls: &[u8],
-    tokens: Option<&[Address]>,
-) -> Result<Trial, String> {
-    match tokio::time::timeout(TRYING, api.payments.chain().try_calls(value, calls, tokens)).await {
+async fn try_calls(node: &Assessor, value: &Value, calls: &[u8]) -> Result<Trial, String> {
+    match tokio::time::timeout(TRYING, node.payments.chain().try_calls(value, calls, None)).await {
         Ok(trial) => trial.map_err(|error| error.to_string()),
         Err(_) => Err(format!(
             "no endpoint answered within {} s",
@@ -82,16 +72,11 @@ pub(super) async fn item(
     for call in &mut order.calls {
         call.to = viewer.book.callee(call.to.trim())?.to_string();
     }
-    let encoded = CONTRACTS.encode(&viewer.rules, &order).map_err(refusal)?;
+    let encoded = CONTRACTS.encode(&viewer.rules, &order)?;
     let (calls, functions) = (encoded.calls, encoded.functions);
-    let mut doubts = Vec::from_iter(
-        encoded
-            .warnings
-            .into_iter()
-            .map(|it| warning(&it.reason, it.detail)),
-    );
+    let mut doubts = Vec::from_iter(encoded.warnings.into_iter().map(Warning::from));
     let protocol = viewer
-        .api
+        .node
         .look(|it| it.state().protocol())
         .await
         .map_err(|_| busy())?;
@@ -99,7 +84,7 @@ pub(super) async fn item(
         let is_named = !functions.is_empty();
         if is_named && protocol < WITH_ATTACHMENTS {
             let why = "the other trustees will not see the function's name, because that needs protocol version 9";
-            doubts.push(warning("FUNCTION_NOT_SHARED", why));
+            doubts.push(Finding::FunctionNotShared.warning(why));
         }
         let attachment = Attachment {
             calls: Vec::new(),
@@ -130,13 +115,13 @@ pub(super) async fn item(
             let (id, most) = (tx_id.clone(), with_gas(MOST_GAS)?);
             let like = most.clone();
             match viewer
-                .api
+                .node
                 .look(move |it| known_gas(it, &id, &like))
                 .await
                 .map_err(|_| busy())?
             {
                 Some(gas) => gas,
-                None => estimate(viewer.api, &most, &calls).await?,
+                None => estimate(viewer.node, &most, &calls).await?,
             }
         }
         gas => gas,
@@ -153,8 +138,8 @@ pub(super) async fn item(
     })
 }
 
-async fn estimate(api: &Api, value: &Value, calls: &[u8]) -> Result<u64, ItemError> {
-    let (reason, why) = match try_calls(api, value, calls, None).await {
+async fn estimate(node: &Assessor, value: &Value, calls: &[u8]) -> Result<u64, ItemError> {
+    let (reason, why) = match try_calls(node, value, calls).await {
         Ok(Trial {
             gas: Some(gas @ ..=MOST_GAS),
             ..
@@ -163,19 +148,19 @@ async fn estimate(api: &Api, value: &Value, calls: &[u8]) -> Result<u64, ItemErr
             let why = format!(
                 "the calls take about {gas} gas, but a batch can have {MOST_GAS}: split it into several requests"
             );
-            return Err(item_error("value", "GAS_TOO_SMALL", why));
+            return Err(Finding::GasTooSmall.refusal(why));
         }
         Ok(trial) => (
-            "WOULD_FAIL",
+            Finding::WouldFail,
             trial.failure.map(|it| it.detail).unwrap_or_default(),
         ),
-        Err(why) => ("NOT_SIMULATED", why),
+        Err(why) => (Finding::NotSimulated, why),
     };
     let why = format!(
         "the gas of these calls cannot be estimated: {why}. To request calls that will work later, \
          name their gas with --gas. To approve them, check the id, because it has no such request"
     );
-    Err(item_error("value", reason, why))
+    Err(reason.refusal(why))
 }
 
 /// The calls of a batch that is given by its value alone: those of its request, or those of the
@@ -194,41 +179,5 @@ pub(super) async fn attachment_of(
         let mut ids = [tx_id].into_iter().chain(first);
         ids.find_map(|it| engine.state().attachment(&it, &value).cloned())
     };
-    viewer.api.look(look).await.map_err(|_| busy())
-}
-
-/// What a review shows of calls.
-pub(super) async fn review(
-    viewer: &Viewer<'_>,
-    value: &Value,
-    attachment: Option<&Attachment>,
-) -> Result<(Vec<Warning>, Option<Effects>), String> {
-    let tokens = Vec::from_iter(viewer.book.assets().filter_map(|it| it.token));
-    let trial = try_calls(viewer.api, value, calls_of(attachment), Some(&tokens)).await?;
-    let doubts = trial.failure.into_iter().chain(trial.warnings);
-    let changes = trial
-        .changes
-        .into_iter()
-        .map(|it| viewer.book.describe_change(&viewer.rules, it));
-    let effects = Effects {
-        changes: changes.collect(),
-        scope: trial.scope,
-    };
-    Ok((
-        doubts.map(|it| warning(&it.reason, it.detail)).collect(),
-        Some(effects).filter(|it| !it.scope.is_empty()),
-    ))
-}
-
-/// Why a batch must not be approved: a token would report a failed transfer without reverting, so
-/// that the rest of the batch is made. If the simulation is not available now, the node still
-/// simulates the batch before it votes.
-pub(super) async fn forbids_approval(
-    api: &Api,
-    value: &Value,
-    attachment: Option<&Attachment>,
-) -> Option<ItemError> {
-    let calls = Some(calls_of(attachment)).filter(|it| !it.is_empty())?;
-    let failure = try_calls(api, value, calls, None).await.ok()?.failure?;
-    (failure.reason == "ANSWERS_FALSE").then(|| refusal(failure))
+    viewer.node.look(look).await.map_err(|_| busy())
 }

@@ -1,0 +1,129 @@
+//! Tests that a person's decline or withdrawal outlasts the request that another trustee has made.
+
+use quorate_engine::policy::Verdict;
+use quorate_engine::{Accepted, Caller, OperatorAct, Reject};
+use quorate_protocol::statement::RequestBody;
+use quorate_protocol::wire::RequestAct::{
+    self, Approve, Cancel, Decline, Request, Unspecified, Withdraw,
+};
+use quorate_sim::plan::Disk;
+use quorate_sim::world::hand::ByHand;
+use quorate_testkit::{Cluster, Options, number, tx};
+
+use crate::policy::{answer, only, pause};
+
+/// Node 0 approves by itself, and node 2 has requested the number 7 for a minute.
+fn requested() -> ByHand {
+    let mut world = ByHand::new(Cluster::with(
+        3,
+        2,
+        Options::default().times(10_000, 100, 1_000),
+    ));
+    world.set_policy(0, only(Verdict::Approve));
+    world.run(2_000);
+    say(&mut world, 2, "mallory".into(), Request).unwrap();
+    assert_eq!(answer(&world, 0, 7), Approve);
+    world
+}
+
+fn say(
+    world: &mut ByHand,
+    node: usize,
+    caller: Caller,
+    act: RequestAct,
+) -> Result<Accepted, Reject> {
+    let open = world
+        .log()
+        .requested(&tx("7"))
+        .map(|it| it.all[0].expires_ms);
+    let mut said = RequestBody::new(
+        act,
+        tx("7"),
+        number(7),
+        open.unwrap_or(world.wall() + 60_000),
+    );
+    if act == Decline {
+        said.memo = "paid by bank".into();
+    }
+    let call = world.operate(node, OperatorAct::Request(said, caller));
+    world.run(2_500);
+    world.seen().operated[&call].clone()
+}
+
+/// Cancels the request or lets it expire, restarts node 0, and makes the request again.
+fn repeat(world: &mut ByHand, cancels: bool) -> RequestAct {
+    match cancels {
+        true => drop(say(world, 2, "mallory".into(), Cancel).unwrap()),
+        false => world.run(120_000),
+    }
+    assert!(world.log().requested(&tx("7")).is_none());
+    world.restart(0);
+    world.run(2_000);
+    say(world, 2, "mallory".into(), Request).unwrap();
+    answer(world, 0, 7)
+}
+
+#[test]
+fn a_veto_outlasts_its_request_until_a_person_approves() {
+    for (act, repeated) in [(Decline, Decline), (Withdraw, Unspecified)] {
+        let world = &mut requested();
+        say(world, 0, "ann".into(), act).unwrap();
+        for cancels in [true, false, true] {
+            assert_eq!(repeat(world, cancels), repeated);
+            say(world, 0, "callback:erp".into(), Approve).unwrap();
+            assert_eq!(answer(world, 0, 7), repeated);
+        }
+        say(world, 0, "ben".into(), Approve).unwrap();
+        assert_eq!(repeat(world, true), Approve);
+    }
+}
+
+#[test]
+fn a_repeated_decline_keeps_its_reason_and_no_file_overrules_it() {
+    let world = &mut requested();
+    say(world, 0, "ann".into(), Decline).unwrap();
+    repeat(world, true);
+    let answers = &world.log().requested(&tx("7")).unwrap().all[0].answers;
+    assert_eq!(answers[&world.cluster.node_id(0)].reason, "paid by bank");
+    let with_file = Caller {
+        keeps_decline: true,
+        .."ben".into()
+    };
+    assert!(matches!(
+        say(world, 0, with_file, Approve),
+        Err(Reject::Policy {
+            reason: "DECLINED",
+            ..
+        })
+    ));
+}
+
+#[test]
+fn a_veto_returns_when_a_pause_drops_the_approval_that_ended_it() {
+    let world = &mut requested();
+    say(world, 0, "ann".into(), Decline).unwrap();
+    say(world, 0, "thief".into(), Approve).unwrap();
+    pause(world, 0, true);
+    pause(world, 0, false);
+    assert_eq!(repeat(world, true), Decline);
+}
+
+#[test]
+fn a_decline_of_an_open_request_survives_a_lost_disk() {
+    let world = &mut requested();
+    say(world, 0, "ann".into(), Decline).unwrap();
+    world.crash(0, Disk::Lost);
+    world.restart(0);
+    world.run(20_000);
+    assert_eq!(repeat(world, true), Decline);
+}
+
+#[test]
+fn the_decline_of_a_callback_ends_with_its_request() {
+    let world = &mut requested();
+    say(world, 0, "callback:erp".into(), Decline).unwrap();
+    assert_eq!(
+        [answer(world, 0, 7), repeat(world, true)],
+        [Decline, Approve]
+    );
+}

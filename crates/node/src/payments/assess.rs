@@ -1,0 +1,355 @@
+//! Runs every check of a payment. The purpose decides only how long the chain may take, and leaves
+//! out the checks whose findings nobody would see.
+
+use std::time::Duration;
+
+use quorate_engine::policy::Signal;
+use quorate_invoice::warning::{compare, decisive, dissent, is_decisive, item_error, rank};
+use quorate_invoice::{Finding, Origin, Status, quoted};
+use quorate_protocol::TxId;
+use quorate_protocol::wire::{ItemError, Payment, Total, Warning};
+
+use super::examine::{Depth, examine};
+use super::facts::Viewer;
+use super::item::Item;
+use super::known::{self, Known, Stage};
+use super::{duplicates, limits, recent, totals};
+use crate::shared::clock::wall_ms;
+use crate::shared::human::utc;
+use crate::shared::status::ApiError;
+
+/// How long one call simulates. A long list gets less time for each of its parts, so that it is
+/// reviewed within a minute.
+pub(super) const SIMULATING: Duration = Duration::from_secs(10);
+pub(super) const SIMULATING_MANY: Duration = Duration::from_secs(2);
+const MANY: usize = 500;
+
+/// What an assessment is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// A person is about to request or approve the rows together.
+    Review,
+    /// A person is about to vote directly.
+    Vote,
+    /// A person approves the rows, and has named what their review showed.
+    Confirmation,
+    /// A callback is asked about each row by itself.
+    Callback,
+    /// The rows are listed, which must not wait for the chain.
+    List,
+    /// One id is shown, and the chain is not asked.
+    Lookup,
+    /// The rows are requested.
+    Request,
+    /// A client approves the rows without naming a review.
+    Approval,
+    /// A rule, a watcher or a callback approves the rows.
+    Automatic,
+}
+
+/// One payment under assessment.
+pub(crate) struct Row {
+    pub(crate) item: Item,
+    /// Its description, which collects the findings.
+    pub(crate) payment: Payment,
+    /// The memo that the caller has given, beside that of an open request.
+    pub(super) memo: String,
+    /// The id that its invoice has already.
+    pub(super) same_invoice: Option<TxId>,
+}
+
+impl Row {
+    /// A row with only the findings that follow from its value and the address book.
+    pub(crate) fn new(viewer: &Viewer<'_>, item: Item) -> Self {
+        let (book, attachment) = (&viewer.book, item.attachment.as_deref());
+        Self::of(
+            book.describe(&viewer.rules, &item.tx_id, &item.value, attachment),
+            item,
+        )
+    }
+
+    pub(crate) fn of(mut payment: Payment, item: Item) -> Self {
+        payment.warnings.extend(item.doubts.clone());
+        Self {
+            item,
+            payment,
+            memo: String::new(),
+            same_invoice: None,
+        }
+    }
+
+    /// Whether it is neither requested nor decided.
+    pub(crate) fn is_new(&self) -> bool {
+        self.payment.status.is_empty()
+    }
+
+    fn is_decided(&self) -> bool {
+        matches!(
+            Status::of(&self.payment),
+            Status::Submitted | Status::Confirmed
+        )
+    }
+
+    /// Adds a warning, unless another check has found the same kind.
+    pub(super) fn add(&mut self, warning: impl Into<Option<Warning>>) {
+        let all = &mut self.payment.warnings;
+        all.extend(
+            warning
+                .into()
+                .filter(|new| all.iter().all(|it| it.reason != new.reason)),
+        );
+    }
+
+    /// The gravest finding that holds or refuses it for an origin.
+    pub(crate) fn stop(&self, origin: Origin) -> Option<ItemError> {
+        self.payment.warnings.iter().find_map(|it| {
+            let finding = Finding::of(&it.reason)?;
+            // The engine refuses the whole call then, with the cause as its reason.
+            let stops =
+                finding != Finding::NotSigning && finding.stops(origin, self.payment.gas > 0);
+            stops.then(|| finding.refusal(&it.message))
+        })
+    }
+
+    /// Refuses an approval if there are more decisive findings than the person was shown.
+    pub(crate) fn outdated(&self, shown: &[String]) -> Option<ItemError> {
+        let count = |reason: &str| {
+            decisive(&self.payment)
+                .filter(|it| it.reason == reason)
+                .count()
+        };
+        let is_new = |it: &&Warning| {
+            count(&it.reason) > shown.iter().filter(|own| **own == it.reason).count()
+        };
+        let new = Vec::from_iter(
+            decisive(&self.payment)
+                .filter(is_new)
+                .map(|it| &*it.message)
+                .take(3),
+        );
+        (!new.is_empty() && !self.is_decided()).then(|| {
+            let why = format!(
+                "it has a new warning since your review, so review it again: {}",
+                new.join("; ")
+            );
+            item_error("digest", "REVIEW_OUTDATED", why)
+        })
+    }
+}
+
+/// Adds the findings to the rows that are not decided yet. Returns the totals of a review with their
+/// warnings. `earlier` has the totals of the earlier parts of a long list.
+pub(crate) async fn assess(
+    viewer: &Viewer<'_>,
+    all: &mut [Row],
+    purpose: Purpose,
+    earlier: &[Total],
+) -> Result<(Vec<Total>, Vec<Warning>), ApiError> {
+    // A late vote is still compared with the other votes and payments.
+    let rows =
+        &mut Vec::from_iter(all.iter_mut().filter(|it| {
+            !it.item.tx_id.is_rules() && (purpose == Purpose::Vote || !it.is_decided())
+        }));
+    let known = Vec::from_iter(rows.iter().map(|Row { item, payment, .. }| {
+        let expires_ms = payment.request.as_ref().map(|it| it.expires_ms);
+        let attached = (item.value.clone(), item.attachment.clone());
+        Known::new(
+            &viewer.rules,
+            item.tx_id.user_id(),
+            attached,
+            Stage::Listed { expires_ms },
+        )
+    }));
+    let time = if rows.len() > MANY {
+        SIMULATING_MANY
+    } else {
+        SIMULATING
+    };
+    // The chain comes first, so that the search below sees what was requested while it answered.
+    let examined = match purpose {
+        Purpose::Review | Purpose::Confirmation => {
+            examine(viewer, &known, Depth::Effects, time).await
+        }
+        Purpose::Vote => examine(viewer, &known, Depth::Outcome, time).await,
+        Purpose::Approval => examine(viewer, &known, Depth::Batches, SIMULATING).await,
+        Purpose::Request | Purpose::Automatic => examine(viewer, &known, Depth::Payees, time).await,
+        Purpose::Callback => recent::for_callback(viewer, &known).await,
+        Purpose::List => recent::for_list(viewer, &known).await,
+        Purpose::Lookup => Vec::new(),
+    };
+    for ((row, item), examined) in rows.iter_mut().zip(&known).zip(examined) {
+        // The simulation of a decided payment would see its own effects.
+        if !row.is_decided() {
+            row.payment.unchecked =
+                !examined.is_complete && matches!(purpose, Purpose::List | Purpose::Automatic);
+            examined.add_to(&viewer.book, item, row);
+        }
+    }
+    let mut summed = Default::default();
+    let is_shown = !matches!(purpose, Purpose::Approval | Purpose::Automatic);
+    if is_shown && !(rows.is_empty() && earlier.is_empty()) {
+        add_obstacles(viewer, rows).await?;
+        let pending =
+            known::in_memory(viewer, (purpose == Purpose::Request).then_some(&known)).await?;
+        duplicates::add(viewer, (rows, &known), &pending, purpose == Purpose::Vote).await?;
+        if purpose != Purpose::Request {
+            add_history(viewer, rows, purpose).await?;
+            summed = totals::add(viewer, (rows, &known), &pending, purpose, earlier).await?;
+            let waits = limits::waits(viewer, &known, &pending, earlier, &mut summed.0).await?;
+            for (row, waits) in rows.iter_mut().zip(waits) {
+                row.payment.warnings.extend(waits);
+            }
+        }
+    }
+    let payments = all.iter_mut().map(|it| &mut it.payment);
+    match purpose {
+        Purpose::Review | Purpose::Confirmation => compare(payments),
+        _ => payments.for_each(|it| it.warnings.sort_by_key(|it| rank(&it.reason))),
+    }
+    Ok(summed)
+}
+
+/// Adds why this node would not pay now.
+async fn add_obstacles(viewer: &Viewer<'_>, rows: &mut [&mut Row]) -> Result<(), ApiError> {
+    let items = Vec::from_iter(rows.iter().map(|it| it.item.clone()));
+    let replaced = viewer.look_up(&items, |engine, it| {
+        engine.check_replacement(&it.tx_id, &it.value).err()
+    });
+    let (claims, blocked) = (viewer.node.claims.as_ref(), viewer.node.payments.blocked());
+    for (row, not_failed) in rows.iter_mut().zip(replaced.await?) {
+        let claimed = claims.and_then(|it| it.refusal(&row.item.tx_id, &row.item.value));
+        row.add(not_failed.map(|it| Finding::NotFailed.warning(it)));
+        row.add(claimed.map(|it| Finding::OtherAccount.warning(it)));
+        row.add(
+            blocked
+                .as_ref()
+                .map(|it| Finding::AccountBlocked.warning(it)),
+        );
+    }
+    Ok(())
+}
+
+/// An anomaly signal of the engine as a warning.
+pub(crate) fn signal(signal: Signal) -> Warning {
+    let (reason, message) = (signal.reason.to_owned(), signal.message);
+    Warning { reason, message }
+}
+
+/// Adds the policy's ruling, the anomaly signals, and what trustees have said about the id.
+async fn add_history(
+    viewer: &Viewer<'_>,
+    rows: &mut [&mut Row],
+    purpose: Purpose,
+) -> Result<(), ApiError> {
+    let items = Vec::from_iter(rows.iter().map(|it| (it.item.clone(), purpose)));
+    let judged = viewer.look_up(&items, |engine, (item, purpose)| {
+        let action = item.action(engine.state().rules());
+        let ruling = (*purpose == Purpose::Review)
+            .then(|| engine.ruling(wall_ms(), &item.tx_id, (&item.value, &action)));
+        let ballot = (*purpose == Purpose::Vote).then(|| engine.view(&item.tx_id));
+        (ruling.flatten(), engine.signals(&action), ballot.flatten())
+    });
+    for (row, (ruling, signals, ballot)) in rows.iter_mut().zip(judged.await?) {
+        let is_wanted = |it: &Warning| match purpose {
+            Purpose::Callback => true,
+            Purpose::List | Purpose::Lookup => is_decisive(&it.reason),
+            // The warning of this name has searched the whole history.
+            _ => it.reason != Finding::SameCall,
+        };
+        let payment = &mut row.payment;
+        payment
+            .signals
+            .extend(signals.into_iter().map(signal).filter(is_wanted));
+        payment.policy = payment.policy.take().or(ruling);
+        payment
+            .warnings
+            .extend(earlier_declines(viewer, &row.item.tx_id));
+        if let Some(ballot) = ballot {
+            payment.warnings.retain(|it| it.reason != Finding::Dissent);
+            row.add(dissent(&viewer.rules, &ballot, &row.item.value));
+        }
+        row.add(misplaced_memo(viewer, row));
+    }
+    Ok(())
+}
+
+/// The declines of an earlier request with this id.
+fn earlier_declines(viewer: &Viewer<'_>, tx_id: &TxId) -> Vec<Warning> {
+    let Some(earlier) = viewer
+        .closed(tx_id)
+        .into_iter()
+        .find(|it| !it.declines.is_empty())
+    else {
+        return Vec::new();
+    };
+    let what = format!("the request of {} with this id", utc(earlier.opened_ms));
+    let warn = |it| Finding::DeclinedBefore.warning(viewer.declined(it, &what));
+    earlier.declines.iter().map(warn).collect()
+}
+
+fn misplaced_memo(viewer: &Viewer<'_>, row: &Row) -> Option<Warning> {
+    let (payment, has_memos) = (&row.payment, viewer.book.format.check_memo("").is_ok());
+    (has_memos && payment.chain_memo.is_empty()).then_some(())?;
+    let mut memos = payment.request.iter().map(|it| &it.memo).chain([&row.memo]);
+    Some(Finding::MisplacedMemo.warning(format!(
+        "the memo {} looks like an exchange's deposit number, but only the trustees see it. If the \
+         payee needs it, request the payment with --chain-memo, or with the column chain_memo",
+        quoted(memos.find(|it| is_deposit_number(it))?)
+    )))
+}
+
+/// Exchanges give out decimal numbers, hexadecimal codes and UUIDs, and call them a memo or a tag.
+fn is_deposit_number(memo: &str) -> bool {
+    let memo = memo.to_lowercase();
+    let words = Vec::from_iter(
+        memo.split(|c: char| !c.is_alphanumeric() && c != '-')
+            .filter(|it| !it.is_empty()),
+    );
+    let is_code = |word: &&str| {
+        let digits = word.bytes().filter(u8::is_ascii_digit).count();
+        let least = if word.contains('-') { 36 } else { 8 };
+        let is_hex = word.bytes().all(|it| it.is_ascii_hexdigit() || it == b'-');
+        digits == word.len() && digits >= 5 || is_hex && digits > 0 && word.len() >= least
+    };
+    let is_named = words
+        .iter()
+        .any(|it| matches!(*it, "memo" | "tag" | "deposit" | "uid"));
+    (words.len() == 1 || is_named) && words.iter().any(is_code)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deposit_number_is_told_apart_from_a_description() {
+        let uuid = "3f2b8c1e-9a4d-4e6f-8b7a-1c2d3e4f5a6b";
+        for memo in [
+            "104729",
+            " #104729 ",
+            "Memo: 104729",
+            "Kraken tag 8817263",
+            "9F3A77C01B",
+            uuid,
+        ] {
+            assert!(is_deposit_number(memo), "{memo}");
+        }
+        for memo in [
+            "",
+            "2026",
+            "2026-12-31",
+            "invoice 104729",
+            "INV-104729",
+            "deposit for 2027",
+        ] {
+            assert!(!is_deposit_number(memo), "{memo}");
+        }
+    }
+
+    #[test]
+    fn every_signal_of_the_engine_is_a_finding() {
+        for reason in quorate_engine::signals::PAYMENT_SIGNALS {
+            assert!(Finding::of(reason).is_some(), "{reason}");
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Asks the chain about payments: it inspects their payees and tokens together, and simulates each
+//! by itself as far as the time allows. A check that could not run is a warning, and refuses nothing.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use quorate_chain::{ChainError, Inspection};
+use quorate_invoice::Finding;
+use quorate_protocol::rules::batches::calls_of;
+use quorate_protocol::wire::{Effects, Warning};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::AT_ONCE;
+use super::assess::Row;
+use super::book::Book;
+use super::facts::Viewer;
+use super::known::Known;
+
+/// How long the chain may take to inspect the payments of one call.
+const INSPECTING: Duration = Duration::from_secs(10);
+
+/// What the chain is asked.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Depth {
+    /// Only batches are simulated.
+    Batches,
+    /// Only payees and tokens are inspected.
+    Payees,
+    /// Payees and tokens are inspected, and every value is simulated.
+    Outcome,
+    /// The simulation of contract calls also shows what they change.
+    Effects,
+}
+
+/// What the chain has said about one payment.
+#[derive(Clone, Default)]
+pub(super) struct Examined {
+    /// One for each movement, or none.
+    inspections: Vec<Inspection>,
+    simulated: Vec<Warning>,
+    pub(super) effects: Option<Effects>,
+    /// Whether the chain has answered every question.
+    pub(super) is_complete: bool,
+}
+
+impl Examined {
+    /// The answer for a value about which no chain has anything to say.
+    pub(super) fn nothing() -> Self {
+        Self {
+            is_complete: true,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn has_findings(&self) -> bool {
+        !self.simulated.is_empty() || self.inspections.iter().any(|it| it.doubt.is_some())
+    }
+
+    pub(super) fn add_to(self, book: &Book, item: &Known, row: &mut Row) {
+        row.payment.warnings.extend(self.simulated);
+        row.payment.effects = self.effects;
+        for (movement, found) in item.movements.iter().zip(self.inspections) {
+            row.payment.cost = found.cost;
+            row.add(found.doubt.map(Warning::from));
+            let listed = book.assets().find(|it| it.token == movement.transfer.token);
+            if let Some((asset, decimals)) = listed.zip(found.decimals)
+                && asset.decimals != decimals
+            {
+                row.add(Finding::WrongDecimals.warning(format!(
+                    "{} has {decimals} decimals on the chain, but {} in this trustee's address \
+                     book, so its amounts are read and shown wrongly: correct the book",
+                    asset.symbol, asset.decimals
+                )));
+            }
+        }
+    }
+}
+
+/// Examines each item. `time` is for all simulations together.
+pub(super) async fn examine(
+    viewer: &Viewer<'_>,
+    items: &[Known],
+    depth: Depth,
+    time: Duration,
+) -> Vec<Examined> {
+    let asked = Vec::from_iter(
+        items
+            .iter()
+            .flat_map(|it| &it.movements)
+            .map(|it| it.transfer.clone()),
+    );
+    let inspected = match depth == Depth::Batches || asked.is_empty() {
+        true => Some(Vec::new()),
+        false => timeout(INSPECTING, viewer.node.payments.chain().inspect(&asked))
+            .await
+            .ok()
+            .and_then(Result::ok),
+    };
+    let until = Instant::now() + time;
+    let all = stream::iter(0..items.len()).map(|at| async move {
+        let value = &items[at].value;
+        let is_wanted = match depth {
+            Depth::Payees => false,
+            Depth::Batches => viewer.rules.batch_rules(value).is_some(),
+            _ => viewer.rules.settlement().words(value).is_some(),
+        };
+        let late = || format!("the {} s for simulations were used up", time.as_secs());
+        let mut found = Examined::default();
+        let result = match (is_wanted, Instant::now() < until) {
+            (false, _) => Ok(()),
+            (_, false) => Err(late()),
+            _ => timeout_at(until, simulate(viewer, &items[at], depth, &mut found))
+                .await
+                .map_or_else(|_| Err(late()), |it| it.map_err(|error| error.to_string())),
+        };
+        found.is_complete = result.is_ok();
+        if let Err(why) = result {
+            let why = format!("the call was not simulated: {why}");
+            found.simulated.push(Finding::NotSimulated.warning(why));
+        }
+        found
+    });
+    let mut all: Vec<_> = all.buffered(AT_ONCE).collect().await;
+    let mut inspected = inspected.map(Vec::into_iter);
+    for (found, item) in all.iter_mut().zip(items) {
+        if let Some(inspected) = &mut inspected {
+            found
+                .inspections
+                .extend(inspected.take(item.movements.len()));
+        } else if std::mem::take(&mut found.is_complete) {
+            let why = "the payee and the token were not checked, because no endpoint answered";
+            found.simulated.push(Finding::PartlySimulated.warning(why));
+        }
+        if found.is_complete && depth >= Depth::Outcome {
+            viewer.node.recent.remember(item, found);
+        }
+    }
+    all
+}
+
+async fn simulate(
+    viewer: &Viewer<'_>,
+    item: &Known,
+    depth: Depth,
+    found: &mut Examined,
+) -> Result<(), ChainError> {
+    let (chain, is_batch) = (
+        viewer.node.payments.chain(),
+        viewer.rules.batch_rules(&item.value).is_some(),
+    );
+    if !is_batch {
+        found
+            .simulated
+            .extend(chain.simulate(&item.value).await?.map(Warning::from));
+    }
+    let is_call = item.call.as_ref().is_some_and(|it| it.transfer().is_none());
+    if is_batch || is_call && depth == Depth::Effects && found.simulated.is_empty() {
+        let tokens = (depth == Depth::Effects)
+            .then(|| Vec::from_iter(viewer.book.assets().filter_map(|it| it.token)));
+        let calls = calls_of(item.attachment.as_deref());
+        let trial = chain
+            .try_calls(&item.value, calls, tokens.as_deref())
+            .await?;
+        let doubts = trial.failure.into_iter().chain(trial.warnings);
+        found.simulated.extend(doubts.map(Warning::from));
+        let describe = |it| viewer.book.describe_change(&viewer.rules, it);
+        found.effects = (!trial.scope.is_empty()).then(|| Effects {
+            changes: trial.changes.into_iter().map(describe).collect(),
+            scope: trial.scope,
+        });
+    }
+    let marker = item.marker();
+    if *marker == item.tx_id && chain.was_paid_earlier(marker).await? {
+        found.simulated.push(Finding::PaidByEarlierCluster.warning(format!(
+"this Safe has already paid the id {marker}, before this cluster adopted it, so the \
+             payment would fail. If it is the same invoice, leave it out. Otherwise choose another id")));
+    }
+    Ok(())
+}

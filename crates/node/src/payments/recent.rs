@@ -1,0 +1,188 @@
+//! Remembers the chain's answers for lists and callbacks, which ask about the same requests again and
+//! again. A review or an approval always asks the chain anew.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_protocol::TxId;
+use quorate_protocol::payment::Token;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Assessor;
+use super::assess::{SIMULATING, SIMULATING_MANY};
+use super::examine::{Depth, Examined, examine};
+use super::facts::Viewer;
+use super::known::{Decoded, Known};
+
+/// How long an answer waits for a balance, and after how long a list has it read again.
+const BALANCE: Duration = Duration::from_secs(3);
+pub(super) const BALANCE_AGE: Duration = Duration::from_secs(30);
+
+/// How long a list uses an answer without findings, and one with findings.
+const CLEAN_AGE: Duration = Duration::from_secs(24 * 3_600);
+const DOUBTED_AGE: Duration = Duration::from_secs(600);
+
+/// How long a callback gets the same answer, and how long a list remembers a failure.
+const SHORT_AGE: Duration = Duration::from_secs(60);
+
+/// How long a list waits for the checks that it has started.
+const LIST_WAITS: Duration = Duration::from_millis(100);
+
+/// Those checks pause so long for each request to an endpoint, to leave its rate limit to payments.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// The most answers of each kind. All are forgotten when there are more.
+const MOST: usize = 25_000;
+
+pub(super) type Balance = Result<u128, String>;
+
+#[derive(Default)]
+pub(crate) struct Recent {
+    answers: Mutex<Answers>,
+    /// Only one list is checked at a time.
+    checking: Arc<tokio::sync::Mutex<()>>,
+}
+
+#[derive(Default)]
+pub(super) struct Answers {
+    examined: HashMap<[u8; 32], (Instant, Examined)>,
+    balances: HashMap<Token, (Instant, Balance)>,
+    /// The payments that were pending in the last search, which take long to decode.
+    pub(super) decoded: HashMap<TxId, Vec<Arc<Decoded>>>,
+}
+
+impl Recent {
+    pub(super) fn answers(&self) -> MutexGuard<'_, Answers> {
+        let mut all = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.examined.len().max(all.balances.len()) > MOST {
+            *all = Answers::default();
+        }
+        all
+    }
+
+    pub(super) fn remember(&self, item: &Known, found: &Examined) {
+        let mut found = found.clone();
+        found.effects = None;
+        self.answers()
+            .examined
+            .insert(item.digest, (Instant::now(), found));
+    }
+
+    fn examined(&self, item: &Known, most_age: Duration) -> Option<Examined> {
+        let (at, found) = self.answers().examined.get(&item.digest)?.clone();
+        let age = match (found.is_complete, found.has_findings()) {
+            (false, _) => SHORT_AGE,
+            (true, true) => DOUBTED_AGE,
+            (true, false) => CLEAN_AGE,
+        };
+        (at.elapsed() < age.min(most_age)).then_some(found)
+    }
+
+    pub(super) fn balance(&self, token: &Token, most_age: Duration) -> Option<Balance> {
+        let (at, balance) = self.answers().balances.get(token)?.clone();
+        (at.elapsed() < most_age).then_some(balance)
+    }
+}
+
+impl Assessor {
+    /// Reads a balance of the account from the chain.
+    pub(crate) async fn balance(&self, token: Token) -> Balance {
+        let balance = match timeout(BALANCE, self.payments.chain().balance(token.clone())).await {
+            Ok(balance) => balance.map_err(|error| error.to_string()),
+            Err(_) => Err(format!(
+                "no endpoint answered within {} s",
+                BALANCE.as_secs()
+            )),
+        };
+        let read = (Instant::now(), balance.clone());
+        self.recent.answers().balances.insert(token, read);
+        balance
+    }
+
+    async fn check_slowly(self: &Arc<Self>, tokens: BTreeSet<Token>, items: Vec<Known>) {
+        let viewer = Viewer::with(self, self.book.current_or_empty());
+        let sent = || {
+            self.payments
+                .chain()
+                .report()
+                .map_or(0, |it| it.requests.values().sum::<u64>())
+        };
+        let mut before = sent();
+        let mut pause = || {
+            let count = sent().saturating_sub(before).min(8) as u32;
+            before = sent();
+            sleep(PAUSE * count)
+        };
+        for (at, token) in tokens.into_iter().enumerate() {
+            if at > 2 {
+                pause().await;
+            }
+            let _ = self.balance(token).await;
+        }
+        for (at, item) in items.chunks(1).enumerate() {
+            if at > 0 {
+                pause().await;
+            }
+            for found in examine(&viewer, item, Depth::Outcome, SIMULATING).await {
+                self.recent.remember(&item[0], &found);
+            }
+        }
+    }
+}
+
+/// Examines the items that have no answer from the last minute.
+pub(super) async fn for_callback(viewer: &Viewer<'_>, items: &[Known]) -> Vec<Examined> {
+    let known = Vec::from_iter(
+        items
+            .iter()
+            .map(|it| viewer.node.recent.examined(it, SHORT_AGE)),
+    );
+    let lacking = items.iter().zip(&known).filter(|(_, it)| it.is_none());
+    let lacking = Vec::from_iter(lacking.map(|(it, _)| it.clone()));
+    let mut new = examine(viewer, &lacking, Depth::Outcome, SIMULATING_MANY)
+        .await
+        .into_iter();
+    known
+        .into_iter()
+        .filter_map(|it| it.or_else(|| new.next()))
+        .collect()
+}
+
+/// Returns the answers that are there, and has the others fetched in the background.
+pub(super) async fn for_list(viewer: &Viewer<'_>, items: &[Known]) -> Vec<Examined> {
+    let recent = &viewer.node.recent;
+    let known = |it: &Known| match viewer.rules.settlement().words(&it.value) {
+        Some(_) => recent.examined(it, CLEAN_AGE),
+        None => Some(Examined::nothing()),
+    };
+    // A short turn keeps the balances fresh while a long list is checked.
+    let lacking = Vec::from_iter(
+        items
+            .iter()
+            .filter(|it| known(it).is_none())
+            .take(50)
+            .cloned(),
+    );
+    let mut tokens = BTreeSet::from_iter(
+        items
+            .iter()
+            .flat_map(|it| &it.movements)
+            .map(|it| it.transfer.token.clone()),
+    );
+    tokens.retain(|it| recent.balance(it, BALANCE_AGE).is_none());
+    if !(lacking.is_empty() && tokens.is_empty())
+        && let Ok(turn) = recent.checking.clone().try_lock_owned()
+    {
+        let node = viewer.node.clone();
+        let task = tokio::spawn(async move {
+            node.check_slowly(tokens, lacking).await;
+            drop(turn);
+        });
+        let _ = timeout(LIST_WAITS, task).await;
+    }
+    items
+        .iter()
+        .map(|it| known(it).unwrap_or_default())
+        .collect()
+}

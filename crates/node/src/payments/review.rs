@@ -1,0 +1,171 @@
+//! Implements `Review`, which tells a trustee what values would do before it requests or approves
+//! them. A check that could not run is reported as a warning.
+
+use std::sync::Arc;
+
+use quorate_engine::Engine;
+use quorate_invoice::warning::item_error;
+use quorate_invoice::{Finding, Origin};
+use quorate_protocol::request::RequestError;
+use quorate_protocol::statement::check_request_id;
+use quorate_protocol::wire::{ItemError, ItemReview, ReviewRequest, ReviewResponse};
+
+use super::assess::{Purpose, Row, assess};
+use super::facts::{Facts, Viewer};
+use super::item::{Item, read_item};
+use super::{Assessor, uses};
+use crate::shared::status::ApiError;
+
+/// What the log says about an item.
+pub(crate) struct Standing {
+    /// The open request for the value, or the ballot that has decided it.
+    facts: Option<Facts>,
+    others: Vec<Facts>,
+    /// The ballot that has used the id for another value.
+    user: Option<Facts>,
+    /// Why it cannot be requested.
+    pub(crate) refusal: Option<RequestError>,
+}
+
+fn standing(engine: &Engine, item: &Item) -> Standing {
+    let (state, tx_id) = (engine.state(), &item.tx_id);
+    let open = state.requested(tx_id).into_iter().flat_map(|it| &it.all);
+    let (same, others): (Vec<_>, Vec<_>) = open.partition(|it| it.value == item.value);
+    let facts = |request| Facts::of_request(engine, tx_id, request);
+    let decided = || {
+        let ballots = state.ballots_of(tx_id).into_iter();
+        let mut ballots = ballots
+            .map(|it| Facts::of_ballot(engine, &it))
+            .filter(Facts::is_decided);
+        ballots.find(|it| {
+            it.value().is_some_and(|value| {
+                state
+                    .rules()
+                    .settlement()
+                    .does_the_same(tx_id, &value, &item.value)
+            })
+        })
+    };
+    let said = item.request(u64::MAX);
+    let known = same.into_iter().next().map(facts).or_else(decided);
+    Standing {
+        refusal: state
+            .takes_request(engine.node_id(), &said)
+            .err()
+            .filter(|_| known.is_none()),
+        user: (known.is_none() && state.is_used(tx_id))
+            .then(|| state.ballots_of(tx_id).pop())
+            .flatten()
+            .map(|it| Facts::of_ballot(engine, &it)),
+        facts: known,
+        others: others.into_iter().map(facts).collect(),
+    }
+}
+
+/// Why an item cannot be requested, if it cannot.
+pub(crate) fn error_of(item: &Item, refusal: Option<&RequestError>) -> Option<ItemError> {
+    if let Err(why) = check_request_id(&item.tx_id) {
+        return Some(item_error("tx_id", "BAD_ID", why));
+    }
+    let field = match refusal? {
+        RequestError::Value(_) | RequestError::TooLarge => "value",
+        _ => "tx_id",
+    };
+    refusal.map(|refusal| item_error(field, refusal.reason(), refusal))
+}
+
+/// Describes items with what the replicated log says about them.
+pub(crate) async fn rows(
+    viewer: &mut Viewer<'_>,
+    items: Vec<Item>,
+) -> Result<(Vec<Row>, Vec<Standing>), ApiError> {
+    let mut standings = viewer.look_up(&items, standing).await?;
+    viewer.catch_up().await?;
+    let row = |(item, standing): (Item, &mut Standing)| {
+        let mut row = match standing.facts.take() {
+            None => Row::new(viewer, item),
+            Some(mut facts) => {
+                viewer.add_closed(&item.tx_id, &mut facts);
+                Row::of(viewer.payment(&item.tx_id, facts), item)
+            }
+        };
+        if row.payment.request.is_none() && !standing.others.is_empty() {
+            let why =
+                "this id is already requested with a different value, and only one can be paid";
+            row.add(Finding::CompetingRequest.warning(why));
+        }
+        row
+    };
+    Ok((
+        items.into_iter().zip(&mut standings).map(row).collect(),
+        standings,
+    ))
+}
+
+fn conclude(viewer: &Viewer<'_>, row: Row, standing: Standing) -> ItemReview {
+    let describe = |facts| viewer.payment(&row.item.tx_id, facts);
+    let mut error = error_of(&row.item, standing.refusal.as_ref());
+    if let Some((error, user)) = error.as_mut().zip(standing.user) {
+        let (is_decided, user) = (user.is_decided(), describe(user));
+        let advice = match is_decided {
+            true => {
+                "If this is the same invoice, leave it out, because a new id would pay it twice"
+            }
+            false => user.advice.trim_end_matches('.'),
+        };
+        error.message += &format!(". It is {} for {}. {advice}", user.status, user.description);
+    }
+    // An open request can still be declined, so it gets only the warning.
+    let error = error.or_else(|| row.stop(Origin::Request).filter(|_| row.is_new()));
+    let is_same_invoice = error
+        .as_ref()
+        .is_some_and(|it| it.reason == Finding::SameInvoice);
+    let earlier = row.same_invoice.filter(|_| is_same_invoice);
+    ItemReview {
+        others: standing.others.into_iter().map(describe).collect(),
+        earlier_tx_id: earlier.map(|it| it.to_string()).unwrap_or_default(),
+        payment: Some(row.payment),
+        error,
+    }
+}
+
+pub(crate) async fn review(
+    node: &Arc<Assessor>,
+    request: ReviewRequest,
+) -> Result<ReviewResponse, ApiError> {
+    let (purpose, mut viewer) = match request.for_vote {
+        // A direct vote names its payee by address, so it does not depend on the address book.
+        true => (
+            Purpose::Vote,
+            Viewer::with(node, node.book.current_or_empty()),
+        ),
+        false => (Purpose::Review, Viewer::new(node)?),
+    };
+    if request.items.iter().all(|it| it.what.is_none()) {
+        return uses::find(viewer, &request.items).await;
+    }
+    let (mut reviews, mut items, mut places) = (Vec::new(), Vec::new(), Vec::new());
+    for (at, item) in request.items.iter().enumerate() {
+        let read = read_item(&viewer, item).await;
+        reviews.push(ItemReview {
+            error: read.as_ref().err().cloned(),
+            ..ItemReview::default()
+        });
+        places.extend(read.is_ok().then_some(at));
+        items.extend(read);
+    }
+    let (mut rows, standings) = rows(&mut viewer, items).await?;
+    for (row, at) in rows.iter_mut().zip(&places) {
+        row.memo.clone_from(&request.items[*at].memo);
+    }
+    let (totals, warnings) = assess(&viewer, &mut rows, purpose, &request.earlier).await?;
+    for ((row, standing), at) in rows.into_iter().zip(standings).zip(places) {
+        reviews[at] = conclude(&viewer, row, standing);
+    }
+    Ok(ReviewResponse {
+        reviews,
+        totals,
+        warnings,
+        protocol: node.look(|it| it.state().protocol()).await?,
+    })
+}
