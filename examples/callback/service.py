@@ -21,7 +21,15 @@ from typing import Any
 
 # These warnings do not need a person. Each invoice is matched by its id, so a similar payment is
 # not a duplicate. The others only delay the payment, or report what another trustee did.
-HARMLESS = {"LIKELY_DUPLICATE", "BALANCE_TOO_LOW", "LIMIT_WAIT", "COMPETING_REQUEST", "DECLINED", "DECLINED_BEFORE"}
+HARMLESS = {
+    "LIKELY_DUPLICATE",
+    "ACCOUNT_BLOCKED",
+    "BALANCE_TOO_LOW",
+    "LIMIT_WAIT",
+    "COMPETING_REQUEST",
+    "DECLINED",
+    "DECLINED_BEFORE",
+}
 
 
 def decide(request: dict[str, Any], invoices: Path) -> dict[str, object]:

@@ -260,7 +260,10 @@ async fn the_commands_see_what_a_program_does_over_grpc() {
         .expect("a page")
         .into_inner();
     assert!(open.payments.iter().any(|it| it.digest == digest));
-    let found = client.get_payment(v1::GetPaymentRequest { tx_id: tx_id() });
+    let found = client.get_payment(v1::GetPaymentRequest {
+        compare: false,
+        tx_id: tx_id(),
+    });
     assert_eq!(found.await.expect("a payment").get_ref().payments.len(), 1);
     let backwards = v1::GetAccountStatementRequest {
         from_ms: 2,

@@ -151,6 +151,7 @@ impl Client {
     /// The requests and the ballots of a transaction id.
     pub async fn get_payment(&self, tx_id: &str) -> Outcome<GetPaymentResponse> {
         let request = GetPaymentRequest {
+            compare: false,
             tx_id: tx_id.to_owned(),
         };
         self.explained_with_upgrade(self.inner.get_payment(request).await)

@@ -17,7 +17,8 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::output::Out;
 use crate::remote::Target;
 
-/// Scripts read the reason of the first warning that holds a vote, so these come first.
+/// Scripts read the reason of the first warning that holds a vote, so these come first. Only the
+/// first three hold a vote that comes after the decision.
 const FIRST: [Finding; 5] = [
     Finding::PaidAlready,
     Finding::Dissent,
@@ -69,14 +70,17 @@ impl Intended<'_> {
                 .into_iter()
                 .chain(self.doubt),
         );
+        let is_late = ballot.submission.is_some();
         // A late vote changes nothing, and its simulation would see the payment's own effects.
         if let Some(own) = ballot.submission.map(|_| None).or(self.simulated) {
             warnings.retain(|it| SIMULATED.iter().all(|kind| it.reason != *kind));
             warnings.extend(own);
         }
         let holds = |it: &Warning| {
-            Finding::of(&it.reason)
-                .is_some_and(|it| it.response(Origin::VoteCommand) == Response::Hold)
+            Finding::of(&it.reason).is_some_and(|it| {
+                it.response(Origin::VoteCommand) == Response::Hold
+                    && (!is_late || FIRST[..3].contains(&it))
+            })
         };
         let (mut doubts, others): (Vec<_>, Vec<_>) = warnings.into_iter().partition(holds);
         let is_repeated = doubts.iter().any(|it| it.reason == Finding::SameCall);
@@ -111,7 +115,9 @@ impl Intended<'_> {
         };
         let is_unknown = |it: &Failure| it.code() == Some(Code::Unimplemented);
         let mut answer = match client.review(request).await {
-            Err(failure) if is_unknown(&failure) => {
+            Err(failure)
+                if is_unknown(&failure) || failure.reason() == Some("BAD_ADDRESS_BOOK") =>
+            {
                 out.note("warning: the node is too old to look for duplicates, so upgrade it");
                 let warning = match client.simulate(Subject::Value(self.value.into())).await {
                     Ok(it) => Finding::of(&it.doubt).map(|kind| kind.warning(it.detail)),

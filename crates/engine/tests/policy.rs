@@ -192,7 +192,10 @@ fn a_held_request_needs_two_other_named_people_and_then_its_delay() {
     world.run(5_000);
     assert_eq!(answer(&world, 0, 7), Approve);
     say(&mut world, (0, "stranger"), Withdraw, 7).unwrap();
-    assert!(say(&mut world, (0, "cleo"), Approve, 7).is_err());
+    assert!(matches!(
+        say(&mut world, (0, "cleo"), Approve, 7),
+        Ok(Accepted::Held(_))
+    ));
     world.run(2 * MINUTE);
     assert_eq!(answer(&world, 0, 7), Withdraw);
 }
@@ -219,7 +222,10 @@ fn a_decline_stays_until_enough_people_that_count_have_approved() {
         world.run(2_000);
         assert_eq!(answer(&world, 0, 7), Decline);
     }
-    say(&mut world, (0, "ben"), Approve, 7).unwrap_err();
+    assert!(matches!(
+        say(&mut world, (0, "ben"), Approve, 7),
+        Ok(Accepted::Held(_))
+    ));
     assert_eq!(answer(&world, 0, 7), Decline);
     say(&mut world, (0, "cleo"), Approve, 7).unwrap();
     assert_eq!(answer(&world, 0, 7), Approve);
@@ -424,11 +430,11 @@ fn only_a_person_approves_a_replacement() {
         let said = RequestBody::new(act, id.clone(), value.clone(), NOW + 600 * MINUTE);
         let call = world.operate(0, OperatorAct::Request(said, client.into()));
         world.run(2_500);
-        world.seen().operated[&call]
-            .clone()
-            .err()
-            .map(|it| it.to_string())
-            .unwrap_or_default()
+        match world.seen().operated[&call].clone() {
+            Ok(Accepted::Done) => String::new(),
+            Ok(Accepted::Held(why)) => why,
+            Err(it) => it.to_string(),
+        }
     };
     world.submit(0, &failed, value.clone(), Wait::Recorded);
     world.until(|it| it.state(&failed) == Some(BallotState::Submitted));

@@ -1,6 +1,6 @@
 //! Tests that a person's decline or withdrawal outlasts the request that another trustee has made.
 
-use quorate_engine::policy::Verdict;
+use quorate_engine::policy::{Hold, Verdict};
 use quorate_engine::{Accepted, Caller, OperatorAct, Reject};
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct::{
@@ -126,4 +126,22 @@ fn the_decline_of_a_callback_ends_with_its_request() {
         [answer(world, 0, 7), repeat(world, true)],
         [Decline, Approve]
     );
+}
+
+#[test]
+fn a_person_can_end_a_veto_although_the_hold_names_only_a_program() {
+    let world = &mut requested();
+    let hold = Hold {
+        approvers: ["callback:erp".to_owned()].into(),
+        needed: 1,
+        delay_ms: 0,
+        needs_passkeys: false,
+    };
+    world.set_policy(0, only(Verdict::Hold(hold)));
+    say(world, 0, "ann".into(), Decline).unwrap();
+    assert_eq!(repeat(world, true), Decline);
+    say(world, 0, "ann".into(), Approve).unwrap();
+    assert_eq!(answer(world, 0, 7), Decline);
+    say(world, 0, "callback:erp".into(), Approve).unwrap();
+    assert_eq!(answer(world, 0, 7), Approve);
 }

@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 296] = messages![
+const MESSAGES: [(&str, Again); 298] = messages![
     Person,
     InvitePersonRequest,
     InvitePersonResponse,
@@ -292,6 +292,8 @@ const MESSAGES: [(&str, Again); 296] = messages![
     ItemReview,
     ListPaymentsRequest,
     ListPaymentsResponse,
+    Movement,
+    ShownWarnings,
     Payee,
     Payment,
     PaymentOrder,

@@ -75,7 +75,13 @@ impl Requester {
     ) -> Outcome<Payment> {
         until_some(what, PATIENCE, async || {
             let tx_id = tx_id.to_owned();
-            let answer = self.inner.get_payment(GetPaymentRequest { tx_id }).await;
+            let answer = self
+                .inner
+                .get_payment(GetPaymentRequest {
+                    compare: false,
+                    tx_id,
+                })
+                .await;
             match explained(&self.endpoint, answer) {
                 Ok(answer) => Ok(answer.payments.into_iter().find(&is_so)),
                 Err(failure) if failure.exit() == Exit::NotFound => Ok(None),

@@ -39,7 +39,7 @@ def test_an_older_node_sends_no_chain_memo(tmp_path: Path) -> None:
 
 
 def test_a_decisive_warning_holds_unless_it_is_harmless(tmp_path: Path) -> None:
-    harmless = ["LIKELY_DUPLICATE", "BALANCE_TOO_LOW", "LIMIT_WAIT"]
+    harmless = ["LIKELY_DUPLICATE", "BALANCE_TOO_LOW", "LIMIT_WAIT", "ACCOUNT_BLOCKED"]
     harmless += ["COMPETING_REQUEST", "DECLINED", "DECLINED_BEFORE"]
     assert decide(tmp_path, PLAIN, decisive_warnings=harmless) == "approve"
     for warning in ["WRONG_DECIMALS", "FROM_A_LATER_VERSION"]:

@@ -150,7 +150,7 @@ fn refuse_a_wrong_account(kind: fn(u16) -> Devnet, why: &str) {
         runtime.block_on(look).filter(|it| *it)
     });
     carol.until_json(&format!("status {id}"), |it| {
-        it.to_string().contains("ABSTAINED")
+        it.to_string().contains("abstention")
     });
     for it in [bob, carol] {
         it.run(&format!("give-up {id}"));

@@ -74,6 +74,8 @@ pub enum Record {
         /// The veto. `None` empties the slot.
         veto: Option<Veto>,
     },
+    /// When the journal was last found to be lost or out of date. There is one slot.
+    Outdated(u64),
     /// The trustee's pause. There is one slot, which `None` empties.
     Pause(Option<Paused>),
     /// When this node learned of a payment under a rolling limit, if the replicated log dates that

@@ -96,6 +96,8 @@ pub struct PolicyRecords {
     pub learned: BTreeMap<u64, u64>,
     /// From [`super::Record::Veto`]. A driver with [`crate::StoredVetoes`] leaves it empty.
     pub vetoes: BTreeMap<Vec<u8>, Option<Veto>>,
+    /// From [`super::Record::Outdated`].
+    pub outdated_ms: Option<u64>,
 }
 
 /// A person's decline or withdrawal. The journal stores it in protobuf's encoding.

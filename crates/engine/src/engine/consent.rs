@@ -390,10 +390,16 @@ impl Engine {
             consent.clients(),
         );
         let rulings = self.with_case(now_ms, &action, Some(&clients), |it| policy.rulings(it));
+        // Only a person can end a veto, even if the hold names only programs.
+        let is_excluded = |hold: &Hold| {
+            let names_people =
+                hold.approvers.is_empty() || !hold.approvers.iter().all(|it| is_program(it));
+            consent.excludes(hold, client).is_some() && (names_people || !consent.vetoed)
+        };
         rulings.iter().all(|ruling| {
             let rule = policy.rules.iter().find(|it| it.name == ruling.rule);
             rule.is_some_and(|rule| {
-                matches!(&rule.verdict, Verdict::Hold(hold) if consent.excludes(hold, client).is_some())
+                matches!(&rule.verdict, Verdict::Hold(hold) if is_excluded(hold))
                     && !rule.clients.as_ref().is_some_and(|it| it.contains(client))
             })
         })

@@ -270,6 +270,8 @@ impl Engine {
         for tx_id in self.approvals.approved.keys().cloned().collect::<Vec<_>>() {
             self.keep_approval(&tx_id, None);
         }
+        self.gate.kept.outdated_ms = Some(now.wall_ms);
+        self.persist(Record::Outdated(now.wall_ms));
         self.drop_approvers(true);
         self.review_requests(now);
     }

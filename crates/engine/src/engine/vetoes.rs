@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use quorate_protocol::TxId;
-use quorate_protocol::request::Requested;
+use quorate_protocol::request::{Request, Requested};
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct;
 
@@ -46,6 +46,18 @@ impl Engine {
     pub fn reading_vetoes(mut self, stored: Arc<dyn StoredVetoes>) -> Self {
         self.gate.vetoes = Some(stored);
         self
+    }
+
+    /// The time before which the journal may lack vetoes, if it was ever lost or restored.
+    pub fn outdated_ms(&self) -> Option<u64> {
+        self.gate.kept.outdated_ms
+    }
+
+    /// Identifies the decline or withdrawal that no person has answered with an approval yet.
+    pub fn last_veto(&self, tx_id: &TxId, request: &Request) -> Option<u64> {
+        self.consent(tx_id, request)
+            .needs_person()
+            .then(|| self.consents(tx_id).counter)
     }
 
     fn keep_veto(&mut self, digest: Vec<u8>, veto: Option<Veto>) {

@@ -45,7 +45,10 @@ async fn is_counted(view: &View, tx_id: &str) -> bool {
     let found = view
         .node
         .client
-        .get_payment(GetPaymentRequest { tx_id })
+        .get_payment(GetPaymentRequest {
+            compare: false,
+            tx_id,
+        })
         .await;
     found.is_ok_and(|it| {
         it.payments

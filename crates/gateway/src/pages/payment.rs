@@ -20,6 +20,7 @@ const DAY_MS: u64 = 86_400_000;
 
 pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -> Page {
     let request = GetPaymentRequest {
+        compare: true,
         tx_id: tx_id.clone(),
     };
     let GetPaymentResponse { payments, ballots } =
@@ -244,7 +245,10 @@ pub(super) async fn corrected(view: &View, tx_id: &str) -> Markup {
     let found = view
         .node
         .client
-        .get_payment(GetPaymentRequest { tx_id })
+        .get_payment(GetPaymentRequest {
+            compare: false,
+            tx_id,
+        })
         .await
         .unwrap_or_default();
     html! {

@@ -55,6 +55,7 @@ fn describe(view: &View, next: &Rules) -> Markup {
             @if view.rules.rules_digest == now.digest().0 {
                 @for warning in rules_warnings(next, view.rules.protocol) { dt { "Warning" } dd { (warning) } }
                 @for it in view.rules.proposals.iter().filter(|it| it.document == next.document()) {
+                    @if next.starts_afresh() && !it.checked_by_node { dt { "Not verified" } dd { strong { "Do not vote here, because your node is too old to verify the new account." } " Use " code { "quorate rules vote --config FILE" } "." } }
                     @if !it.warning.is_empty() { dt { "Warning" } dd { (it.warning) } }
                     @if !it.problem.is_empty() { dt { "Not verified" } dd { strong { (sentence(&it.problem)) } " Your node refuses the vote while this is so." } }
                 }

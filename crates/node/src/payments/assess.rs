@@ -188,7 +188,7 @@ pub(crate) async fn assess(
     let mut summed = Default::default();
     let is_shown = !matches!(purpose, Purpose::Approval | Purpose::Automatic);
     if is_shown && !(rows.is_empty() && earlier.is_empty()) {
-        add_obstacles(viewer, rows).await?;
+        add_obstacles(viewer, rows, purpose).await?;
         let pending =
             known::in_memory(viewer, (purpose == Purpose::Request).then_some(&known)).await?;
         duplicates::add(viewer, (rows, &known), &pending, purpose == Purpose::Vote).await?;
@@ -210,12 +210,18 @@ pub(crate) async fn assess(
 }
 
 /// Adds why this node would not pay now.
-async fn add_obstacles(viewer: &Viewer<'_>, rows: &mut [&mut Row]) -> Result<(), ApiError> {
+async fn add_obstacles(
+    viewer: &Viewer<'_>,
+    rows: &mut [&mut Row],
+    purpose: Purpose,
+) -> Result<(), ApiError> {
     let items = Vec::from_iter(rows.iter().map(|it| it.item.clone()));
     let replaced = viewer.look_up(&items, |engine, it| {
         engine.check_replacement(&it.tx_id, &it.value).err()
     });
     let (claims, blocked) = (viewer.node.claims.as_ref(), viewer.node.payments.blocked());
+    // `Submit` refuses such a vote itself, unless others have opened its ballot.
+    let blocked = blocked.filter(|_| purpose != Purpose::Vote);
     for (row, not_failed) in rows.iter_mut().zip(replaced.await?) {
         let claimed = claims.and_then(|it| it.refusal(&row.item.tx_id, &row.item.value));
         row.add(not_failed.map(|it| Finding::NotFailed.warning(it)));

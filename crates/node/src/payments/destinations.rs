@@ -48,15 +48,18 @@ impl Destinations {
 
     /// Checks the destination of a ballot now, because a client is about to vote for it.
     pub(crate) async fn before_vote(&self, tx_id: TxId) -> Result<(), Gone> {
-        let wanted = self
-            .assessor
-            .mailbox
-            .look(move |engine, _| engine.destination(&tx_id));
-        if let Some(it) = wanted
-            .await?
-            .filter(|it| it.state != BallotState::Submitted)
-        {
-            let found = self.verify(&it).await;
+        let look = move |engine: &Engine, _| {
+            (
+                engine.destination(&tx_id),
+                engine.verification(&tx_id).cloned(),
+            )
+        };
+        let (wanted, before) = self.assessor.mailbox.look(look).await?;
+        if let Some(it) = wanted.filter(|it| it.state != BallotState::Submitted) {
+            let found = match (self.verify(&it).await, before) {
+                (Verification::Right(_), Some(warned @ Verification::Right(_))) => warned,
+                (found, _) => found,
+            };
             self.assessor
                 .mailbox
                 .event(Event::Destination(it, found))
@@ -90,13 +93,12 @@ impl Destinations {
         if found.problem().is_none()
             && it.state != BallotState::Submitted
             && it.rules.handover().is_some()
-            && let Ok(Ok(start)) = timeout(ANSWER, self.provider.check_start(&it.rules)).await
         {
-            let all = start
-                .is
-                .err()
-                .into_iter()
-                .chain(self.left_behind(&it).await);
+            let failure = match timeout(ANSWER, self.provider.check_start(&it.rules)).await {
+                Ok(Ok(start)) => start.is.err(),
+                _ => Some("this node could not check whether the handover would succeed".into()),
+            };
+            let all = failure.into_iter().chain(self.left_behind(&it).await);
             found = Verification::Right(all.reduce(|one, next| format!("{one}; {next}")));
         }
         self.assessor
@@ -127,7 +129,7 @@ impl Destinations {
             for (found, it) in all {
                 let key = (it.tx_id.clone(), it.state);
                 let (since, mut next) = before.remove(&key).unwrap_or((now, now));
-                let is_right = matches!(found, Some(Verification::Right(_)));
+                let is_right = found == Some(Verification::Right(None));
                 if next <= now && (!is_right || it.state == BallotState::Submitted) {
                     let latest = match it.state {
                         BallotState::Unspecified => LATEST_WITHOUT_BALLOT,

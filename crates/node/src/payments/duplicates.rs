@@ -4,7 +4,6 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 
-use quorate_engine::Engine;
 use quorate_invoice::Finding;
 use quorate_invoice::{id, listed};
 use quorate_protocol::TxId;
@@ -112,7 +111,7 @@ pub(super) async fn add(
         let same = Finding::SameCall.warning(also_as(item, &others));
         if !is_vote {
             row.add(same);
-        } else if let Some(why) = voted_before(viewer, item, &others).await? {
+        } else if let Some(why) = voted_before(viewer, item).await? {
             row.add(Finding::SameCall.warning(why));
         } else {
             row.payment.signals.push(same);
@@ -137,25 +136,28 @@ fn also_as(item: &Known, same: &[&Known]) -> String {
 }
 
 /// Names the latest ballots that have votes for exactly the same call.
-async fn voted_before(
-    viewer: &Viewer<'_>,
-    item: &Known,
-    same: &[&Known],
-) -> Result<Option<String>, ApiError> {
-    let exact = same
-        .iter()
-        .filter(|it| it.call_keys.first() == item.call_keys.first());
-    let ids = BTreeSet::from_iter(exact.map(|it| it.tx_id.clone()));
-    let look = move |engine: &Engine| {
-        let latest = engine.state().list(&[], None, HOLDING).into_iter();
-        let views = latest
-            .filter(|(_, it)| ids.contains(&it.user_id()))
-            .filter_map(|(_, it)| engine.view(&it));
-        Vec::from_iter(
-            views.filter(|it| !it.tally.is_empty() && it.failure() != FailureEvidence::Proven),
-        )
+async fn voted_before(viewer: &Viewer<'_>, item: &Known) -> Result<Option<String>, ApiError> {
+    let latest = viewer
+        .node
+        .look(|it| it.state().list(&[], None, HOLDING))
+        .await?;
+    let views = viewer
+        .look_up(&latest, |engine, (_, it)| engine.view(it))
+        .await?;
+    let is_same = |tx_id: &TxId, value| {
+        let other = Known::new(&viewer.rules, tx_id.user_id(), (value, None), item.stage);
+        other.call_keys.first() == item.call_keys.first()
+            && other.marker() != item.marker()
+            && other.tx_id != item.tx_id
     };
-    let ballots = viewer.node.look(look).await?;
+    let ballots = Vec::from_iter(latest.iter().zip(views).filter_map(|((_, tx_id), view)| {
+        let view = view.filter(|it| it.failure() != FailureEvidence::Proven)?;
+        let mut values = view
+            .tally
+            .iter()
+            .filter_map(|it| it.value.as_ref()?.try_into().ok());
+        values.any(|it| is_same(tx_id, it)).then_some(view)
+    }));
     let names = listed(
         ballots
             .iter()
@@ -239,12 +241,10 @@ fn is_same_invoice(one: &Known, other: &Known) -> bool {
     let is_close = |a: &Transfer, b: &Transfer| {
         (&a.payee, &a.token) == (&b.payee, &b.token) && a.units.abs_diff(b.units) <= a.units / 100
     };
+    let mut pairs = one.movements.iter().zip(&other.movements);
     let is_alike = one.value == other.value
-        || one.movements.iter().any(|a| {
-            other
-                .movements
-                .iter()
-                .any(|b| is_close(&a.transfer, &b.transfer))
-        });
+        || one.movements.len() == other.movements.len()
+            && pairs.len() > 0
+            && pairs.all(|(a, b)| is_close(&a.transfer, &b.transfer));
     is_alike && (is_number(&one.tx_id) || is_derived(&one.tx_id) || is_derived(&other.tx_id))
 }

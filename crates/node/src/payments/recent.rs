@@ -19,11 +19,11 @@ use super::known::{Decoded, Known};
 const BALANCE: Duration = Duration::from_secs(3);
 pub(super) const BALANCE_AGE: Duration = Duration::from_secs(30);
 
-/// How long a list uses an answer without findings, and one with findings.
+/// How long an answer without findings is used, and one with findings.
 const CLEAN_AGE: Duration = Duration::from_secs(24 * 3_600);
 const DOUBTED_AGE: Duration = Duration::from_secs(600);
 
-/// How long a callback gets the same answer, and how long a list remembers a failure.
+/// How long a list remembers a failure.
 const SHORT_AGE: Duration = Duration::from_secs(60);
 
 /// How long a list waits for the checks that it has started.
@@ -69,14 +69,14 @@ impl Recent {
             .insert(item.digest, (Instant::now(), found));
     }
 
-    fn examined(&self, item: &Known, most_age: Duration) -> Option<Examined> {
+    fn examined(&self, item: &Known) -> Option<Examined> {
         let (at, found) = self.answers().examined.get(&item.digest)?.clone();
         let age = match (found.is_complete, found.has_findings()) {
             (false, _) => SHORT_AGE,
             (true, true) => DOUBTED_AGE,
             (true, false) => CLEAN_AGE,
         };
-        (at.elapsed() < age.min(most_age)).then_some(found)
+        (at.elapsed() < age).then_some(found)
     }
 
     pub(super) fn balance(&self, token: &Token, most_age: Duration) -> Option<Balance> {
@@ -131,13 +131,9 @@ impl Assessor {
     }
 }
 
-/// Examines the items that have no answer from the last minute.
+/// Examines the items that have no recent answer.
 pub(super) async fn for_callback(viewer: &Viewer<'_>, items: &[Known]) -> Vec<Examined> {
-    let known = Vec::from_iter(
-        items
-            .iter()
-            .map(|it| viewer.node.recent.examined(it, SHORT_AGE)),
-    );
+    let known = Vec::from_iter(items.iter().map(|it| viewer.node.recent.examined(it)));
     let lacking = items.iter().zip(&known).filter(|(_, it)| it.is_none());
     let lacking = Vec::from_iter(lacking.map(|(it, _)| it.clone()));
     let mut new = examine(viewer, &lacking, Depth::Outcome, SIMULATING_MANY)
@@ -153,7 +149,7 @@ pub(super) async fn for_callback(viewer: &Viewer<'_>, items: &[Known]) -> Vec<Ex
 pub(super) async fn for_list(viewer: &Viewer<'_>, items: &[Known]) -> Vec<Examined> {
     let recent = &viewer.node.recent;
     let known = |it: &Known| match viewer.rules.settlement().words(&it.value) {
-        Some(_) => recent.examined(it, CLEAN_AGE),
+        Some(_) => recent.examined(it),
         None => Some(Examined::nothing()),
     };
     // A short turn keeps the balances fresh while a long list is checked.
@@ -170,6 +166,7 @@ pub(super) async fn for_list(viewer: &Viewer<'_>, items: &[Known]) -> Vec<Examin
             .flat_map(|it| &it.movements)
             .map(|it| it.transfer.token.clone()),
     );
+    tokens.retain(|it| it.iter().all(|it| viewer.book.has_token(it)));
     tokens.retain(|it| recent.balance(it, BALANCE_AGE).is_none());
     if !(lacking.is_empty() && tokens.is_empty())
         && let Ok(turn) = recent.checking.clone().try_lock_owned()

@@ -1,5 +1,6 @@
 //! Applies the findings to what no person reviews: automatic approvals, and direct votes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,26 +8,44 @@ use quorate_engine::{Engine, Event, Handed, Screening};
 use quorate_invoice::{Finding, Origin};
 use quorate_protocol::TxId;
 use quorate_protocol::statement::{self, VoteBody};
+use quorate_protocol::wire::RequestAct;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
+use super::Assessor;
 use super::assess::{Purpose, Row, assess};
 use super::book::burnt;
-use super::facts::Viewer;
+use super::facts::{Viewer, answer_of};
 use super::item::Item;
-use super::{Assessor, MOST_ITEMS};
 use crate::shared::mailbox::{Gone, Pulse};
 use crate::shared::status::ApiError;
 
 /// How often a request that has not passed is screened again, because the chain may have changed.
 const AGAIN: Duration = Duration::from_secs(120);
 
-fn doubted(engine: &Engine, with_held: bool) -> Vec<Item> {
-    let all = engine
-        .doubted()
-        .filter(|(_, it)| with_held || **it == Screening::Unchecked);
-    all.map(|((tx_id, it), _)| Item::of_request(tx_id, it))
+/// How many requests are screened together, which takes a few requests to an endpoint.
+const TOGETHER: usize = 100;
+
+/// The released requests for which the chain has not answered yet.
+fn unchecked(engine: &Engine) -> Vec<Item> {
+    let failed = engine.doubted().filter(|it| *it.1 == Screening::Unchecked);
+    let all = failed.map(|it| it.0).chain(engine.unscreened());
+    all.filter(|(tx_id, _)| engine.owed_vote(tx_id).is_some())
+        .map(|(tx_id, it)| Item::of_request(tx_id, it))
         .collect()
+}
+
+/// Whether the replicated log has a decline of this trustee that its journal may have lost.
+fn was_declined(viewer: &Viewer<'_>, row: &Row, lost_ms: u64) -> bool {
+    let all = viewer.closed(&row.item.tx_id);
+    let mut same = all.iter().filter(|it| it.digest == row.payment.digest);
+    let last = same.find_map(|it| match answer_of(it, &viewer.node.own) {
+        RequestAct::Approve => Some(false),
+        RequestAct::Decline if it.opened_ms < lost_ms => Some(true),
+        _ => None,
+    });
+    // Only the last hundred requests are read, and a trustee can make that many.
+    last.unwrap_or(all.len() >= 100)
 }
 
 impl Assessor {
@@ -43,24 +62,51 @@ impl Assessor {
                     .is_ok()
             {
                 self.screen(|engine| {
-                    let all = engine.unscreened().take(MOST_ITEMS);
+                    let all = engine.unscreened().take(TOGETHER);
                     all.map(|(tx_id, it)| Item::of_request(tx_id, it)).collect()
                 })
                 .await?;
             }
-            self.screen(|engine| doubted(engine, true)).await?;
+            self.screen(|engine| {
+                engine
+                    .doubted()
+                    .map(|((tx_id, it), _)| Item::of_request(tx_id, it))
+                    .collect()
+            })
+            .await?;
         }
     }
 
-    /// Repeats the screenings for which the chain did not answer.
-    pub(crate) async fn screen_unchecked(self: &Arc<Self>) -> Result<(), Gone> {
-        self.screen(|engine| doubted(engine, false)).await
+    /// Repeats the screenings that a vote waits for. Returns the payments of tokens that are still
+    /// unchecked, whose amounts a rule or a callback may have read with the wrong decimals.
+    pub(crate) async fn screen_unchecked(self: &Arc<Self>) -> Result<BTreeSet<TxId>, Gone> {
+        self.screen(|engine| unchecked(engine).into_iter().take(TOGETHER).collect())
+            .await?;
+        let (left, rules) = (
+            self.mailbox.look(|it, _| unchecked(it)).await?,
+            self.rules.get(),
+        );
+        let has_token = |it: &Item| {
+            rules
+                .movements(&it.action(&rules))
+                .iter()
+                .any(|it| it.transfer.token.is_some())
+        };
+        Ok(left
+            .into_iter()
+            .filter(has_token)
+            .map(|it| it.tx_id)
+            .collect())
     }
 
     async fn screen(self: &Arc<Self>, wanted: fn(&Engine) -> Vec<Item>) -> Result<(), Gone> {
-        let items = self.mailbox.look(move |engine, _| wanted(engine)).await?;
-        for items in items.chunks(MOST_ITEMS) {
-            let viewer = Viewer::with(self, self.book.current_or_empty());
+        let look = move |engine: &Engine, _| (wanted(engine), engine.outdated_ms());
+        let (items, lost_ms) = self.mailbox.look(look).await?;
+        for items in items.chunks(TOGETHER) {
+            let mut viewer = Viewer::with(self, self.book.current_or_empty());
+            if lost_ms.is_some() && viewer.catch_up().await.is_err() {
+                continue;
+            }
             let mut rows = Vec::from_iter(items.iter().map(|it| Row::new(&viewer, it.clone())));
             assess(&viewer, &mut rows, Purpose::Automatic, &[])
                 .await
@@ -68,6 +114,12 @@ impl Assessor {
             let all = rows.into_iter().map(|row| {
                 let found = match row.stop(Origin::Automatic) {
                     Some(it) => Screening::Held(format!("{} ({})", it.message, it.reason)),
+                    None if lost_ms.is_some_and(|it| was_declined(&viewer, &row, it)) => {
+                        Screening::Held(
+                            "this trustee declined the same payment before its node was restored"
+                                .into(),
+                        )
+                    }
                     None if row.payment.unchecked => Screening::Unchecked,
                     None => Screening::Passed,
                 };
@@ -92,6 +144,10 @@ impl Assessor {
         };
         let mut movements = action.iter().flat_map(|it| rules.movements(it));
         let mut found = Vec::from_iter(movements.find_map(|it| burnt(&rules, &it.transfer)));
+        for it in &mut found {
+            it.message +=
+                ". If others have voted for it, abstain so that you do not count as silent";
+        }
         // A ballot that others have opened still takes votes, so that nobody is marked silent.
         if let Some(why) = self.payments.blocked()
             && let id = tx_id.clone()

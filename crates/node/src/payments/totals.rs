@@ -22,6 +22,8 @@ struct Sum {
     committed: u128,
     /// The part of `units` that another call of its batch may bring in.
     earned: u128,
+    /// Whether a single call takes tokens, for which no vote is held back.
+    may_fail: bool,
 }
 
 type Sums = BTreeMap<Token, Sum>;
@@ -43,7 +45,7 @@ fn read(viewer: &Viewer<'_>, total: &Total) -> Result<(Token, Sum), ApiError> {
         count: total.count,
         units: read(&total.amount)?,
         committed: read(&total.committed)?,
-        earned: 0,
+        ..Sum::default()
     };
     Ok((token, sum))
 }
@@ -76,6 +78,8 @@ pub(super) async fn add(
                 sum.units.saturating_add(*units),
             );
             sum.earned = sum.earned.saturating_add(if may_earn { *units } else { 0 });
+            sum.may_fail |=
+                token.is_some() && !item.is_batch() && item.movements.iter().any(|it| !it.is_plain);
             // A payment that is already approved must not count twice.
             if reserved.contains(&item.digest) {
                 sum.committed = sum.committed.saturating_sub(*units);
@@ -89,7 +93,8 @@ pub(super) async fn add(
     for (row, item) in rows.iter_mut().zip(items) {
         for (token, own) in &add_up(Sums::new(), item) {
             let Some(balance) = balances.get(token) else {
-                row.payment.unchecked |= purpose == Purpose::List;
+                row.payment.unchecked |=
+                    purpose == Purpose::List && token.iter().all(|it| viewer.book.has_token(it));
                 continue;
             };
             if purpose != Purpose::List {
@@ -134,8 +139,14 @@ async fn balances(
     let read = stream::iter(tokens).map(|token| async move {
         let known = match purpose {
             Purpose::Lookup => return None,
+            // Another trustee can name any number of tokens.
+            Purpose::List | Purpose::Callback
+                if token.iter().any(|it| !viewer.book.has_token(it)) =>
+            {
+                return None;
+            }
             Purpose::List => Some(node.recent.balance(&token, 4 * BALANCE_AGE)?),
-            Purpose::Callback => node.recent.balance(&token, BALANCE_AGE / 6),
+            Purpose::Callback => node.recent.balance(&token, BALANCE_AGE),
             _ => None,
         };
         Some(match known {
@@ -180,7 +191,10 @@ fn shortage(viewer: &Viewer<'_>, token: &Token, sum: &Sum, balance: &Balance) ->
     if sum.committed > 0 {
         message += &format!(", and {} are already approved", shown(sum.committed));
     }
-    message += ". What the account cannot cover waits until it is funded";
+    message += match sum.may_fail {
+        true => ". A contract call that the account cannot cover fails, so fund the account first",
+        false => ". What the account cannot cover waits until it is funded",
+    };
     Some(Finding::BalanceTooLow.warning(message))
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::Reject;
-use quorate_invoice::warning::is_decisive;
+use quorate_invoice::warning::decisive;
 use quorate_protocol::Value;
 use quorate_protocol::payment::{Action, Asset};
 use quorate_protocol::request::MAX_LIFETIME_MS;
@@ -26,6 +26,9 @@ use crate::shared::status::ApiError;
 use crate::watch::notify::{Message, Webhook};
 
 const EVERY: Duration = Duration::from_secs(1);
+
+/// Each round reads all open requests, so even a backlog starts one only so often.
+const SOONEST: Duration = Duration::from_millis(250);
 
 /// The longest pause after failures.
 const LONGEST: Duration = Duration::from_secs(300);
@@ -143,9 +146,12 @@ impl Callback {
                 format!("it has no valid answer for {ids}: {why}")
             });
             desk.oversight.program(&this.name, 0, trouble);
-            if !has_more {
-                sleep_until(round_ends).await;
-            }
+            sleep_until(if has_more {
+                round_ends - EVERY + SOONEST
+            } else {
+                round_ends
+            })
+            .await;
         }
     }
 
@@ -251,7 +257,7 @@ impl Callback {
                 "unverified_memo": request.memo,
                 "requested_by": request.by.as_str(),
                 "warnings": warnings,
-                "decisive_warnings": Vec::from_iter(warnings.iter().filter(|it| is_decisive(it))),
+                "decisive_warnings": Vec::from_iter(decisive(payment).map(|it| &it.reason)),
                 "signals": Vec::from_iter(payment.signals.iter().map(|it| &it.reason)),
             },
         });

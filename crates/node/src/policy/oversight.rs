@@ -63,6 +63,8 @@ pub(crate) struct State {
     doubts: BTreeMap<String, Vec<String>>,
     /// See [`People::shortage`].
     shortage: Option<String>,
+    /// See [`held_by_findings`].
+    held: Option<String>,
     patterns: Patterns,
     warnings: Vec<(&'static str, String)>,
     raised: BTreeMap<Name, Instant>,
@@ -312,6 +314,7 @@ impl Oversight {
             .iter()
             .cloned()
             .chain(state.shortage.clone().map(|it| ("passkeys_missing", it)))
+            .chain(state.held.clone().map(|it| ("approval_held", it)))
             .chain(doubts.map(|it| ("watcher_doubtful", it)))
             .collect()
     }
@@ -331,6 +334,10 @@ impl Oversight {
             )
         };
         while let Ok((held, paused, lacks_policy, policy)) = mailbox.look(look).await {
+            let before = std::mem::replace(&mut self.state().held, held.clone());
+            if let Some(held) = held.filter(|it| before.as_ref() != Some(it)) {
+                self.raise(Name::PaymentAnomaly, held);
+            }
             self.state().shortage = policy
                 .filter(|it| !it.only_reports)
                 .and_then(|it| people.shortage(&it));
@@ -343,7 +350,6 @@ impl Oversight {
             let stopped = view.programs.iter().filter(|it| !it.trouble.is_empty());
             let stopped: Vec<_> = stopped
                 .map(|it| format!("{} is held up, because {}", it.name, it.trouble))
-                .chain(held)
                 .collect();
             let invalid = (!view.error.is_empty())
                 .then(|| format!("{consequence}, because of an error in {}", view.error));

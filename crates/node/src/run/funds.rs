@@ -56,18 +56,19 @@ impl Funds {
             match &known {
                 None => self.report(&BTreeMap::new()),
                 Some(claims) if next <= Instant::now() => {
-                    let funding = claims.allot(
-                        &self.balances(claims, count).await,
-                        &self.doubts(claims).await,
-                    );
-                    self.report(&funding);
-                    // The vote must not pass a check that an endpoint's outage has prevented.
-                    if funding
-                        .values()
-                        .any(|it| matches!(it, Funding::Covered { .. }))
-                    {
-                        self.assessor.screen_unchecked().await?;
+                    let balances = self.balances(claims, count).await;
+                    let mut funding = claims.allot(&balances, &self.doubts(claims).await);
+                    // A node whose endpoints answer nothing relies on another approver's checks.
+                    if balances.values().any(Result::is_ok) {
+                        let unchecked = self.assessor.screen_unchecked().await?;
+                        for (_, it) in funding
+                            .iter_mut()
+                            .filter(|it| unchecked.contains(&it.0.user_id()))
+                        {
+                            *it = Funding::Unknown("no endpoint has described the token".into());
+                        }
                     }
+                    self.report(&funding);
                     self.mailbox.event(Event::Funding(funding)).await?;
                     next = Instant::now() + (since.elapsed() / 16).clamp(SOONEST, LATEST);
                 }

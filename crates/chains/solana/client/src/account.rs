@@ -132,9 +132,9 @@ pub(crate) async fn verify(
     }
     // Whoever controlled the mint first could have frozen markers. The history of a mint that has
     // made a thousand payments is too long to read, and was checked when it was new.
-    let (history, is_complete) = node.history(mint).await?;
     // Anybody can make the history of an unused mint that long.
     let has_paid = !is_new && matches!(stored.marker_mint(), Some((1.., _)));
+    let (history, is_complete) = node.oldest(mint, if has_paid { 1 } else { 200 }).await?;
     let (data, mut is_proven) = (
         steps::mint_data(account_of(founder)?.address),
         !is_complete && has_paid,

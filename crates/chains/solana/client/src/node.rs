@@ -262,6 +262,34 @@ impl Node {
     /// The final and successful transactions that name an address, oldest first. The flag says
     /// whether the list is complete.
     pub(crate) async fn history(&self, address: Pubkey) -> Result<(Vec<Landed>, bool), RpcError> {
+        self.oldest(address, 1).await
+    }
+
+    /// The same for the oldest thousand or more of an address's last `pages` thousand transactions.
+    pub(crate) async fn oldest(
+        &self,
+        address: Pubkey,
+        pages: usize,
+    ) -> Result<(Vec<Landed>, bool), RpcError> {
+        let (mut all, mut options) = (Vec::new(), json!({ "commitment": "finalized" }));
+        for _ in 0..pages {
+            let (older, before) = self.signatures(address, &options).await?;
+            all.truncate(1_000);
+            all.splice(..0, older);
+            match before {
+                Some(before) => options["before"] = before,
+                None => return Ok((all, true)),
+            }
+        }
+        Ok((all, false))
+    }
+
+    /// One page of successful transactions, and the signature before which the next page begins.
+    async fn signatures(
+        &self,
+        address: Pubkey,
+        options: &Value,
+    ) -> Result<(Vec<Landed>, Option<Value>), RpcError> {
         let read = |it: Value| {
             let all = it.as_array()?;
             let landed = |it: &Value| {
@@ -276,12 +304,12 @@ impl Node {
                     .filter(|it| it["err"].is_null())
                     .map(landed)
                     .collect::<Option<_>>()?,
-                all.len() < 1_000,
+                all.get(999).map(|it| it["signature"].clone()),
             ))
         };
         self.ask(
             "getSignaturesForAddress",
-            json!([address.to_string(), { "commitment": "finalized" }]),
+            json!([address.to_string(), options]),
             read,
         )
         .await

@@ -508,6 +508,7 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
             policy::set_consents(transaction, tx_id, consents.as_ref())
         }
         Record::Veto { digest, veto } => policy::set_veto(transaction, digest, veto.as_ref()),
+        Record::Outdated(ms) => policy::set(transaction, "outdated", 1, Some(column(*ms))),
         Record::Pause(paused) => policy::set(
             transaction,
             "pause",

@@ -37,10 +37,11 @@ pub(super) const V11: &str = "
 CREATE TABLE approvers (key BLOB PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
 ";
 
-/// What version 12 adds: the vetoes of ended requests by their digests, and the unpaid deposits of
-/// watchers by their ids.
+/// What version 12 adds: the vetoes of ended requests by their digests, the time before which some
+/// may be missing, and the unpaid deposits of watchers by their ids.
 pub(super) const V12: &str = "
 CREATE TABLE veto (key BLOB PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
+CREATE TABLE outdated (key INTEGER PRIMARY KEY CHECK (key = 1), value INTEGER NOT NULL);
 CREATE TABLE duty (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
 ";
 
@@ -155,6 +156,9 @@ impl Journal {
     pub(crate) fn policy_records(&self) -> Result<PolicyRecords, JournalError> {
         Ok(PolicyRecords {
             vetoes: BTreeMap::new(),
+            outdated_ms: self
+                .rows::<_, Vec<_>>("outdated", |row| row.get(1).map(i64::cast_unsigned))?
+                .pop(),
             paused: self.rows::<_, Vec<_>>("pause", message)?.pop(),
             consents: self.rows("consent", by_id)?,
             learned: self.rows("learned", |row| {

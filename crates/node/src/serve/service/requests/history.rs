@@ -43,7 +43,11 @@ const DECIDED: usize = 100;
 /// How far a block's time can be before the opening of its ballot, when clocks differ.
 const CLOCKS_MS: u64 = 3_600_000;
 
-pub(super) async fn get(api: &Api, tx_id: TxId) -> Result<GetPaymentResponse, ApiError> {
+pub(super) async fn get(
+    api: &Api,
+    tx_id: TxId,
+    compares: bool,
+) -> Result<GetPaymentResponse, ApiError> {
     let mut viewer = Viewer::new(&api.assessor)?;
     let (id, waits) = (tx_id.clone(), api.payments.waits());
     let look = move |engine: &Engine| {
@@ -107,7 +111,7 @@ pub(super) async fn get(api: &Api, tx_id: TxId) -> Result<GetPaymentResponse, Ap
             facts.attachment = ended_calls(&viewer, &tx_id, &item.value).await;
         }
         let mut found = Found::new(&viewer, &tx_id, facts);
-        if let Some(item) = item.filter(|_| is_open) {
+        if let Some(item) = item.filter(|_| is_open && compares) {
             let mut rows = [Row::of(found.payment, item)];
             assess(&viewer, &mut rows, Purpose::Lookup, &[]).await?;
             [found.payment] = rows.map(|it| it.payment);

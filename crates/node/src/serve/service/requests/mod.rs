@@ -110,7 +110,9 @@ impl RequestService for Api {
         request: Request<GetPaymentRequest>,
     ) -> Result<Response<GetPaymentResponse>, Status> {
         let tx_id = tx_id(&id::typed(&request.get_ref().tx_id))?.user_id();
-        Ok(Response::new(history::get(self, tx_id).await?))
+        Ok(Response::new(
+            history::get(self, tx_id, request.get_ref().compare).await?,
+        ))
     }
 
     type GetAccountStatementStream = statement::Parts;

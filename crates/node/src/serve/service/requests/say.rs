@@ -106,21 +106,40 @@ async fn refusals(
     items: Vec<Item>,
     shown: &[Option<&ShownWarnings>],
 ) -> Result<Vec<Option<ItemError>>, ApiError> {
+    let veto = |engine: &Engine, it: &Item| {
+        engine.last_veto(
+            &it.tx_id,
+            engine.state().requested(&it.tx_id)?.of_value(&it.value)?,
+        )
+    };
+    let before = viewer.look_up(&items, veto).await?;
     let (mut rows, purpose) = match shown.iter().any(Option::is_some) {
-        true => (rows(viewer, items).await?.0, Purpose::Confirmation),
+        true => (rows(viewer, items.clone()).await?.0, Purpose::Confirmation),
         false => (
-            items.into_iter().map(|it| Row::new(viewer, it)).collect(),
+            items
+                .iter()
+                .map(|it| Row::new(viewer, it.clone()))
+                .collect(),
             Purpose::Approval,
         ),
     };
     assess(viewer, &mut rows, purpose, &[]).await?;
-    let all = rows.iter().zip(shown);
-    Ok(all
-        .map(|(row, shown)| {
-            row.stop(Origin::Approval)
-                .or_else(|| row.outdated(&(*shown)?.reasons))
-        })
-        .collect())
+    // The chain can take many seconds, and this approval must not undo a later answer.
+    let vetoes = before.into_iter().zip(viewer.look_up(&items, veto).await?);
+    let why = "a colleague has declined or withdrawn meanwhile, so review it again";
+    let all = rows
+        .iter()
+        .zip(shown)
+        .zip(vetoes)
+        .map(|((row, shown), (before, after))| {
+            row.stop(Origin::Approval).or_else(|| {
+                let outdated = row.outdated(&(*shown)?.reasons);
+                outdated.or_else(|| {
+                    (after > before).then(|| item_error("digest", "REVIEW_OUTDATED", why))
+                })
+            })
+        });
+    Ok(all.collect())
 }
 
 pub(super) fn repeat() -> ApiError {
