@@ -646,13 +646,15 @@ type Payment struct {
 	// The time of that block, in milliseconds since the Unix epoch. It is set only with chain
 	// details.
 	BlockTimeMs uint64 `protobuf:"varint,22,opt,name=block_time_ms,json=blockTimeMs,proto3" json:"block_time_ms,omitempty"`
-	// What a trustee should know before it approves. Lists have only the warnings that need no
-	// endpoint and no search, and Review has all of them. The most important ones are first.
+	// What a trustee should know before it approves. The most important warnings are first. A review has
+	// all of them, and so has a list of open requests unless unchecked is set. Other responses leave
+	// out those that need an endpoint or a search.
 	Warnings []*Warning `protobuf:"bytes,23,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// What this trustee's policy says about it. It is absent if there is no policy, and once the
 	// value is decided.
 	Policy *PolicyRuling `protobuf:"bytes,24,opt,name=policy,proto3" json:"policy,omitempty"`
-	// How it differs from the cluster's usual payments. Only a review has these anomaly signals.
+	// How it differs from the cluster's usual payments. A review has all of these anomaly signals, and
+	// a list has only the decisive ones.
 	Signals []*Warning `protobuf:"bytes,25,rep,name=signals,proto3" json:"signals,omitempty"`
 	// If every ballot of this tx_id has failed or was aborted and no request for it is open, the
 	// weakest evidence of those ballots. It does not cover attempts under other ids.
@@ -668,8 +670,8 @@ type Payment struct {
 	// human-readable sentence. Only a review has it.
 	Cost string `protobuf:"bytes,30,opt,name=cost,proto3" json:"cost,omitempty"`
 	// The calls of a batch in their order, or the one call of a value that is not a plain payment.
-	// The inbox and the open requests are listed without them. A batch has none once its request
-	// has ended without a result on the chain.
+	// The inbox and the open requests are listed without them. In the history, a batch has none once
+	// its request has ended without a result on the chain.
 	Calls []*CallReview `protobuf:"bytes,31,rep,name=calls,proto3" json:"calls,omitempty"`
 	// What came with the request. It is present in the same cases as calls, if there is one.
 	Attachment *Attachment `protobuf:"bytes,32,opt,name=attachment,proto3" json:"attachment,omitempty"`
@@ -692,8 +694,14 @@ type Payment struct {
 	NeedsPasskeys bool `protobuf:"varint,40,opt,name=needs_passkeys,json=needsPasskeys,proto3" json:"needs_passkeys,omitempty"`
 	// The trustees that have not answered an open request and are not banned.
 	AwaitedTrustees []string `protobuf:"bytes,41,rep,name=awaited_trustees,json=awaitedTrustees,proto3" json:"awaited_trustees,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// What the value takes from the account, as far as its bytes show: payments, ether that is sent
+	// with a call, and transferFrom out of the account. Lists of open requests leave them out.
+	Movements []*Movement `protobuf:"bytes,42,rep,name=movements,proto3" json:"movements,omitempty"`
+	// In the inbox and the open requests, true until the node has compared this payment with the
+	// chain. Its warnings may be incomplete until then. The node goes on checking after the call.
+	Unchecked     bool `protobuf:"varint,43,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Payment) Reset() {
@@ -1013,6 +1021,120 @@ func (x *Payment) GetAwaitedTrustees() []string {
 	return nil
 }
 
+func (x *Payment) GetMovements() []*Movement {
+	if x != nil {
+		return x.Movements
+	}
+	return nil
+}
+
+func (x *Payment) GetUnchecked() bool {
+	if x != nil {
+		return x.Unchecked
+	}
+	return false
+}
+
+// Money that leaves the account. All fields but call are as in Payment.
+type Movement struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The position of its call in a batch, from 1 on. It is 0 outside a batch.
+	Call uint32 `protobuf:"varint,1,opt,name=call,proto3" json:"call,omitempty"`
+	// The address that receives it.
+	Payee string `protobuf:"bytes,2,opt,name=payee,proto3" json:"payee,omitempty"`
+	// The name of that address.
+	PayeeName string `protobuf:"bytes,3,opt,name=payee_name,json=payeeName,proto3" json:"payee_name,omitempty"`
+	// The asset.
+	Asset string `protobuf:"bytes,4,opt,name=asset,proto3" json:"asset,omitempty"`
+	// The token's address.
+	Token string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
+	// The amount.
+	Amount string `protobuf:"bytes,6,opt,name=amount,proto3" json:"amount,omitempty"`
+	// The memo of the chain's transaction.
+	ChainMemo     string `protobuf:"bytes,7,opt,name=chain_memo,json=chainMemo,proto3" json:"chain_memo,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Movement) Reset() {
+	*x = Movement{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Movement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Movement) ProtoMessage() {}
+
+func (x *Movement) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Movement.ProtoReflect.Descriptor instead.
+func (*Movement) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Movement) GetCall() uint32 {
+	if x != nil {
+		return x.Call
+	}
+	return 0
+}
+
+func (x *Movement) GetPayee() string {
+	if x != nil {
+		return x.Payee
+	}
+	return ""
+}
+
+func (x *Movement) GetPayeeName() string {
+	if x != nil {
+		return x.PayeeName
+	}
+	return ""
+}
+
+func (x *Movement) GetAsset() string {
+	if x != nil {
+		return x.Asset
+	}
+	return ""
+}
+
+func (x *Movement) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *Movement) GetAmount() string {
+	if x != nil {
+		return x.Amount
+	}
+	return ""
+}
+
+func (x *Movement) GetChainMemo() string {
+	if x != nil {
+		return x.ChainMemo
+	}
+	return ""
+}
+
 // One call, decoded from the bytes that are signed. All fields but claim are verified.
 type CallReview struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1042,7 +1164,7 @@ type CallReview struct {
 
 func (x *CallReview) Reset() {
 	*x = CallReview{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[6]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1176,7 @@ func (x *CallReview) String() string {
 func (*CallReview) ProtoMessage() {}
 
 func (x *CallReview) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[6]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1189,7 @@ func (x *CallReview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallReview.ProtoReflect.Descriptor instead.
 func (*CallReview) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CallReview) GetNumber() uint32 {
@@ -1146,7 +1268,7 @@ type Effects struct {
 
 func (x *Effects) Reset() {
 	*x = Effects{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[7]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1158,7 +1280,7 @@ func (x *Effects) String() string {
 func (*Effects) ProtoMessage() {}
 
 func (x *Effects) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[7]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1171,7 +1293,7 @@ func (x *Effects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Effects.ProtoReflect.Descriptor instead.
 func (*Effects) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Effects) GetChanges() []*AccountChange {
@@ -1209,7 +1331,7 @@ type AccountChange struct {
 
 func (x *AccountChange) Reset() {
 	*x = AccountChange{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1343,7 @@ func (x *AccountChange) String() string {
 func (*AccountChange) ProtoMessage() {}
 
 func (x *AccountChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1356,7 @@ func (x *AccountChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountChange.ProtoReflect.Descriptor instead.
 func (*AccountChange) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AccountChange) GetAsset() string {
@@ -1296,7 +1418,7 @@ type PolicyRuling struct {
 
 func (x *PolicyRuling) Reset() {
 	*x = PolicyRuling{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1308,7 +1430,7 @@ func (x *PolicyRuling) String() string {
 func (*PolicyRuling) ProtoMessage() {}
 
 func (x *PolicyRuling) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1321,7 +1443,7 @@ func (x *PolicyRuling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRuling.ProtoReflect.Descriptor instead.
 func (*PolicyRuling) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PolicyRuling) GetResult() string {
@@ -1365,7 +1487,7 @@ type DueVote struct {
 
 func (x *DueVote) Reset() {
 	*x = DueVote{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1499,7 @@ func (x *DueVote) String() string {
 func (*DueVote) ProtoMessage() {}
 
 func (x *DueVote) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1512,7 @@ func (x *DueVote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueVote.ProtoReflect.Descriptor instead.
 func (*DueVote) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DueVote) GetTxId() string {
@@ -1420,7 +1542,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1432,7 +1554,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1445,7 +1567,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Warning) GetReason() string {
@@ -1477,7 +1599,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1489,7 +1611,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1502,7 +1624,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ItemError) GetField() string {
@@ -1553,7 +1675,7 @@ type Total struct {
 
 func (x *Total) Reset() {
 	*x = Total{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1565,7 +1687,7 @@ func (x *Total) String() string {
 func (*Total) ProtoMessage() {}
 
 func (x *Total) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1578,7 +1700,7 @@ func (x *Total) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Total.ProtoReflect.Descriptor instead.
 func (*Total) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{13}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Total) GetAsset() string {
@@ -1652,7 +1774,7 @@ type LimitShare struct {
 
 func (x *LimitShare) Reset() {
 	*x = LimitShare{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1786,7 @@ func (x *LimitShare) String() string {
 func (*LimitShare) ProtoMessage() {}
 
 func (x *LimitShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1799,7 @@ func (x *LimitShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitShare.ProtoReflect.Descriptor instead.
 func (*LimitShare) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{14}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LimitShare) GetName() string {
@@ -1707,14 +1829,17 @@ type ReviewRequest struct {
 	// The items.
 	Items []*RequestItem `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
 	// When a long list is reviewed in parts, the totals of the previous response.
-	Earlier       []*Total `protobuf:"bytes,2,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	Earlier []*Total `protobuf:"bytes,2,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	// True if the caller means to vote for the values directly. The review then also warns of votes for
+	// other values. SAME_CALL is then only a signal, unless one of the last 1,000 ballots has that call.
+	ForVote       bool `protobuf:"varint,3,opt,name=for_vote,json=forVote,proto3" json:"for_vote,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReviewRequest) Reset() {
 	*x = ReviewRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +1851,7 @@ func (x *ReviewRequest) String() string {
 func (*ReviewRequest) ProtoMessage() {}
 
 func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +1864,7 @@ func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRequest.ProtoReflect.Descriptor instead.
 func (*ReviewRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{15}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReviewRequest) GetItems() []*RequestItem {
@@ -1754,6 +1879,13 @@ func (x *ReviewRequest) GetEarlier() []*Total {
 		return x.Earlier
 	}
 	return nil
+}
+
+func (x *ReviewRequest) GetForVote() bool {
+	if x != nil {
+		return x.ForVote
+	}
+	return false
 }
 
 // What the values would do.
@@ -1773,7 +1905,7 @@ type ReviewResponse struct {
 
 func (x *ReviewResponse) Reset() {
 	*x = ReviewResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1917,7 @@ func (x *ReviewResponse) String() string {
 func (*ReviewResponse) ProtoMessage() {}
 
 func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1930,7 @@ func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewResponse.ProtoReflect.Descriptor instead.
 func (*ReviewResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{16}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReviewResponse) GetReviews() []*ItemReview {
@@ -1848,7 +1980,7 @@ type ItemReview struct {
 
 func (x *ItemReview) Reset() {
 	*x = ItemReview{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1860,7 +1992,7 @@ func (x *ItemReview) String() string {
 func (*ItemReview) ProtoMessage() {}
 
 func (x *ItemReview) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1873,7 +2005,7 @@ func (x *ItemReview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemReview.ProtoReflect.Descriptor instead.
 func (*ItemReview) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{17}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ItemReview) GetPayment() *Payment {
@@ -1917,7 +2049,7 @@ type CreateRequestsRequest struct {
 
 func (x *CreateRequestsRequest) Reset() {
 	*x = CreateRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +2061,7 @@ func (x *CreateRequestsRequest) String() string {
 func (*CreateRequestsRequest) ProtoMessage() {}
 
 func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2074,7 @@ func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CreateRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CreateRequestsRequest) GetItems() []*RequestItem {
@@ -1972,7 +2104,7 @@ type CreateRequestsResponse struct {
 
 func (x *CreateRequestsResponse) Reset() {
 	*x = CreateRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1984,7 +2116,7 @@ func (x *CreateRequestsResponse) String() string {
 func (*CreateRequestsResponse) ProtoMessage() {}
 
 func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1997,7 +2129,7 @@ func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CreateRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CreateRequestsResponse) GetPayments() []*Payment {
@@ -2021,14 +2153,17 @@ type RequestName struct {
 	TxId string `protobuf:"bytes,1,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
 	// The digest of the request (32 bytes). It ensures that the answer is for exactly the value
 	// that was reviewed.
-	Digest        []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// For an approval, what the person was shown. The node then reviews the request again, and refuses
+	// it with REVIEW_OUTDATED if it finds a further decisive warning. Leave it out to skip that.
+	Shown         *ShownWarnings `protobuf:"bytes,3,opt,name=shown,proto3" json:"shown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RequestName) Reset() {
 	*x = RequestName{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2175,7 @@ func (x *RequestName) String() string {
 func (*RequestName) ProtoMessage() {}
 
 func (x *RequestName) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2188,7 @@ func (x *RequestName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestName.ProtoReflect.Descriptor instead.
 func (*RequestName) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RequestName) GetTxId() string {
@@ -2066,6 +2201,60 @@ func (x *RequestName) GetTxId() string {
 func (x *RequestName) GetDigest() []byte {
 	if x != nil {
 		return x.Digest
+	}
+	return nil
+}
+
+func (x *RequestName) GetShown() *ShownWarnings {
+	if x != nil {
+		return x.Shown
+	}
+	return nil
+}
+
+// The warnings of a review that a person has seen.
+type ShownWarnings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The reason of each warning and signal about the request or about the totals. Repeat a reason as
+	// often as it was shown. Reasons that are not decisive may be left out.
+	Reasons       []string `protobuf:"bytes,1,rep,name=reasons,proto3" json:"reasons,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShownWarnings) Reset() {
+	*x = ShownWarnings{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShownWarnings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShownWarnings) ProtoMessage() {}
+
+func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShownWarnings.ProtoReflect.Descriptor instead.
+func (*ShownWarnings) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ShownWarnings) GetReasons() []string {
+	if x != nil {
+		return x.Reasons
 	}
 	return nil
 }
@@ -2085,7 +2274,7 @@ type AnswerRequestsRequest struct {
 
 func (x *AnswerRequestsRequest) Reset() {
 	*x = AnswerRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2097,7 +2286,7 @@ func (x *AnswerRequestsRequest) String() string {
 func (*AnswerRequestsRequest) ProtoMessage() {}
 
 func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2110,7 +2299,7 @@ func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsRequest.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AnswerRequestsRequest) GetAct() RequestAct {
@@ -2146,7 +2335,7 @@ type AnswerRequestsResponse struct {
 
 func (x *AnswerRequestsResponse) Reset() {
 	*x = AnswerRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2158,7 +2347,7 @@ func (x *AnswerRequestsResponse) String() string {
 func (*AnswerRequestsResponse) ProtoMessage() {}
 
 func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2171,7 +2360,7 @@ func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsResponse.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AnswerRequestsResponse) GetResults() []*AnswerResult {
@@ -2192,7 +2381,7 @@ type ApproveUnlessDeclinedRequest struct {
 
 func (x *ApproveUnlessDeclinedRequest) Reset() {
 	*x = ApproveUnlessDeclinedRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2204,7 +2393,7 @@ func (x *ApproveUnlessDeclinedRequest) String() string {
 func (*ApproveUnlessDeclinedRequest) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2217,7 +2406,7 @@ func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedRequest.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ApproveUnlessDeclinedRequest) GetRequests() []*RequestName {
@@ -2238,7 +2427,7 @@ type ApproveUnlessDeclinedResponse struct {
 
 func (x *ApproveUnlessDeclinedResponse) Reset() {
 	*x = ApproveUnlessDeclinedResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2439,7 @@ func (x *ApproveUnlessDeclinedResponse) String() string {
 func (*ApproveUnlessDeclinedResponse) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2452,7 @@ func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedResponse.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ApproveUnlessDeclinedResponse) GetResults() []*AnswerResult {
@@ -2284,7 +2473,7 @@ type CancelRequestsRequest struct {
 
 func (x *CancelRequestsRequest) Reset() {
 	*x = CancelRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2296,7 +2485,7 @@ func (x *CancelRequestsRequest) String() string {
 func (*CancelRequestsRequest) ProtoMessage() {}
 
 func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2309,7 +2498,7 @@ func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CancelRequestsRequest) GetRequests() []*RequestName {
@@ -2330,7 +2519,7 @@ type CancelRequestsResponse struct {
 
 func (x *CancelRequestsResponse) Reset() {
 	*x = CancelRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2342,7 +2531,7 @@ func (x *CancelRequestsResponse) String() string {
 func (*CancelRequestsResponse) ProtoMessage() {}
 
 func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2355,7 +2544,7 @@ func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CancelRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CancelRequestsResponse) GetResults() []*AnswerResult {
@@ -2382,7 +2571,7 @@ type AnswerResult struct {
 
 func (x *AnswerResult) Reset() {
 	*x = AnswerResult{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2394,7 +2583,7 @@ func (x *AnswerResult) String() string {
 func (*AnswerResult) ProtoMessage() {}
 
 func (x *AnswerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2407,7 +2596,7 @@ func (x *AnswerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerResult.ProtoReflect.Descriptor instead.
 func (*AnswerResult) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AnswerResult) GetPayment() *Payment {
@@ -2466,7 +2655,7 @@ type ListPaymentsRequest struct {
 
 func (x *ListPaymentsRequest) Reset() {
 	*x = ListPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2478,7 +2667,7 @@ func (x *ListPaymentsRequest) String() string {
 func (*ListPaymentsRequest) ProtoMessage() {}
 
 func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2491,7 +2680,7 @@ func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListPaymentsRequest) GetScope() PaymentScope {
@@ -2598,7 +2787,7 @@ type ListPaymentsResponse struct {
 
 func (x *ListPaymentsResponse) Reset() {
 	*x = ListPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2610,7 +2799,7 @@ func (x *ListPaymentsResponse) String() string {
 func (*ListPaymentsResponse) ProtoMessage() {}
 
 func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2623,7 +2812,7 @@ func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListPaymentsResponse) GetPayments() []*Payment {
@@ -2658,14 +2847,16 @@ func (x *ListPaymentsResponse) GetUndone() []*Payment {
 type GetPaymentRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The transaction id, or the id of one of its tries.
-	TxId          string `protobuf:"bytes,1,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
+	TxId string `protobuf:"bytes,1,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
+	// If true, the node compares the open requests with all other payments, which takes longer.
+	Compare       bool `protobuf:"varint,2,opt,name=compare,proto3" json:"compare,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetPaymentRequest) Reset() {
 	*x = GetPaymentRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2677,7 +2868,7 @@ func (x *GetPaymentRequest) String() string {
 func (*GetPaymentRequest) ProtoMessage() {}
 
 func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2690,7 +2881,7 @@ func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentRequest.ProtoReflect.Descriptor instead.
 func (*GetPaymentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetPaymentRequest) GetTxId() string {
@@ -2698,6 +2889,13 @@ func (x *GetPaymentRequest) GetTxId() string {
 		return x.TxId
 	}
 	return ""
+}
+
+func (x *GetPaymentRequest) GetCompare() bool {
+	if x != nil {
+		return x.Compare
+	}
+	return false
 }
 
 // Everything that is known about a transaction id.
@@ -2714,7 +2912,7 @@ type GetPaymentResponse struct {
 
 func (x *GetPaymentResponse) Reset() {
 	*x = GetPaymentResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2726,7 +2924,7 @@ func (x *GetPaymentResponse) String() string {
 func (*GetPaymentResponse) ProtoMessage() {}
 
 func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2739,7 +2937,7 @@ func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentResponse.ProtoReflect.Descriptor instead.
 func (*GetPaymentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetPaymentResponse) GetPayments() []*Payment {
@@ -2767,7 +2965,7 @@ type GetAddressBookRequest struct {
 
 func (x *GetAddressBookRequest) Reset() {
 	*x = GetAddressBookRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2779,7 +2977,7 @@ func (x *GetAddressBookRequest) String() string {
 func (*GetAddressBookRequest) ProtoMessage() {}
 
 func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2792,7 +2990,7 @@ func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressBookRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetAddressBookRequest) GetBalances() bool {
@@ -2819,7 +3017,7 @@ type GetAddressBookResponse struct {
 
 func (x *GetAddressBookResponse) Reset() {
 	*x = GetAddressBookResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2831,7 +3029,7 @@ func (x *GetAddressBookResponse) String() string {
 func (*GetAddressBookResponse) ProtoMessage() {}
 
 func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2844,7 +3042,7 @@ func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookResponse.ProtoReflect.Descriptor instead.
 func (*GetAddressBookResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GetAddressBookResponse) GetPayees() []*Payee {
@@ -2890,7 +3088,7 @@ type Payee struct {
 
 func (x *Payee) Reset() {
 	*x = Payee{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2902,7 +3100,7 @@ func (x *Payee) String() string {
 func (*Payee) ProtoMessage() {}
 
 func (x *Payee) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2915,7 +3113,7 @@ func (x *Payee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payee.ProtoReflect.Descriptor instead.
 func (*Payee) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Payee) GetName() string {
@@ -2958,7 +3156,7 @@ type Asset struct {
 
 func (x *Asset) Reset() {
 	*x = Asset{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2970,7 +3168,7 @@ func (x *Asset) String() string {
 func (*Asset) ProtoMessage() {}
 
 func (x *Asset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2983,7 +3181,7 @@ func (x *Asset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asset.ProtoReflect.Descriptor instead.
 func (*Asset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Asset) GetSymbol() string {
@@ -3057,7 +3255,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x14\n" +
 	"\x05asset\x18\x03 \x01(\tR\x05asset\x12\x1d\n" +
 	"\n" +
-	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xec\v\n" +
+	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xbe\f\n" +
 	"\aPayment\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12(\n" +
@@ -3106,7 +3304,19 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\rneeded_people\x18& \x01(\rR\fneededPeople\x12%\n" +
 	"\x0eawaited_people\x18' \x03(\tR\rawaitedPeople\x12%\n" +
 	"\x0eneeds_passkeys\x18( \x01(\bR\rneedsPasskeys\x12)\n" +
-	"\x10awaited_trustees\x18) \x03(\tR\x0fawaitedTrustees\"\xe5\x01\n" +
+	"\x10awaited_trustees\x18) \x03(\tR\x0fawaitedTrustees\x122\n" +
+	"\tmovements\x18* \x03(\v2\x14.quorate.v1.MovementR\tmovements\x12\x1c\n" +
+	"\tunchecked\x18+ \x01(\bR\tunchecked\"\xb6\x01\n" +
+	"\bMovement\x12\x12\n" +
+	"\x04call\x18\x01 \x01(\rR\x04call\x12\x14\n" +
+	"\x05payee\x18\x02 \x01(\tR\x05payee\x12\x1d\n" +
+	"\n" +
+	"payee_name\x18\x03 \x01(\tR\tpayeeName\x12\x14\n" +
+	"\x05asset\x18\x04 \x01(\tR\x05asset\x12\x14\n" +
+	"\x05token\x18\x05 \x01(\tR\x05token\x12\x16\n" +
+	"\x06amount\x18\x06 \x01(\tR\x06amount\x12\x1d\n" +
+	"\n" +
+	"chain_memo\x18\a \x01(\tR\tchainMemo\"\xe5\x01\n" +
 	"\n" +
 	"CallReview\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12 \n" +
@@ -3157,10 +3367,11 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"LimitShare\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05units\x18\x02 \x01(\tR\x05units\x12\x18\n" +
-	"\ablocker\x18\x03 \x01(\tR\ablocker\"k\n" +
+	"\ablocker\x18\x03 \x01(\tR\ablocker\"\x86\x01\n" +
 	"\rReviewRequest\x12-\n" +
 	"\x05items\x18\x01 \x03(\v2\x17.quorate.v1.RequestItemR\x05items\x12+\n" +
-	"\aearlier\x18\x02 \x03(\v2\x11.quorate.v1.TotalR\aearlier\"\xba\x01\n" +
+	"\aearlier\x18\x02 \x03(\v2\x11.quorate.v1.TotalR\aearlier\x12\x19\n" +
+	"\bfor_vote\x18\x03 \x01(\bR\aforVote\"\xba\x01\n" +
 	"\x0eReviewResponse\x120\n" +
 	"\areviews\x18\x01 \x03(\v2\x16.quorate.v1.ItemReviewR\areviews\x12)\n" +
 	"\x06totals\x18\x02 \x03(\v2\x11.quorate.v1.TotalR\x06totals\x12/\n" +
@@ -3178,10 +3389,13 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"lifetimeMs\"c\n" +
 	"\x16CreateRequestsResponse\x12/\n" +
 	"\bpayments\x18\x01 \x03(\v2\x13.quorate.v1.PaymentR\bpayments\x12\x18\n" +
-	"\acreated\x18\x02 \x01(\rR\acreated\":\n" +
+	"\acreated\x18\x02 \x01(\rR\acreated\"k\n" +
 	"\vRequestName\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\fR\x06digest\"\x8e\x01\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\x12/\n" +
+	"\x05shown\x18\x03 \x01(\v2\x19.quorate.v1.ShownWarningsR\x05shown\")\n" +
+	"\rShownWarnings\x12\x18\n" +
+	"\areasons\x18\x01 \x03(\tR\areasons\"\x8e\x01\n" +
 	"\x15AnswerRequestsRequest\x12(\n" +
 	"\x03act\x18\x01 \x01(\x0e2\x16.quorate.v1.RequestActR\x03act\x123\n" +
 	"\brequests\x18\x02 \x03(\v2\x17.quorate.v1.RequestNameR\brequests\x12\x16\n" +
@@ -3221,9 +3435,10 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\bpayments\x18\x01 \x03(\v2\x13.quorate.v1.PaymentR\bpayments\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
 	"\x05total\x18\x03 \x01(\rR\x05total\x12+\n" +
-	"\x06undone\x18\x04 \x03(\v2\x13.quorate.v1.PaymentR\x06undone\"(\n" +
+	"\x06undone\x18\x04 \x03(\v2\x13.quorate.v1.PaymentR\x06undone\"B\n" +
 	"\x11GetPaymentRequest\x12\x13\n" +
-	"\x05tx_id\x18\x01 \x01(\tR\x04txId\"s\n" +
+	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x18\n" +
+	"\acompare\x18\x02 \x01(\bR\acompare\"s\n" +
 	"\x12GetPaymentResponse\x12/\n" +
 	"\bpayments\x18\x01 \x03(\v2\x13.quorate.v1.PaymentR\bpayments\x12,\n" +
 	"\aballots\x18\x02 \x03(\v2\x12.quorate.v1.BallotR\aballots\"3\n" +
@@ -3283,7 +3498,7 @@ func file_quorate_v1_request_service_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_quorate_v1_request_service_proto_goTypes = []any{
 	(PaymentScope)(0),                     // 0: quorate.v1.PaymentScope
 	(PaymentSort)(0),                      // 1: quorate.v1.PaymentSort
@@ -3293,119 +3508,123 @@ var file_quorate_v1_request_service_proto_goTypes = []any{
 	(*AttachedValue)(nil),                 // 5: quorate.v1.AttachedValue
 	(*PaymentOrder)(nil),                  // 6: quorate.v1.PaymentOrder
 	(*Payment)(nil),                       // 7: quorate.v1.Payment
-	(*CallReview)(nil),                    // 8: quorate.v1.CallReview
-	(*Effects)(nil),                       // 9: quorate.v1.Effects
-	(*AccountChange)(nil),                 // 10: quorate.v1.AccountChange
-	(*PolicyRuling)(nil),                  // 11: quorate.v1.PolicyRuling
-	(*DueVote)(nil),                       // 12: quorate.v1.DueVote
-	(*Warning)(nil),                       // 13: quorate.v1.Warning
-	(*ItemError)(nil),                     // 14: quorate.v1.ItemError
-	(*Total)(nil),                         // 15: quorate.v1.Total
-	(*LimitShare)(nil),                    // 16: quorate.v1.LimitShare
-	(*ReviewRequest)(nil),                 // 17: quorate.v1.ReviewRequest
-	(*ReviewResponse)(nil),                // 18: quorate.v1.ReviewResponse
-	(*ItemReview)(nil),                    // 19: quorate.v1.ItemReview
-	(*CreateRequestsRequest)(nil),         // 20: quorate.v1.CreateRequestsRequest
-	(*CreateRequestsResponse)(nil),        // 21: quorate.v1.CreateRequestsResponse
-	(*RequestName)(nil),                   // 22: quorate.v1.RequestName
-	(*AnswerRequestsRequest)(nil),         // 23: quorate.v1.AnswerRequestsRequest
-	(*AnswerRequestsResponse)(nil),        // 24: quorate.v1.AnswerRequestsResponse
-	(*ApproveUnlessDeclinedRequest)(nil),  // 25: quorate.v1.ApproveUnlessDeclinedRequest
-	(*ApproveUnlessDeclinedResponse)(nil), // 26: quorate.v1.ApproveUnlessDeclinedResponse
-	(*CancelRequestsRequest)(nil),         // 27: quorate.v1.CancelRequestsRequest
-	(*CancelRequestsResponse)(nil),        // 28: quorate.v1.CancelRequestsResponse
-	(*AnswerResult)(nil),                  // 29: quorate.v1.AnswerResult
-	(*ListPaymentsRequest)(nil),           // 30: quorate.v1.ListPaymentsRequest
-	(*ListPaymentsResponse)(nil),          // 31: quorate.v1.ListPaymentsResponse
-	(*GetPaymentRequest)(nil),             // 32: quorate.v1.GetPaymentRequest
-	(*GetPaymentResponse)(nil),            // 33: quorate.v1.GetPaymentResponse
-	(*GetAddressBookRequest)(nil),         // 34: quorate.v1.GetAddressBookRequest
-	(*GetAddressBookResponse)(nil),        // 35: quorate.v1.GetAddressBookResponse
-	(*Payee)(nil),                         // 36: quorate.v1.Payee
-	(*Asset)(nil),                         // 37: quorate.v1.Asset
-	(*Choice)(nil),                        // 38: quorate.v1.Choice
-	(*Attachment)(nil),                    // 39: quorate.v1.Attachment
-	(*Request)(nil),                       // 40: quorate.v1.Request
-	(BallotState)(0),                      // 41: quorate.v1.BallotState
-	(RequestAct)(0),                       // 42: quorate.v1.RequestAct
-	(FailureEvidence)(0),                  // 43: quorate.v1.FailureEvidence
-	(*Ballot)(nil),                        // 44: quorate.v1.Ballot
-	(*GetAccountStatementRequest)(nil),    // 45: quorate.v1.GetAccountStatementRequest
-	(*GetAccountStatementResponse)(nil),   // 46: quorate.v1.GetAccountStatementResponse
+	(*Movement)(nil),                      // 8: quorate.v1.Movement
+	(*CallReview)(nil),                    // 9: quorate.v1.CallReview
+	(*Effects)(nil),                       // 10: quorate.v1.Effects
+	(*AccountChange)(nil),                 // 11: quorate.v1.AccountChange
+	(*PolicyRuling)(nil),                  // 12: quorate.v1.PolicyRuling
+	(*DueVote)(nil),                       // 13: quorate.v1.DueVote
+	(*Warning)(nil),                       // 14: quorate.v1.Warning
+	(*ItemError)(nil),                     // 15: quorate.v1.ItemError
+	(*Total)(nil),                         // 16: quorate.v1.Total
+	(*LimitShare)(nil),                    // 17: quorate.v1.LimitShare
+	(*ReviewRequest)(nil),                 // 18: quorate.v1.ReviewRequest
+	(*ReviewResponse)(nil),                // 19: quorate.v1.ReviewResponse
+	(*ItemReview)(nil),                    // 20: quorate.v1.ItemReview
+	(*CreateRequestsRequest)(nil),         // 21: quorate.v1.CreateRequestsRequest
+	(*CreateRequestsResponse)(nil),        // 22: quorate.v1.CreateRequestsResponse
+	(*RequestName)(nil),                   // 23: quorate.v1.RequestName
+	(*ShownWarnings)(nil),                 // 24: quorate.v1.ShownWarnings
+	(*AnswerRequestsRequest)(nil),         // 25: quorate.v1.AnswerRequestsRequest
+	(*AnswerRequestsResponse)(nil),        // 26: quorate.v1.AnswerRequestsResponse
+	(*ApproveUnlessDeclinedRequest)(nil),  // 27: quorate.v1.ApproveUnlessDeclinedRequest
+	(*ApproveUnlessDeclinedResponse)(nil), // 28: quorate.v1.ApproveUnlessDeclinedResponse
+	(*CancelRequestsRequest)(nil),         // 29: quorate.v1.CancelRequestsRequest
+	(*CancelRequestsResponse)(nil),        // 30: quorate.v1.CancelRequestsResponse
+	(*AnswerResult)(nil),                  // 31: quorate.v1.AnswerResult
+	(*ListPaymentsRequest)(nil),           // 32: quorate.v1.ListPaymentsRequest
+	(*ListPaymentsResponse)(nil),          // 33: quorate.v1.ListPaymentsResponse
+	(*GetPaymentRequest)(nil),             // 34: quorate.v1.GetPaymentRequest
+	(*GetPaymentResponse)(nil),            // 35: quorate.v1.GetPaymentResponse
+	(*GetAddressBookRequest)(nil),         // 36: quorate.v1.GetAddressBookRequest
+	(*GetAddressBookResponse)(nil),        // 37: quorate.v1.GetAddressBookResponse
+	(*Payee)(nil),                         // 38: quorate.v1.Payee
+	(*Asset)(nil),                         // 39: quorate.v1.Asset
+	(*Choice)(nil),                        // 40: quorate.v1.Choice
+	(*Attachment)(nil),                    // 41: quorate.v1.Attachment
+	(*Request)(nil),                       // 42: quorate.v1.Request
+	(BallotState)(0),                      // 43: quorate.v1.BallotState
+	(RequestAct)(0),                       // 44: quorate.v1.RequestAct
+	(FailureEvidence)(0),                  // 45: quorate.v1.FailureEvidence
+	(*Ballot)(nil),                        // 46: quorate.v1.Ballot
+	(*GetAccountStatementRequest)(nil),    // 47: quorate.v1.GetAccountStatementRequest
+	(*GetAccountStatementResponse)(nil),   // 48: quorate.v1.GetAccountStatementResponse
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
-	38, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
+	40, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
 	6,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
 	3,  // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
 	5,  // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
 	4,  // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
-	38, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
-	39, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
-	38, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
-	40, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
-	41, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
-	42, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
-	12, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
-	13, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
-	11, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
-	13, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
-	43, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
-	8,  // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
-	39, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
-	9,  // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
-	10, // 19: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
-	38, // 20: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
-	16, // 21: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
-	2,  // 22: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
-	15, // 23: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
-	19, // 24: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
-	15, // 25: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
-	13, // 26: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
-	7,  // 27: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
-	14, // 28: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
-	7,  // 29: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
-	2,  // 30: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
-	7,  // 31: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
-	42, // 32: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
-	22, // 33: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	29, // 34: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	22, // 35: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
-	29, // 36: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
-	22, // 37: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	29, // 38: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	7,  // 39: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
-	14, // 40: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
-	0,  // 41: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	1,  // 42: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	7,  // 43: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	7,  // 44: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
-	7,  // 45: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	44, // 46: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	36, // 47: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	37, // 48: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	17, // 49: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	20, // 50: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	23, // 51: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	25, // 52: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	27, // 53: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
-	30, // 54: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	32, // 55: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	34, // 56: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	45, // 57: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
-	18, // 58: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	21, // 59: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	24, // 60: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	26, // 61: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	28, // 62: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
-	31, // 63: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	33, // 64: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	35, // 65: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	46, // 66: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
-	58, // [58:67] is the sub-list for method output_type
-	49, // [49:58] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	40, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
+	41, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
+	40, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
+	42, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
+	43, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
+	44, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
+	13, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
+	14, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
+	12, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
+	14, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
+	45, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
+	9,  // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
+	41, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
+	10, // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
+	8,  // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
+	11, // 20: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
+	40, // 21: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
+	17, // 22: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
+	2,  // 23: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
+	16, // 24: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
+	20, // 25: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
+	16, // 26: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
+	14, // 27: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
+	7,  // 28: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
+	15, // 29: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
+	7,  // 30: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
+	2,  // 31: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
+	7,  // 32: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
+	24, // 33: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
+	44, // 34: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
+	23, // 35: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	31, // 36: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	23, // 37: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
+	31, // 38: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
+	23, // 39: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	31, // 40: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	7,  // 41: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
+	15, // 42: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
+	0,  // 43: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	1,  // 44: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	7,  // 45: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	7,  // 46: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
+	7,  // 47: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	46, // 48: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	38, // 49: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	39, // 50: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	18, // 51: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	21, // 52: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	25, // 53: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	27, // 54: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	29, // 55: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
+	32, // 56: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	34, // 57: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	36, // 58: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	47, // 59: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
+	19, // 60: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	22, // 61: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	26, // 62: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	28, // 63: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	30, // 64: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
+	33, // 65: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	35, // 66: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	37, // 67: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	48, // 68: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
+	60, // [60:69] is the sub-list for method output_type
+	51, // [51:60] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }
@@ -3431,7 +3650,7 @@ func file_quorate_v1_request_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_service_proto_rawDesc), len(file_quorate_v1_request_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   36,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -2356,7 +2356,14 @@ type RulesProposal struct {
 	// The state of the ballot. It is unspecified until somebody has voted.
 	State BallotState `protobuf:"varint,4,opt,name=state,proto3,enum=quorate.v1.BallotState" json:"state,omitempty"`
 	// The trustees that have voted for the proposal, in ascending order.
-	Voters        []string `protobuf:"bytes,5,rep,name=voters,proto3" json:"voters,omitempty"`
+	Voters []string `protobuf:"bytes,5,rep,name=voters,proto3" json:"voters,omitempty"`
+	// True if the rules have a new starting point, which this node verifies on the chain before it
+	// votes for them, and again before it signs their handover.
+	CheckedByNode bool `protobuf:"varint,6,opt,name=checked_by_node,json=checkedByNode,proto3" json:"checked_by_node,omitempty"`
+	// Why that check has failed the last time. A vote repeats the check.
+	Problem string `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Why the handover may fail although that check has passed.
+	Warning       string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2424,6 +2431,27 @@ func (x *RulesProposal) GetVoters() []string {
 		return x.Voters
 	}
 	return nil
+}
+
+func (x *RulesProposal) GetCheckedByNode() bool {
+	if x != nil {
+		return x.CheckedByNode
+	}
+	return false
+}
+
+func (x *RulesProposal) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *RulesProposal) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 var File_quorate_v1_vote_service_proto protoreflect.FileDescriptor
@@ -2590,13 +2618,16 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\tproposals\x18\b \x03(\v2\x19.quorate.v1.RulesProposalR\tproposals\x129\n" +
 	"\thandovers\x18\t \x03(\v2\x1b.quorate.v1.HandoverSegmentR\thandovers\x12\x1a\n" +
 	"\bprotocol\x18\n" +
-	" \x01(\rR\bprotocol\"\xa0\x01\n" +
+	" \x01(\rR\bprotocol\"\xfc\x01\n" +
 	"\rRulesProposal\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bdocument\x18\x03 \x01(\fR\bdocument\x12-\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x17.quorate.v1.BallotStateR\x05state\x12\x16\n" +
-	"\x06voters\x18\x05 \x03(\tR\x06voters*h\n" +
+	"\x06voters\x18\x05 \x03(\tR\x06voters\x12&\n" +
+	"\x0fchecked_by_node\x18\x06 \x01(\bR\rcheckedByNode\x12\x18\n" +
+	"\aproblem\x18\a \x01(\tR\aproblem\x12\x18\n" +
+	"\awarning\x18\b \x01(\tR\awarning*h\n" +
 	"\aWaitFor\x12\x18\n" +
 	"\x14WAIT_FOR_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11WAIT_FOR_RECORDED\x10\x01\x12\x14\n" +
