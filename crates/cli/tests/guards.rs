@@ -1,371 +1,255 @@
-//! Runs one table of cases through the command line, the web pages and the API, which must all say
-//! the same and sign the same.
+//! Runs one table of findings through every entrance, alone and in a batch. Each entrance must report
+//! the finding, and must sign only what the table allows.
 
-use serde_json::{Value, json};
+mod anvil;
+mod entrances;
+mod files;
+mod multisig;
+mod people;
+mod sample;
+mod stage;
 
-use crate::common::ui::Ui;
-use crate::common::{Dev, Home, run, until, until_status};
-use crate::policy::{data_dir, install, until_policy};
-use crate::requests::until_requests_work;
-use crate::spreadsheets::sample;
+use quorate_invoice::finding::Response;
+use quorate_invoice::{Finding, Origin};
 
-/// In all texts, `#` stands for a digit that differs between the clients.
-#[derive(Clone, Copy)]
-struct Case {
-    /// Commands that run first. Their second word is an id.
-    before: &'static [&'static str],
-    act: &'static str,
-    /// Rows of id, payee and amount of ether, or the name of a workbook.
-    rows: &'static str,
-    /// What the client must say, in this order.
-    says: &'static [&'static str],
-    /// The ids that the act applies to, when nobody is there to accept a doubt.
-    signs: &'static str,
-    /// The same for the API, which gets no file and leaves warnings to its caller.
-    api_signs: Option<&'static str>,
-}
+/// A row has the reason, the response to each of [`ORIGINS`], and words of the message. A response
+/// with `*` applies only to a batch.
+///
+/// Each line below a row names a scene, which is a cluster in some state, and then the steps of a
+/// [`sample::Sample`]. A line that begins with `test` instead names the function that asserts the finding.
+const TABLE: &str = r#"
+NOT_FAILED              refuse refuse  refuse refuse refuse | FAILED
+    cosmos: pay acme 0.1# ATOM; id replace:none-#; not approval automatic inbox
+OTHER_ACCOUNT           refuse refuse  refuse refuse refuse | OTHER_ACCOUNT
+    test: cli/tests/accounts/dev.rs an_id_is_used_on_one_account
+REPLACEMENT             warn   warn    hold   refuse refuse | pays it twice
+    cosmos: pay acme 2000.1# ATOM; failed lost-#; id replace:lost-#
+ACCOUNT_BLOCKED         refuse delay   delay  hold   refuse | ACCOUNT_BLOCKED
+    test: cli/tests/multisig/cosmos.rs whoever_sees_the_signatures_can_fail_a_payment_once_but_never_double_it
+BAD_ADDRESS             refuse refuse  hold   refuse refuse | zero address
+    anvil: call TOK transfer zero #; not approval automatic inbox
+    anvil: call TOK transferFrom account zero #; not approval automatic inbox
+ANSWERS_FALSE           warn   refuse* delay* hold   -      | answers "false"
+    anvil: pay acme 0.1# LIAR
+FALSE_FUNCTION          warn   warn    warn   warn   -      | no call is that function
+    anvil: call vault stake #; claim harmless(); not request/command request/page vote submit
+BATCH_HELD              warn   delay   delay  warn   -      | BATCH_HELD
+    test: cli/tests/guards/anvil.rs a_batch_is_held_until_its_simulation_succeeds
+PAID_BY_EARLIER_CLUSTER warn   warn    warn   warn   -      | has already paid the id
+    test: cli/tests/ethereum/adoption.rs the_page_moves_a_safe_of_version_1_3_0_on_geth_and_back
+UNPAYABLE_PAYEE         refuse warn    hold   hold   -      | frozen
+    solana: pay frozen 0.1# TOK
+UNPAYABLE_PAYEE         refuse warn    hold   hold   -      | belongs to a module
+    cosmos: pay module 0.1# ATOM; not approval automatic inbox
+UNPAYABLE_TOKEN         refuse warn    hold   hold   -      | has frozen the account
+    solana: pay acme 0.1# ICE
+WRONG_DECIMALS          refuse warn    hold   warn   -      | has 6 decimals on the chain
+    solana: pay acme 0.1# ODD
+CHAIN_MEMO_REQUIRED     refuse warn    hold   hold   -      | needs a chain memo
+    cosmos: pay exchange 0.1# ATOM
+MISPLACED_MEMO          warn   warn    warn   warn   -      | deposit number
+    cosmos: pay acme 0.1# ATOM; memo 104729; not vote submit
+    cosmos: pay acme 0.1# ATOM; memo 104729; csv id,payee,amount,asset,memo/@,acme,0.1#,ATOM,104729
+NOT_A_WALLET            warn   warn    warn   warn   -      | is not a wallet
+    solana: pay settings 0.1# TOK
+DECLINED                warn   warn    warn   warn   -      | has declined this request
+    anvil: pay acme 0.1# ETH; declined; not request
+DECLINED_BEFORE         warn   warn    warn   warn   -      | with this id
+    anvil: pay acme 0.1# ETH; declined; cancelled
+DUPLICATE_ROW           warn   warn    warn   warn   -      | also has the same payment as call 1
+    anvil: pay acme 0.1# TOK; twice; not alone
+SAME_INVOICE            refuse warn    warn   warn   -      | is the same invoice as
+    anvil: pay acme 0.1# ETH; id 00#; copy #
+SIMILAR_ID              warn   warn    warn   warn   -      | has the same id or invoice number
+    anvil: pay acme 0.1# ETH; id BILL-#; twin bill-#
+DOUBTFUL_ID             hold   hold    -      -      -      | looks like a total
+    anvil: pay acme 0.1# ETH; id Total; csv id,payee,amount,asset/@,acme,0.1#,ETH
+HIDDEN_CELLS            hold   hold    -      -      -      | is hidden
+    anvil: pay acme 0.1# ETH; xlsx id,payee,amount,asset/@,acme,0.1#,ETH/hidden,acme,2,ETH
+UNREAD_PAYMENT          hold   hold    -      -      -      | looks like a payment
+    anvil: pay acme 0.1# ETH; csv above,acme,2,ETH/id,payee,amount,asset/@,acme,0.1#,ETH
+NUMBER_FORMAT           hold   hold    -      -      -      | 2345
+    anvil: pay acme 7 ETH; csv id,payee,asset,amount,memo/@,acme,ETH,7,2345
+DATA_OVERRIDES          warn   warn    -      -      -      | data is used
+    anvil: call vault stake #; builder {"contractMethod":{"name":"other","inputs":[]}}
+FILE_WITHOUT_CHAIN      warn   warn    -      -      -      | no valid chainId
+    anvil: pay acme 0.1# ETH; builder {"chainId":null}
+LOOKALIKE_PAYEE         warn   warn    warn   warn   -      | begins and ends like
+    anvil: pay lookalike 0.1# ETH
+LOOKALIKE_PAYEE         warn   warn    warn   warn   -      | differs only slightly
+    solana: pay lookalike 0.1# SOL
+FORMER_ADDRESS          warn   warn    warn   warn   -      | was the address of mover
+    anvil: pay former 0.1# ETH
+APPROVAL_REVOKED        warn   warn    warn   warn   -      | APPROVAL_REVOKED
+    test: cli/tests/policy_changes.rs the_approval_of_a_revoked_certificate_stops_counting
+FINALITY_BROKEN         warn   warn    warn   warn   -      | FINALITY_BROKEN
+    test: cli/tests/ethereum/repair.rs an_undone_handover_is_sent_again_or_repaired_if_its_nonce_is_taken
+COMPETING_REQUEST       warn   warn    warn   warn   -      | a different value, and only one
+    anvil: pay acme 0.1# ETH; rival request
+BALANCE_TOO_LOW         warn   delay   delay  warn   -      | but this needs
+    anvil: pay acme 0.1# POOR
+BALANCE_TOO_LOW         warn   delay   delay  warn   -      | that the account cannot cover fails
+    anvil: call POOR transferFrom account acme #; undelayed; not batch
+LIMIT_WAIT              warn   delay   delay  warn   -      | would wait
+    anvil: pay capped 0.1# ETH; not vote submit
+LIKELY_DUPLICATE        warn   warn    warn   warn   -      | the same payment also appears
+    anvil: pay acme 0.1# ETH; twin first-#
+AMBIGUOUS_AMOUNT        warn   warn    -      -      -      | is read as 3
+    anvil: pay acme 3.000 ETH; not batch approval
+    anvil: pay acme 3 TOK; csv id,payee,amount,asset/@,acme,3.000,TOK
+EARLIER_ID              warn   warn    -      -      -      | is read as
+    anvil: pay acme 0.1# ETH; id #; xlsx id,payee,amount,asset/@,acme,0.1#,ETH; not request
+ACCOUNT_UNCHECKED       warn   warn    -      -      -      | the account bitcoin did not answer
+    test: cli/tests/accounts/dev.rs a_stopped_account_is_named_and_stops_no_other
+PAID_ALREADY            -      -       -      hold   -      | is already CONFIRMED
+    anvil: pay acme 0.1# ETH; again paid; not page
+DISSENT                 warn   warn    warn   hold   -      | against t others is banned
+    anvil: pay acme 0.1# ETH; rival vote; not request approval automatic inbox
+UNKNOWN_PAYEE           warn   warn    warn   warn   -      | 5555 is not in your address book
+    anvil: pay stranger 0.1# ETH
+    anvil: call TOK transferFrom account stranger #
+    anvil: call TOK transfer stranger #; trailing 00
+    anvil: call stranger stake #; wei #
+UNKNOWN_TOKEN           warn   warn    warn   warn   -      | shown in its smallest unit
+    anvil: call unlisted transfer acme #
+PAYEE_IS_TOKEN          warn   warn    warn   warn   -      | rarely comes back
+    anvil: pay TOK 0.1# TOK
+KEYLESS_PAYEE           warn   warn    warn   warn   -      | no private key controls
+    solana: pay vault 0.1# SOL
+OWN_ADDRESS             warn   warn    warn   hold   -      | OWN_ADDRESS
+    test: chains/bitcoin/client/src/tests/following.rs a_payment_is_final_in_the_block_that_survives
+SHARED_MARKER           warn   warn    warn   warn   -      | uses the payment marker of
+    anvil: pay acme 0.1# ETH; voted first-#; again first-#; held rule
+CONTRACT_CALL           warn   warn    warn   warn   -      | is not a plain payment
+    anvil: call vault stake #
+TOKEN_ALLOWANCE         warn   warn    warn   warn   -      | lets another address take tokens
+    anvil: call TOK approve acme #
+WOULD_FAIL              warn   delay*  delay* hold   -      | were made now
+    anvil: pay reverter 0.1# ETH
+GAS_TOO_SMALL           warn   delay*  delay* hold   -      | about 22
+    anvil: pay burner 0.1# ETH
+NO_CONTRACT             warn   warn    warn   hold   -      | there is no contract at
+    anvil: call acme stake #
+INSUFFICIENT_FUNDS      warn   delay   delay  hold   -      | INSUFFICIENT_FUNDS
+    test: cli/tests/bitcoin/setup.rs pay
+BALANCE_UNKNOWN         warn   delay   delay  warn   -      | could not be read
+    no-balance: pay acme 0.1# MUTE
+PARTLY_SIMULATED        warn   warn    warn   warn   -      | does not support state overrides
+    no-overrides: pay acme 0.1# ETH; not alone
+NOT_SIGNING             -      refuse  refuse refuse refuse | paused
+    paused: pay acme 0.1# ETH; not callback watcher
+FUNCTION_NOT_SHARED     warn   warn    -      -      -      | will not see the function
+    test: cli/tests/guards/anvil.rs a_function_is_not_shared_before_the_upgrade
+FILE_WITHOUT_SAFE       warn   warn    -      -      -      | the file names its Safe as
+    anvil: pay acme 0.1# ETH; builder {"meta":{"createdFromSafeAddress":"treasury"}}
+EDITED_FILE             warn   warn    -      -      -      | its checksum is wrong
+    anvil: pay acme 0.1# ETH; builder {"meta":{"checksum":"0x00"}}
+OTHER_ROWS              warn   warn    -      -      -      | only the rows for the account
+    test: cli/tests/accounts/dev.rs a_spreadsheet_pays_on_every_chain
+UNREAD_TEXT             warn   warn    -      -      -      | row 3
+    anvil: pay acme 0.1# ETH; csv id,payee,amount,asset/@,acme,0.1#,ETH/Prepared by Ann
+FIRST_FUNCTION          warn   warn    warn   warn   -      | called this function of
+    anvil: call vault stake #; not inbox
+UNUSUAL_AMOUNT          warn   warn    warn   warn   -      | times as large as
+    anvil: pay acme 0.1# TOK; not inbox
+LARGE_SHARE             warn   warn    warn   warn   -      | % of the account
+    anvil: pay acme 0.1# POOR; not inbox
+COST                    warn   warn    -      -      -      | gas wallet pays
+    solana: pay acme 0.1# TOK
+UNREAD_COLUMN           warn   warn    -      -      -      | column E ("colour")
+    anvil: pay acme 0.1# ETH; csv id,payee,amount,asset,colour/@,acme,0.1#,ETH,red
+SAME_CALL               warn   warn    warn   hold   -      | the same payment al
+    anvil: pay acme 0.1# ETH; voted first-#
+FIRST_PAYMENT           warn   warn    warn   warn   -      | went to 0x5555
+    anvil: pay stranger 0.1# ETH; not inbox vote/command
+NOT_SIMULATED           warn   delay*  delay* hold   -      | was not simulated
+    no-calls: pay acme 0.1# ETH; not inbox
+"#;
 
-const REQUEST: Case = Case {
-    before: &[],
-    act: "request",
-    rows: "",
-    says: &[],
-    signs: "",
-    api_signs: None,
-};
-const APPROVE: Case = Case {
-    act: "approve",
-    ..REQUEST
-};
-
-const CASES: &[Case] = &[
-    Case {
-        before: &[
-            "request a# --pay acme --amount 1.1#ETH -y",
-            "request b# --pay acme --amount 1.2#ETH -y",
-            "decline a# --reason forged",
-        ],
-        rows: "a#,acme,1.1# b#,acme,1.2#",
-        says: &["declined", "forged"],
-        signs: "b#",
-        ..APPROVE
-    },
-    Case {
-        before: &[
-            "request c# --pay acme --amount 1.3#ETH -y --node node3",
-            "decline c# --reason paid-by-bank --node node3",
-        ],
-        rows: "c#,acme,1.3#",
-        says: &["node3 has declined this request", "paid-by-bank"],
-        signs: "c#",
-        ..APPROVE
-    },
-    Case {
-        before: &["request d# --pay globex --amount 1.4#ETH -y"],
-        rows: "d#,acme,1.4#",
-        says: &["1.4# ETH to globex"],
-        ..APPROVE
-    },
-    Case {
-        before: &[
-            "request 41# --pay acme --amount 1.5#ETH -y",
-            "approve 41# -y",
-            "approve 41# -y --node node2",
-        ],
-        rows: "00041#,acme,1.5#",
-        says: &["same invoice"],
-        ..REQUEST
-    },
-    Case {
-        rows: "00041#,acme,1.5#001",
-        says: &["same invoice"],
-        ..REQUEST
-    },
-    Case {
-        rows: "INV-041#,acme,1.5#",
-        says: &["41# (paid on 20", "same id or invoice number"],
-        api_signs: Some("INV-041#"),
-        ..REQUEST
-    },
-    Case {
-        rows: "B#,acme,1.6#",
-        says: &["b# (open since 20", "letter case"],
-        api_signs: Some("B#"),
-        ..REQUEST
-    },
-    Case {
-        rows: "e#,acme,1.5# f#,acme,1.5#",
-        says: &[
-            "this list also has the same payment as f#",
-            "41# (paid on 20",
-        ],
-        signs: "e# f#",
-        ..REQUEST
-    },
-    Case {
-        rows: "g#,limited,6 h#,limited,5 i#,limited,0.1",
-        says: &[
-            "behind g# until",
-            "allows 10 ETH in 7 days",
-            "behind h# until",
-        ],
-        signs: "g# h# i#",
-        ..REQUEST
-    },
-    Case {
-        before: &["approve g# -y"],
-        rows: "h#,limited,5 i#,limited,0.1",
-        says: &["6 ETH ahead", "expires before that", "behind h#"],
-        signs: "h# i#",
-        ..APPROVE
-    },
-    Case {
-        before: &["withdraw g# h# i#"],
-        rows: "j#,acme,3.00#",
-        says: &["is read as 3.00#", "If you mean 300#"],
-        signs: "j#",
-        ..REQUEST
-    },
-    Case {
-        rows: "INV/2026/#,eth:0x70997970C51812dc3A010C7d01b50e0d17dc79C8,#E-05",
-        says: &["0.0000#", "acme"],
-        signs: "INV-2026-#",
-        ..REQUEST
-    },
-    Case {
-        rows: "k#,acme,1.7# l#,base:0x70997970C51812dc3A010C7d01b50e0d17dc79C8,1",
-        says: &["has the prefix"],
-        ..REQUEST
-    },
-    Case {
-        rows: "m#,acme,$100",
-        says: &["converts no currencies"],
-        ..REQUEST
-    },
-    Case {
-        rows: "pay-formatted.xlsx",
-        says: &["row 2, column C", "1327.09", "1327.0875"],
-        ..REQUEST
-    },
-    Case {
-        rows: "pay-filtered.xlsx",
-        says: &["row 3", "paid by bank", "is hidden"],
-        ..REQUEST
-    },
-    Case {
-        before: &["request s-1 --pay acme --amount 1ETH -y"],
-        rows: "pay-two-sheets.xlsx",
-        says: &["April", "looks like a payment"],
-        ..APPROVE
-    },
+const ORIGINS: [Origin; 5] = [
+    Origin::Request,
+    Origin::Approval,
+    Origin::Automatic,
+    Origin::VoteCommand,
+    Origin::Submit,
 ];
 
-const POLICY: &str = r#"
-limit = [{ name = "weekly", amount = "10 ETH", window = "7d", payees = ["limited"] }]
-rule = [{ name = "all", result = "allow" }]"#;
-
-fn upload(ui: &Ui, act: &str, file: &[u8]) -> String {
-    let head = |name| format!("--cut\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n");
-    let start = format!("{}{act}\r\n{}", head("act"), head("file"));
-    ui.post(
-        "/upload",
-        "multipart/form-data; boundary=cut",
-        [start.as_bytes(), file, b"\r\n--cut--\r\n"].concat(),
-    )
+/// A row of the table, with one of its lines.
+#[derive(Clone, Copy)]
+struct Row {
+    reason: &'static str,
+    responses: [Response; 5],
+    words: &'static str,
+    scene: &'static str,
+    steps: &'static str,
 }
 
-/// Presses the button of a review page. `ticked` is what a ticked box adds to the form.
-fn confirm(ui: &Ui, page: &str, ticked: &str) -> String {
-    let fields = page.split("<input type=\"hidden\" name=\"").skip(1);
-    let fields =
-        fields.filter_map(|it| Some(it.split_once("\">")?.0.replace("\" value=\"", "=") + "&"));
-    ui.post(
-        "/confirm",
-        "application/x-www-form-urlencoded",
-        fields.collect::<String>() + ticked,
-    )
-}
-
-fn call_api(ui: &Ui, act: &str, rows: &str) -> String {
-    let item = |row: &str| {
-        let cells: Vec<_> = row.split(',').collect();
-        json!({ "txId": cells[0], "order": { "payee": cells[1], "amount": cells[2], "asset": "ETH" } })
+fn rows() -> Vec<Row> {
+    let response = |word| match word {
+        "-" => Response::Skip,
+        "warn" => Response::Warn,
+        "delay" => Response::Delay,
+        "delay*" => Response::DelayBatch,
+        "hold" => Response::Hold,
+        "refuse" => Response::Refuse,
+        "refuse*" => Response::RefuseBatch,
+        _ => panic!("{word} is not a response"),
     };
-    let post = |path, body: &Value| ui.post(path, "application/json", body.to_string());
-    let items = &json!({ "items": rows.split(' ').map(item).collect::<Value>() });
-    let review = post("/v1/requests/review", items);
-    let parsed: Value = serde_json::from_str(&review).expect("JSON");
-    let names = parsed["reviews"]
-        .as_array()
-        .expect("reviews")
-        .iter()
-        .map(|it| json!({ "txId": it["payment"]["txId"], "digest": it["payment"]["digest"] }));
-    review
-        + &match act {
-            "request" => post("/v1/requests", items),
-            _ => post(
-                "/v1/requests/approvals",
-                &json!({ "requests": names.collect::<Value>() }),
-            ),
-        }
-}
-
-/// The ids for which `step` has made a request or changed the first trustee's answer.
-fn signed_by(home: &Home, step: impl FnOnce()) -> String {
-    let open = || -> Vec<_> {
-        let all = run(home, "inbox --all")["payments"].take();
-        all.as_array()
-            .expect("payments")
-            .iter()
-            .map(|it| {
-                ["tx_id", "digest", "own_answer"]
-                    .map(|field| it[field].as_str().expect(field).to_owned())
-            })
-            .collect()
-    };
-    let before = open();
-    step();
-    let mut ids: Vec<_> = open()
-        .into_iter()
-        .filter(|it| !before.contains(it))
-        .map(|[id, ..]| id)
-        .collect();
-    ids.sort();
-    ids.join(" ")
-}
-
-/// Runs a command, and waits until all nodes show its result.
-fn prepare(home: &Home, command: &str) {
-    let words: Vec<_> = command.split(' ').collect();
-    home.vote(&words);
-    until(command, || {
-        let seen = ["node1", "node2", "node3"].map(|node| {
-            until_status(home, node, words[1], |_| true)["requests"][0]["request"].take()
+    let (mut all, mut head) = (Vec::new(), "");
+    for line in TABLE.lines() {
+        let Some(line) = line.strip_prefix("    ") else {
+            head = line;
+            continue;
+        };
+        let (cells, words) = head.split_once(" | ").expect(head);
+        let (scene, steps) = line.split_once(": ").expect(line);
+        let cells = Vec::from_iter(cells.split_whitespace());
+        let responses = [1, 2, 3, 4, 5].map(|at| response(cells[at]));
+        all.push(Row {
+            reason: cells[0],
+            responses,
+            words,
+            scene,
+            steps,
         });
-        seen.iter()
-            .all(|it| *it == seen[0] && it["state"] != "RELEASED")
-            .then_some(())
-    });
+    }
+    all
 }
 
 #[test]
-#[ignore = "needs anvil"]
-fn the_command_line_the_pages_and_the_api_have_the_same_guards() {
-    let home = &Home::new();
-    let dev = Dev::start(
-        home,
-        &["--nodes", "3", "--threshold", "2", "--chain", "anvil"],
-    );
-    until_requests_work(home, &["node1", "node2", "node3"]);
-    let book = data_dir(&dev).join("address-book.toml");
-    let limited = format!("[payees]\nlimited = '0x{}'", "12".repeat(20));
-    std::fs::write(
-        &book,
-        std::fs::read_to_string(&book)
-            .expect("a book")
-            .replace("[payees]", &limited),
-    )
-    .expect("a book");
-    install(home, &dev, POLICY);
-    until_policy(home, "node1", |it| it["limits"][0]["left"] == "10");
-    let ui = &Ui::start(home);
-
-    for (digit, client) in [("1", "command"), ("2", "pages"), ("3", "api")] {
-        let own = |text: &str| text.replace('#', digit);
-        for case in CASES {
-            let rows = own(case.rows);
-            let file = match rows.ends_with(".xlsx") {
-                true if client == "api" => continue,
-                true => std::fs::read(sample(&rows)).expect("a workbook"),
-                false => {
-                    format!("id,payee,amount,asset\n{},ETH", rows.replace(' ', ",ETH\n")).into()
-                }
-            };
-            case.before.iter().for_each(|it| prepare(home, &own(it)));
-            let mut said = String::new();
-            let signed = signed_by(home, || match client {
-                "command" => {
-                    std::fs::write(home.path().join("file"), &file).expect("a file");
-                    let done = home.run(&[case.act, "--file", "file", "--yes"]);
-                    said = done.stdout + &done.stderr;
-                }
-                "pages" => {
-                    said = upload(ui, case.act, &file);
-                    confirm(ui, &said, "");
-                }
-                _ => said = call_api(ui, case.act, &rows),
-            });
-            let rest = case
-                .says
-                .iter()
-                .try_fold(&*said, |rest, words| Some(rest.split_once(&own(words))?.1));
-            assert!(rest.is_some(), "{client}, {rows}: {said}");
-            let expected = case
-                .api_signs
-                .filter(|_| client == "api")
-                .unwrap_or(case.signs);
-            assert_eq!(signed, own(expected), "{client}, {rows}: {said}");
-        }
-    }
-
-    for command in [
-        &["inbox", "--node", "node2"][..],
-        &["approve", "c1", "--node", "node2"],
-    ] {
-        let said = home.run(command).stdout;
-        let (top, _) = said.split_once("memo (unverified)").expect("a table");
+fn every_finding_has_a_row_with_its_responses() {
+    let rows = rows();
+    for it in Finding::ALL {
         assert!(
-            top.contains("c1: node3 has declined this request: \"paid-by-bank\""),
-            "{said}"
+            rows.iter().any(|row| row.reason == it.reason()),
+            "{it} needs a row in the table"
         );
     }
-
-    // A person can accept a doubt, and the hidden row is still left out.
-    let page = upload(
-        ui,
-        "request",
-        &std::fs::read(sample("pay-filtered.xlsx")).expect("a workbook"),
-    );
-    assert_eq!(
-        signed_by(home, || drop(confirm(ui, &page, "accepted=on"))),
-        "f-1 f-3"
-    );
-
-    // The node keeps a decline that arrives while the review is open.
-    let page = upload(ui, "approve", b"id,payee,amount,asset\nf-1,acme,1,ETH");
-    prepare(home, "decline f-1");
-    assert_eq!(
-        signed_by(home, || assert!(
-            confirm(ui, &page, "").contains("has declined f-1")
-        )),
-        ""
-    );
-    assert_eq!(signed_by(home, || prepare(home, "approve f-1 -y")), "f-1");
-
-    // Neither a month of routine warnings nor the end of a call hides a duplicate or a limit.
-    let payroll = |month: &str, last: u32, yes: &[&str]| {
-        let rows = (1..=1000)
-            .chain([last])
-            .zip(2..)
-            .map(|(pay, row)| format!("{month}-{row},limited,0.0099999{pay:04},ETH\n"));
-        std::fs::write(
-            home.path().join("file"),
-            format!("id,payee,amount,asset\n{}", rows.collect::<String>()),
-        )
-        .expect("a file");
-        home.run(&[&["request", "--file", "file"], yes].concat())
-            .stdout
-    };
-    payroll("may", 1001, &["--yes"]);
-    let said = payroll("june", 60, &[]);
-    assert!(
-        said.starts_with(
-            "warning: row 61, june-61: this list also has the same payment as june-1002"
-        ),
-        "{said:.2000}"
-    );
-    assert!(
-        said.contains("june-1002: your node's vote would wait behind june-1001"),
-        "{said:.2000}"
-    );
+    for Row {
+        reason,
+        responses,
+        words,
+        scene,
+        steps,
+    } in rows
+    {
+        let finding = Finding::of(reason).expect(reason);
+        assert_eq!(
+            ORIGINS.map(|it| finding.response(it)),
+            responses,
+            "{reason}"
+        );
+        if scene != "test" {
+            let is_run = anvil::SCENES.contains(&scene) || ["cosmos", "solana"].contains(&scene);
+            assert!(is_run, "no test runs the scene {scene} of {reason}");
+            continue;
+        }
+        // A function that no test calls is dead code, which the lints refuse.
+        let (file, name) = steps.split_once(' ').expect(steps);
+        let path = format!("{}/../{file}", env!("CARGO_MANIFEST_DIR"));
+        let source = std::fs::read_to_string(path).expect(file);
+        let (_, rest) = source.split_once(&format!("fn {name}(")).expect(steps);
+        let (body, _) = rest.split_once("\n}").expect(steps);
+        assert!(body.contains(words), "{steps} does not assert {reason}");
+    }
 }

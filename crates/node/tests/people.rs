@@ -216,7 +216,10 @@ impl Site {
     async fn payment(&self, id: &str) -> wire::Payment {
         let found = self
             .requests()
-            .get_payment(wire::GetPaymentRequest { tx_id: id.into() })
+            .get_payment(wire::GetPaymentRequest {
+                compare: false,
+                tx_id: id.into(),
+            })
             .await;
         found.unwrap().into_inner().payments.remove(0)
     }
@@ -526,5 +529,27 @@ async fn a_session_has_its_persons_role_and_ends_with_the_person_and_their_appro
     assert_eq!(held.approved_by_people, ["ben"]);
     assert_eq!(held.warnings[0].reason, "APPROVAL_REVOKED");
     site.approve(&ann, &name).await;
+    ballot_in(&node, "a", &[BallotState::Confirmed]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_passkey_approves_only_with_the_warnings_that_its_person_saw() {
+    let (site, node, [ann, ben, cleo]) = Site::start().await;
+    let name = site.request("a").await;
+    let seeing = |reasons| RequestName {
+        shown: Some(wire::ShownWarnings { reasons }),
+        ..name.clone()
+    };
+    site.approve(&cleo, &name).await;
+
+    // A warning arises while the passkey's prompt is open.
+    let assertion = site.signed(&ann, &seeing(Vec::new())).await;
+    site.request("A").await;
+    let error = site.send(&ann, &assertion).await.unwrap().error.unwrap();
+    assert_eq!(error.reason, "REVIEW_OUTDATED");
+    assert_eq!(site.payment("a").await.approved_by_people, ["cleo"]);
+
+    let result = site.approve(&ben, &seeing(vec!["SIMILAR_ID".into()])).await;
+    assert_eq!(result.error, None);
     ballot_in(&node, "a", &[BallotState::Confirmed]).await;
 }

@@ -239,16 +239,12 @@ fn the_pages_show_all_accounts(ui: &Ui) {
     );
     has(&ui.page("/accounts/base/v1/rules"), &["UNKNOWN_ACCOUNT"]);
     has(&ui.get("/accounts/cosmos", &ui.bearer()).1, &["./cosmos/"]);
-    let part = |name: &str, text: &str| {
-        format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{text}\r\n")
-    };
-    let body =
-        part("file", &SHEET.replace("\nb,", "\nnew,")) + &part("act", "request") + "--b--\r\n";
+    let file = SHEET.replace("\nb,", "\nnew,");
     has(
-        &ui.post(
+        &ui.upload(
             "/accounts/bitcoin/upload",
-            "multipart/form-data; boundary=b",
-            body,
+            &[("act", "request")],
+            file.as_bytes(),
         ),
         &[
             "Request 1 payment?",
@@ -311,6 +307,45 @@ fn a_stopped_account_is_named_and_stops_no_other(home: &Home, ui: &Ui) {
     );
 }
 
+fn a_pause_on_the_pages_covers_all_accounts(home: &Home, ui: &Ui) {
+    let paused_for = |reason| {
+        let all = ALL.map(|it| {
+            ui.page(&format!("/accounts/{it}/v1/policy"))
+                .contains(reason)
+        });
+        try_run(home, "resume --all-accounts");
+        all
+    };
+    until("the restarted account", || {
+        ui.page("/accounts/bitcoin/v1/rules")
+            .contains("threshold")
+            .then_some(())
+    });
+    ui.post("/v1/pause", "application/json", r#"{"reason":"only one"}"#);
+    assert_eq!(paused_for("only one"), [true, false, false, false]);
+
+    let [other, own] = ["cosmos", "bitcoin"].map(|it| format!("/accounts/{it}/act?do=pause"));
+    has(&ui.page("/"), &["act?do=pause"]);
+    has(
+        &ui.submit(&other, "reason=stolen+laptop"),
+        &["All accounts are paused"],
+    );
+    assert_eq!(paused_for("stolen laptop"), [true; 4]);
+
+    run(home, "dev stop node1 --account bitcoin --data-dir cluster");
+    for path in [other, own] {
+        has(&ui.page(&path), &["on all accounts", "name=\"reason\""]);
+        has(
+            &ui.submit(&path, "reason=stolen+phone"),
+            &[
+                "Not all accounts are paused",
+                "The account bitcoin has not confirmed",
+            ],
+        );
+        assert_eq!(paused_for("stolen phone"), [true, false, true, true]);
+    }
+}
+
 #[test]
 #[ignore = "needs anvil"]
 fn one_trustee_pays_on_four_chains() {
@@ -322,6 +357,7 @@ fn one_trustee_pays_on_four_chains() {
     let ui = &Ui::start(home);
     the_pages_show_all_accounts(ui);
     a_stopped_account_is_named_and_stops_no_other(home, ui);
+    a_pause_on_the_pages_covers_all_accounts(home, ui);
 }
 
 #[test]

@@ -3,6 +3,9 @@
 use std::io::{BufRead as _, BufReader, read_to_string};
 use std::process::Stdio;
 
+use prost::Message as _;
+use quorate_review::exact;
+use quorate_wire::v1::Payment;
 use serde_json::Value;
 
 use super::http::{self, Answer};
@@ -57,6 +60,40 @@ impl Ui {
     pub(crate) fn post(&self, path: &str, kind: &str, body: impl AsRef<[u8]>) -> String {
         let headers = format!("{}Content-Type: {kind}\r\n", self.bearer());
         read_to_string(self.send("POST", path, &headers, body.as_ref()).0).expect("a body")
+    }
+
+    /// Posts a form whose fields are written as in a URL.
+    pub(crate) fn submit(&self, path: &str, fields: &str) -> String {
+        self.post(path, "application/x-www-form-urlencoded", fields)
+    }
+
+    /// Posts a form with a file.
+    pub(crate) fn upload(&self, path: &str, fields: &[(&str, &str)], file: &[u8]) -> String {
+        let head =
+            |name| format!("--cut\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n");
+        let fields = fields
+            .iter()
+            .map(|(name, text)| head(*name) + text + "\r\n");
+        let start = String::from_iter(fields) + &head("file");
+        let body = [start.as_bytes(), file, b"\r\n--cut--\r\n"].concat();
+        self.post(path, "multipart/form-data; boundary=cut", body)
+    }
+
+    /// Ticks requests in the inbox, and returns the review for their approval.
+    pub(crate) fn review(&self, requests: &[&Payment]) -> String {
+        let pick = |it: &&Payment| format!("pick={}&", hex::encode(exact(it, "").encode_to_vec()));
+        self.submit(
+            "/review",
+            &(String::from_iter(requests.iter().map(pick)) + "act=approve"),
+        )
+    }
+
+    /// Presses the button of a review page. `ticked` is what a ticked box adds to the form.
+    pub(crate) fn confirm(&self, page: &str, ticked: &str) -> String {
+        let fields = page.split("<input type=\"hidden\" name=\"").skip(1);
+        let fields =
+            fields.filter_map(|it| Some(it.split_once("\">")?.0.replace("\" value=\"", "=") + "&"));
+        self.submit("/confirm", &(fields.collect::<String>() + ticked))
     }
 
     pub(crate) fn bearer(&self) -> String {

@@ -5,19 +5,19 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_crypto::file;
-use quorate_ethereum_rules::{ChainAddress, abi};
-use quorate_testkit::servers::{Anvil, AnvilOptions, Blocks, Misbehaving, Profile};
+use quorate_ethereum_rules::ChainAddress;
+use quorate_testkit::servers::{Anvil, Misbehaving, Profile};
 use serde_json::{Value, json};
 
 use crate::common::by_hand::{Cluster, PBFT};
 use crate::common::chain::Chain;
+use crate::common::source::deposit_to;
+pub(super) use crate::common::source::{POLICY, VAULT, id, source};
 use crate::common::test_chain::{ETHER, start_anvil};
 use crate::common::{Dev, Home, run, until, until_status};
 use crate::policy::{data_dir, until_policy};
 use crate::requests::until_requests_work;
 
-pub(super) const POLICY: &str = include_str!("../../../../examples/bridge/policy.toml");
-pub(super) const VAULT: &str = "0x000000000000000000000000000000000000b71d";
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 pub(super) const AMOUNT: u128 = ETHER / 100;
 
@@ -27,43 +27,9 @@ pub(super) fn payee(number: u16) -> ChainAddress {
     address
 }
 
-/// A chain on which a block is final two blocks later. Its contract emits the example's event for
-/// every call and keeps the ether, so the event is the only one in a deposit's receipt.
-pub(super) fn source(arguments: &[&str]) -> Anvil {
-    let arguments = arguments.iter().map(ToString::to_string).collect();
-    let source = Anvil::start(&AnvilOptions {
-        blocks: Blocks::OnDemand,
-        slots_in_an_epoch: 1,
-        chain_id: 900,
-        arguments,
-    });
-    let code =
-        "345f526004357fe1fffcc4923d04b559f4d29a8bfc6cda04eb5b0d3c460751c2402c5c5cc9109c60205fa200";
-    source.set_code(
-        VAULT.parse().expect("an address"),
-        &hex::decode(code).expect("code"),
-    );
-    source.mine(3);
-    source
-}
-
-/// Sends a deposit for the next block, and returns the transaction's hash.
+/// Sends a deposit for a numbered payee.
 pub(super) fn deposit(source: &Anvil, to: u16, wei: u128) -> String {
-    let data = hex::encode(abi::call(
-        "deposit(address)",
-        &[abi::Arg::Word(abi::address(&payee(to)))],
-    ));
-    let from = Anvil::wallet(usize::from(to % 10)).address.to_lower();
-    let transaction = json!({"from": from, "to": VAULT, "value": format!("{wei:#x}"), "data": format!("0x{data}"), "gas": "0x6800"});
-    source
-        .ask("eth_sendTransaction", json!([transaction]))
-        .as_str()
-        .expect("a hash")
-        .to_owned()
-}
-
-pub(super) fn id(hash: &str) -> String {
-    format!("evm:900:{hash}:0")
+    deposit_to(source, usize::from(to % 10), payee(to), wei)
 }
 
 pub(super) fn configure(dir: &Path, endpoints: [String; 2], policy: &str) {
