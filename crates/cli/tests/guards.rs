@@ -26,6 +26,8 @@ REPLACEMENT             warn   warn    hold   refuse refuse | pays it twice
     cosmos: pay acme 2000.1# ATOM; failed lost-#; id replace:lost-#
 ACCOUNT_BLOCKED         refuse delay   delay  hold   refuse | ACCOUNT_BLOCKED
     test: cli/tests/multisig/cosmos.rs whoever_sees_the_signatures_can_fail_a_payment_once_but_never_double_it
+BAD_ADDRESS_BOOK        refuse refuse  -      warn   -      | BAD_ADDRESS_BOOK
+    test: cli/tests/guards/people.rs a_broken_address_book_stops_no_withdrawal
 BAD_ADDRESS             refuse refuse  hold   refuse refuse | zero address
     anvil: call TOK transfer zero #; not approval automatic inbox
     anvil: call TOK transferFrom account zero #; not approval automatic inbox

@@ -357,5 +357,6 @@ fn the_example_callback_approves_only_its_own_invoices() {
     until_audit_has(home, "tx_id = 'late' AND result = 'later'");
     invoices("late,acme,1,ETH\n");
     until_request(home, "late", "CONFIRMED");
-    until_request(home, "odd", "OPEN");
+    let held = until_request(home, "odd", "OPEN")["policy"]["message"].to_string();
+    assert!(held.contains("leave it to a person: "), "{held}");
 }

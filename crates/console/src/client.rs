@@ -157,6 +157,15 @@ impl Client {
         self.explained_with_upgrade(self.inner.get_payment(request).await)
     }
 
+    /// The same, with the warnings that the inbox has for the open requests.
+    pub async fn get_compared_payment(&self, tx_id: &str) -> Outcome<GetPaymentResponse> {
+        let request = GetPaymentRequest {
+            compare: true,
+            tx_id: tx_id.to_owned(),
+        };
+        self.explained_with_upgrade(self.inner.get_payment(request).await)
+    }
+
     /// The trustee's address book, with the account's balances.
     pub async fn get_address_book(&self) -> Outcome<GetAddressBookResponse> {
         let request = GetAddressBookRequest { balances: true };

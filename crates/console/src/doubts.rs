@@ -82,13 +82,11 @@ impl Intended<'_> {
                     && (!is_late || FIRST[..3].contains(&it))
             })
         };
-        let (mut doubts, others): (Vec<_>, Vec<_>) = warnings.into_iter().partition(holds);
+        let (mut doubts, mut others): (Vec<_>, Vec<_>) = warnings.into_iter().partition(holds);
         let is_repeated = doubts.iter().any(|it| it.reason == Finding::SameCall);
-        for it in others
-            .iter()
-            .chain(&signals)
-            .filter(|it| rank(&it.reason) != Rank::Routine)
-        {
+        others.extend(signals);
+        others.sort_by_key(|it| rank(&it.reason));
+        for it in others.iter().filter(|it| rank(&it.reason) != Rank::Routine) {
             if !(is_repeated && it.reason == Finding::LikelyDuplicate) {
                 out.note(format!("warning: {}", it.message));
             }

@@ -134,10 +134,9 @@ impl Group<'_> {
             it.row
                 .map_or_else(|| it.tx_id.clone(), |row| format!("row {row}"))
         };
-        let places = listed(
-            self.more.iter().map(place),
-            if self.is_decisive { 100 } else { 10 },
-        );
+        let mut places = Vec::from_iter(self.more.iter().map(place));
+        places.dedup();
+        let places = listed(places.iter(), if self.is_decisive { 100 } else { 10 });
         (!self.more.is_empty()).then(|| format!("{} also applies to {places}", self.reason))
     }
 }

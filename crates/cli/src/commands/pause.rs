@@ -93,7 +93,7 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
     round.shown(out, |_| {
         let needed = needed.get().map_or("enough", String::as_str);
         format!("is paused. The cluster stops paying only when {needed} trustees are paused")
-    })
+    }).inspect_err(|_| out.note("warning: a node that has not confirmed the pause may still pay, also after a restart"))
 }
 
 fn confirm_restore(config: &Path) -> Outcome {

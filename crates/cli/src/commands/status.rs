@@ -129,7 +129,7 @@ async fn fetch(
         Err(failure) if failure.code() != Some(Code::NotFound) => return Err(failure),
         own => own,
     };
-    let mut known = match client.get_payment(tx_id).await {
+    let mut known = match client.get_compared_payment(tx_id).await {
         Ok(known) => known,
         // An older node has no requests.
         Err(failure) if matches!(failure.code(), Some(Code::NotFound | Code::Unimplemented)) => {

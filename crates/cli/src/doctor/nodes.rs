@@ -150,6 +150,8 @@ fn one(node: &Seen, findings: &mut Findings) {
             | "webhook_failing"
             | "passkeys_missing"
             | "watcher_doubtful"
+            | "approval_held"
+            | "destination_unverified"
             | "address_book_invalid" => Level::Warn,
             "payment_waits" => {
                 findings.good("payments", name, &warning.detail);
@@ -166,13 +168,21 @@ fn one(node: &Seen, findings: &mut Findings) {
             "passkeys_missing" => "guides/people",
             "ids_unchecked" => "accounts",
             "webhook_failing" => "notifications",
-            "address_book_invalid" | "waits_for_money" => "approvals",
+            "waits_for_money" => "approvals",
+            "destination_unverified" => "operate/rules",
             _ => "operations",
         };
         let advice = match warning.cause.as_str() {
             "waits_for_money" => format!(
                 "fund the account that `quorate info` shows, or withdraw the approval (see docs/{page}.md)"
             ),
+            "approval_held" => {
+                "read the warnings in `quorate inbox`. Remove their cause, or decline the request"
+                    .to_owned()
+            }
+            "address_book_invalid" => {
+                "correct the file, and then check it with `quorate addresses`".to_owned()
+            }
             "overloaded" => "send fewer ballots, or give the nodes faster machines (see \"Back \
                  pressure\" in docs/clients.md)"
                 .to_owned(),

@@ -1,5 +1,7 @@
 //! Checks on the embedded ledger that a person approves only what they saw, and that a decline lasts.
 
+use prost::Message as _;
+use quorate_review::exact;
 use quorate_wire::v1::{RequestAct, RequestName, ShownWarnings};
 
 use super::stage::{Stage, grpc, name};
@@ -14,6 +16,7 @@ fn a_person_approves_what_they_saw_and_their_decline_lasts() {
     it.step(a_page_returns_only_the_rows_with_a_new_warning);
     it.step(a_terminal_leaves_out_the_rows_with_a_new_warning);
     it.step(a_second_decline_or_duplicate_outdates_a_review);
+    it.step(a_broken_address_book_stops_no_withdrawal);
     it.step(a_decline_and_a_withdrawal_outlast_the_request_and_kill_9);
     it.step(a_vote_for_rules_asks_only_in_a_terminal);
     it.step(a_decline_outlasts_a_lost_journal);
@@ -132,6 +135,10 @@ fn a_decline_and_a_withdrawal_outlast_the_request_and_kill_9(it: &Stage) {
             "forged"
         );
     }
+    has(
+        &it.says("status withdrawn"),
+        &["only a person can approve it"],
+    );
     // A person can overrule the decline, and the withdrawal does not cover another value.
     it.pay("refused");
     it.run("cancel withdrawn -n node2");
@@ -154,8 +161,12 @@ fn a_vote_for_rules_asks_only_in_a_terminal(it: &Stage) {
 
 /// It comes last, because the node casts no vote for a long time afterwards.
 fn a_decline_outlasts_a_lost_journal(it: &Stage) {
-    request(it, "forgotten", 91);
-    it.run("decline forgotten; cancel forgotten -n node2");
+    let both = [("forgotten", 91), ("taken-back", 92)];
+    for (id, dollars) in both {
+        request(it, id, dollars);
+        it.until(id, |it| it.own_answer() == RequestAct::Approve);
+    }
+    it.run("decline forgotten; withdraw taken-back; cancel forgotten taken-back -n node2");
     run(&it.home, "dev kill node1 --data-dir cluster");
     for file in it.data(1, "").read_dir().expect("a directory").flatten() {
         if file.file_name().to_string_lossy().starts_with("journal") {
@@ -163,8 +174,36 @@ fn a_decline_outlasts_a_lost_journal(it: &Stage) {
         }
     }
     it.run("dev start node1 --data-dir cluster");
-    request(it, "forgotten", 91);
-    let words = "before its node was restored";
-    until(words, || it.says("inbox").contains(words).then_some(()));
-    assert!(!it.has_approved("forgotten"));
+    let until_says =
+        |line: &str, words| until(words, || it.says(line).contains(words).then_some(()));
+    for (id, dollars) in both {
+        request(it, id, dollars);
+        until_says(&format!("status {id}"), "before its node was restored");
+        assert!(!it.has_approved(id));
+    }
+    until_says("doctor -n node1", "approval_held");
+}
+
+fn a_broken_address_book_stops_no_withdrawal(it: &Stage) {
+    let ids = ["by-command", "by-page"];
+    for id in ids {
+        request(it, id, 41);
+        it.run(&format!("approve {id} -y"));
+    }
+    has(&it.says("status by-page"), &["also appears as by-command"]);
+    it.edit("address-book.toml", "[payees]", "[payees");
+    has(&it.says("status by-page"), &["have no names"]);
+    it.run("withdraw by-command");
+    let pick = hex::encode(exact(&it.find("by-page").payments[0], "").encode_to_vec());
+    let page = it.ui.submit("/review", &format!("pick={pick}&act=decline"));
+    it.ui.confirm(&page, "reason=forged");
+    for line in [
+        "approve by-command -y",
+        "request new --pay acme --amount 1USD -y",
+        "inbox",
+    ] {
+        has(&it.says(line), &["BAD_ADDRESS_BOOK"]);
+    }
+    assert_eq!(ids.map(|id| it.has_approved(id)), [false; 2]);
+    it.edit("address-book.toml", "[payees", "[payees]");
 }

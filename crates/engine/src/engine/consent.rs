@@ -267,7 +267,10 @@ impl Engine {
             view.message += ". It replaces a failed payment, so a person must approve it";
             return Some((Grant::Wanting, view));
         }
-        if grant == Grant::Yes
+        if grant == Grant::Yes && consent.needs_person() {
+            view.message += ", but after a decline, a withdrawal or a restore of this node, \
+                 only a person can approve it";
+        } else if grant == Grant::Yes
             && !consent.has_person()
             && let Some(why) = self.gate.screenings.hold(tx_id, consent)
         {

@@ -215,7 +215,7 @@ pub(super) async fn confirm(
                 (voting(&view, ballot, &vote))
                 (rules::change(&view, tx_id, Some(&(&vote).into())))
                 @if tx_id.starts_with("rules:") {
-                    p .notice.bad { "Compare each new key with what its owner tells you. " code { "quorate rules diff" } " also warns of risky thresholds, and lists the next steps." }
+                    p .notice.bad { "Compare each new key with what its owner tells you. " code { "quorate rules diff" } " lists the next steps." }
                 }
                 @match &doubts {
                     Ok(doubts) => (warnings(doubts)),

@@ -132,7 +132,7 @@ pub(super) async fn submit(view: View, Form(form): Form<Pairs>) -> Result<Respon
             }
             @if counted > 0 { p .notice.good { "Your approval of " (count(counted, "other request")) " is recorded." } }
             @if !held.is_empty() { (reasons(&held)) }
-            @if refused.len() > plan.entries.len() { (reasons(&refused)) }
+            (reasons(&refused))
         };
         return Ok(page_below(&view, &above, intent, &plan, "./").into_response());
     }

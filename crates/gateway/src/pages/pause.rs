@@ -41,7 +41,8 @@ pub(super) fn confirm(caller: &Caller, view: Option<&View>) -> Response {
             div .actions { button { (title) } a .button href="./" { "Cancel" } }
         }
     };
-    match view {
+    // The frame of a page names one account.
+    match view.filter(|_| accounts.is_empty()) {
         Some(view) => view.show(&format!("{title}?"), &main).into_response(),
         None => show(&format!("{title}?"), &main),
     }

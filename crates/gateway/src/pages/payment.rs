@@ -52,7 +52,7 @@ pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -
             @for payment in &payments {
                 // A correction takes the place of what was cancelled.
                 @if Status::of(payment) == Status::Cancelled && !std::ptr::eq(payment, &payments[0]) {
-                    section { p .faint { "An earlier request with this id was cancelled: " (view.describe(payment)) } }
+                    section { p .faint { "An earlier request with this id was cancelled: " (view.describe(payment)) ", requested at " (moment(payment.opened_ms)) } }
                 } @else {
                     section { (facts(&view, payment, &ballots, is_direct)) }
                 }

@@ -66,6 +66,9 @@ findings! {
     AccountBlocked = "ACCOUNT_BLOCKED", Decisive, [Refuse, Delay, Delay, Hold, Refuse],
         "The account takes no new payments until the operators have repaired it. A ballot that others have \
          opened still takes votes.";
+    BadAddressBook = "BAD_ADDRESS_BOOK", Decisive, [Refuse, Refuse, Skip, Warn, Skip],
+        "Your address book has an error, so lists and callbacks stop. Your earlier approvals still count, \
+         and you can decline or withdraw by the id.";
     BadAddress = "BAD_ADDRESS", Decisive, [Refuse, Refuse, Hold, Refuse, Refuse],
         "Tokens would go to the zero address, where they are lost.";
     AnswersFalse = "ANSWERS_FALSE", Decisive, [Warn, RefuseBatch, DelayBatch, Hold, Skip],
@@ -87,7 +90,7 @@ findings! {
         "On Solana, your address book has the wrong decimals for the token, so **the amount is shown \
          wrongly**.";
     ChainMemoRequired = "CHAIN_MEMO_REQUIRED", Decisive, UNPAYABLE,
-        "Your address book has `requires_chain_memo` for the payee, but the payment has no chain memo.";
+        "Your address book has `requires_chain_memo` for the payee, but the payment has no chain memo. A policy may also refuse it.";
     MisplacedMemo = "MISPLACED_MEMO", Decisive, WARNS,
         "On Cosmos, the request's memo looks like an exchange's deposit number, but the payee gets only the \
          chain memo, which is empty.";
@@ -139,7 +142,7 @@ findings! {
          with `--digest`, which `quorate status ID` shows.";
     BalanceTooLow = "BALANCE_TOO_LOW", Decisive, DELAYS,
         "The account cannot cover the payments. Those that do not fit [wait for \
-         money](../approvals.md#the-account-has-too-little-money) once they are approved.";
+         money](../approvals.md#the-account-has-too-little-money) once they are approved. A single `transferFrom` does not wait, and fails.";
     LimitWait = "LIMIT_WAIT", Decisive, DELAYS,
         "Your node's vote would wait for a [rolling limit](../policy.md#rolling-limits). The warning says \
          until when, behind which payment, and whether the request expires first. It assumes that payments \
@@ -170,7 +173,7 @@ findings! {
     OwnAddress = "OWN_ADDRESS", Ordinary, ASKS,
         "On Bitcoin, the payee is the account itself, or its address under other rules.";
     SharedMarker = "SHARED_MARKER", Ordinary, WARNS,
-        "The payment takes the place of another id, and only one of the two can be paid.";
+        "The payment takes the place of another id, and only one of the two can be paid. An `approve` rule skips it.";
     ContractCall = "CONTRACT_CALL", Ordinary, WARNS,
         "The request calls a contract, which may move more than the totals show.";
     TokenAllowance = "TOKEN_ALLOWANCE", Ordinary, WARNS,
@@ -184,11 +187,11 @@ findings! {
     InsufficientFunds = "INSUFFICIENT_FUNDS", Ordinary, [Warn, Delay, Delay, Hold, Skip],
         "On Bitcoin, the account cannot cover the payment with its fee and change.";
     BalanceUnknown = "BALANCE_UNKNOWN", Ordinary, DELAYS,
-        "The account's balance could not be read.";
+        "The account's balance could not be read. The delay ends when another trustee votes.";
     PartlySimulated = "PARTLY_SIMULATED", Ordinary, WARNS,
         "Your node's endpoint could make only some of the checks, for example because it lacks state \
          overrides in `eth_call`. The warning says what was not checked.";
-    NotSigning = "NOT_SIGNING", Ordinary, [Warn, Refuse, Refuse, Refuse, Refuse],
+    NotSigning = "NOT_SIGNING", Ordinary, [Skip, Refuse, Refuse, Refuse, Refuse],
         "Your node cannot approve now, because it is [paused](../policy.md#pause) or has no valid policy.";
     FunctionNotShared = "FUNCTION_NOT_SHARED", Ordinary, OF_INPUT,
         "The cluster has not [finished its upgrade](../operate/upgrading.md), so the other trustees do not \
@@ -218,5 +221,5 @@ findings! {
     FirstPayment = "FIRST_PAYMENT", Routine, WARNS,
         "No recent payment has gone to this payee. This is an anomaly signal.";
     NotSimulated = "NOT_SIMULATED", Routine, FAILS,
-        "The simulation could not run, so it says nothing about the payment.";
+        "The simulation could not run, so it says nothing about the payment. The delay ends when another trustee votes.";
 }

@@ -7,7 +7,7 @@ use quorate_engine::policy::Signal;
 use quorate_invoice::warning::{compare, decisive, dissent, is_decisive, item_error, rank};
 use quorate_invoice::{Finding, Origin, Status, quoted};
 use quorate_protocol::TxId;
-use quorate_protocol::wire::{ItemError, Payment, Total, Warning};
+use quorate_protocol::wire::{ItemError, Payment, RequestAct, Total, Warning};
 
 use super::examine::{Depth, examine};
 use super::facts::Viewer;
@@ -37,8 +37,6 @@ pub(crate) enum Purpose {
     Callback,
     /// The rows are listed, which must not wait for the chain.
     List,
-    /// One id is shown, and the chain is not asked.
-    Lookup,
     /// The rows are requested.
     Request,
     /// A client approves the rows without naming a review.
@@ -175,7 +173,6 @@ pub(crate) async fn assess(
         Purpose::Request | Purpose::Automatic => examine(viewer, &known, Depth::Payees, time).await,
         Purpose::Callback => recent::for_callback(viewer, &known).await,
         Purpose::List => recent::for_list(viewer, &known).await,
-        Purpose::Lookup => Vec::new(),
     };
     for ((row, item), examined) in rows.iter_mut().zip(&known).zip(examined) {
         // The simulation of a decided payment would see its own effects.
@@ -258,7 +255,7 @@ async fn add_history(
     for (row, (ruling, signals, ballot)) in rows.iter_mut().zip(judged.await?) {
         let is_wanted = |it: &Warning| match purpose {
             Purpose::Callback => true,
-            Purpose::List | Purpose::Lookup => is_decisive(&it.reason),
+            Purpose::List => is_decisive(&it.reason),
             // The warning of this name has searched the whole history.
             _ => it.reason != Finding::SameCall,
         };
@@ -267,6 +264,14 @@ async fn add_history(
             .signals
             .extend(signals.into_iter().map(signal).filter(is_wanted));
         payment.policy = payment.policy.take().or(ruling);
+        if payment.own_answer() == RequestAct::Unspecified
+            && let Some(ruling) = &mut payment.policy
+            && matches!(&*ruling.result, "allow" | "hold")
+            && let Some(why) = viewer.node.recent.answers().holds.get(&payment.digest[..])
+        {
+            ruling.result = "hold".into();
+            ruling.message += why;
+        }
         payment
             .warnings
             .extend(earlier_declines(viewer, &row.item.tx_id));

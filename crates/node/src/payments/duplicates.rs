@@ -164,14 +164,17 @@ async fn voted_before(viewer: &Viewer<'_>, item: &Known) -> Result<Option<String
             .map(|it| format!("{} ({})", it.tx_id, state_name(it.state()))),
         10,
     );
-    Ok(ballots.first().map(|first| {
-let advice = match viewer.rules.settlement().shares_markers() {
-true => format!("run `quorate vote --again {}` instead, so that only one is paid", first.tx_id),
-false => "follow docs/guides/repeat.md".into(),
-};
-format!("the same payment already has votes in {names}. If you vote here too, both can be paid. \
-             Unless you mean a separate payment, {advice}")
-}))
+    let Some(first) = ballots.first().map(|it| &it.tx_id) else {
+        return Ok(None);
+    };
+    let advice = match viewer.rules.settlement().shares_markers() {
+        true => format!("run `quorate vote --again {first}` instead, so that only one is paid"),
+        false => "follow docs/guides/repeat.md".into(),
+    };
+    Ok(Some(format!(
+        "the same payment already has votes in {names}. If you vote here too, both can be paid. \
+         Unless you mean a separate payment, {advice}"
+    )))
 }
 
 /// Each movement as a payment to each other address that its payee has had.

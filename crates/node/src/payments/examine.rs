@@ -171,9 +171,13 @@ async fn simulate(
     }
     let marker = item.marker();
     if *marker == item.tx_id && chain.was_paid_earlier(marker).await? {
-        found.simulated.push(Finding::PaidByEarlierCluster.warning(format!(
-"this Safe has already paid the id {marker}, before this cluster adopted it, so the \
-             payment would fail. If it is the same invoice, leave it out. Otherwise choose another id")));
+        let why = format!(
+            "this Safe has already paid the id {marker}, before this cluster adopted it, so the \
+             payment would fail. If it is the same invoice, leave it out. Otherwise choose another id"
+        );
+        found
+            .simulated
+            .push(Finding::PaidByEarlierCluster.warning(why));
     }
     Ok(())
 }

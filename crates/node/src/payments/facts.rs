@@ -197,6 +197,21 @@ impl<'a> Viewer<'a> {
         Ok(Self::with(node, node.address_book()?))
     }
 
+    /// Uses an empty address book if the file is broken, and then also returns the warning. A broken
+    /// book must not keep a trustee from taking an approval back.
+    pub(crate) fn lenient(node: &'a Arc<Assessor>) -> (Self, Option<wire::Warning>) {
+        match node.book.current() {
+            Ok(book) => (Self::with(node, book), None),
+            Err(why) => {
+                let why = format!("payees and tokens have no names, because of an error in {why}");
+                (
+                    Self::with(node, node.book.current_or_empty()),
+                    Some(Finding::BadAddressBook.warning(why)),
+                )
+            }
+        }
+    }
+
     pub(crate) fn with(node: &'a Arc<Assessor>, book: Arc<Book>) -> Self {
         Self {
             node,
@@ -476,7 +491,7 @@ impl<'a> Viewer<'a> {
             _ if request.closed => String::new(),
             RequestState::Declined => "too many trustees have declined it".to_owned(),
             RequestState::Released if missing > 0 => "it has lost an approval since its release, and opens again unless enough nodes still vote".to_owned(),
-RequestState::Released => "it waits for the approvers' nodes".to_owned(),
+            RequestState::Released => "it waits for the approvers' nodes".to_owned(),
             _ if missing == 1 => "it needs 1 more approval".to_owned(),
             _ if missing > 1 => format!("it needs {missing} more approvals"),
             _ if wait_ms > 0 => format!(

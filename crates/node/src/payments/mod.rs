@@ -72,8 +72,11 @@ impl Assessor {
 
     pub(crate) fn address_book(&self) -> Result<Arc<Book>, ApiError> {
         self.book.current().map_err(|why| ApiError::NotPossible {
-            reason: "BAD_ADDRESS_BOOK",
-            why: format!("{why}. The node's operator must correct the file"),
+            reason: quorate_invoice::Finding::BadAddressBook.reason(),
+            why: format!(
+                "{why}. The node's operator must correct the file. Your approvals \
+                 still count until then, but you can pause, or decline a request by its id"
+            ),
         })
     }
 }

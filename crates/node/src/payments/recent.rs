@@ -24,7 +24,7 @@ const CLEAN_AGE: Duration = Duration::from_secs(24 * 3_600);
 const DOUBTED_AGE: Duration = Duration::from_secs(600);
 
 /// How long a list remembers a failure.
-const SHORT_AGE: Duration = Duration::from_secs(60);
+const SHORT_AGE: Duration = Duration::from_secs(15);
 
 /// How long a list waits for the checks that it has started.
 const LIST_WAITS: Duration = Duration::from_millis(100);
@@ -48,6 +48,8 @@ pub(crate) struct Recent {
 pub(super) struct Answers {
     examined: HashMap<[u8; 32], (Instant, Examined)>,
     balances: HashMap<Token, (Instant, Balance)>,
+    /// Why a callback has left a request to a person.
+    pub(super) holds: HashMap<[u8; 32], String>,
     /// The payments that were pending in the last search, which take long to decode.
     pub(super) decoded: HashMap<TxId, Vec<Arc<Decoded>>>,
 }
@@ -55,7 +57,13 @@ pub(super) struct Answers {
 impl Recent {
     pub(super) fn answers(&self) -> MutexGuard<'_, Answers> {
         let mut all = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        if all.examined.len().max(all.balances.len()) > MOST {
+        if all
+            .examined
+            .len()
+            .max(all.balances.len())
+            .max(all.holds.len())
+            > MOST
+        {
             *all = Answers::default();
         }
         all
@@ -86,6 +94,15 @@ impl Recent {
 }
 
 impl Assessor {
+    /// Shows a callback's reason for a hold to the person who must now decide.
+    pub(crate) fn note_hold(&self, digest: [u8; 32], callback: &str, reason: &str) {
+        let said = format!(". The answer of {callback} was to leave it to a person: {reason}");
+        self.recent
+            .answers()
+            .holds
+            .insert(digest, said.trim_end_matches([':', ' ']).into());
+    }
+
     /// Reads a balance of the account from the chain.
     pub(crate) async fn balance(&self, token: Token) -> Balance {
         let balance = match timeout(BALANCE, self.payments.chain().balance(token.clone())).await {

@@ -133,16 +133,14 @@ pub(crate) async fn review(
     node: &Arc<Assessor>,
     request: ReviewRequest,
 ) -> Result<ReviewResponse, ApiError> {
-    let (purpose, mut viewer) = match request.for_vote {
-        // A direct vote names its payee by address, so it does not depend on the address book.
-        true => (
-            Purpose::Vote,
-            Viewer::with(node, node.book.current_or_empty()),
-        ),
-        false => (Purpose::Review, Viewer::new(node)?),
+    let purpose = if request.for_vote {
+        Purpose::Vote
+    } else {
+        Purpose::Review
     };
+    let (mut viewer, broken) = Viewer::lenient(node);
     if request.items.iter().all(|it| it.what.is_none()) {
-        return uses::find(viewer, &request.items).await;
+        return uses::find(Viewer::new(node)?, &request.items).await;
     }
     let (mut reviews, mut items, mut places) = (Vec::new(), Vec::new(), Vec::new());
     for (at, item) in request.items.iter().enumerate() {
@@ -155,7 +153,15 @@ pub(crate) async fn review(
         items.extend(read);
     }
     let (mut rows, standings) = rows(&mut viewer, items).await?;
+    // A direct vote and an open request name their payees by address.
+    if broken.is_some()
+        && !request.for_vote
+        && (rows.len() < reviews.len() || rows.iter().any(Row::is_new))
+    {
+        node.address_book()?;
+    }
     for (row, at) in rows.iter_mut().zip(&places) {
+        row.add(broken.clone());
         row.memo.clone_from(&request.items[*at].memo);
     }
     let (totals, warnings) = assess(&viewer, &mut rows, purpose, &request.earlier).await?;

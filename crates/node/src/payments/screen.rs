@@ -35,13 +35,14 @@ fn unchecked(engine: &Engine) -> Vec<Item> {
         .collect()
 }
 
-/// Whether the replicated log has a decline of this trustee that its journal may have lost.
-fn was_declined(viewer: &Viewer<'_>, row: &Row, lost_ms: u64) -> bool {
+/// Whether the journal may have lost a veto. In the replicated log, an ended request shows a withdrawal
+/// only as the lack of an approval.
+fn may_be_vetoed(viewer: &Viewer<'_>, row: &Row, lost_ms: u64) -> bool {
     let all = viewer.closed(&row.item.tx_id);
     let mut same = all.iter().filter(|it| it.digest == row.payment.digest);
     let last = same.find_map(|it| match answer_of(it, &viewer.node.own) {
         RequestAct::Approve => Some(false),
-        RequestAct::Decline if it.opened_ms < lost_ms => Some(true),
+        _ if it.opened_ms < lost_ms => Some(true),
         _ => None,
     });
     // Only the last hundred requests are read, and a trustee can make that many.
@@ -114,9 +115,9 @@ impl Assessor {
             let all = rows.into_iter().map(|row| {
                 let found = match row.stop(Origin::Automatic) {
                     Some(it) => Screening::Held(format!("{} ({})", it.message, it.reason)),
-                    None if lost_ms.is_some_and(|it| was_declined(&viewer, &row, it)) => {
+                    None if lost_ms.is_some_and(|it| may_be_vetoed(&viewer, &row, it)) => {
                         Screening::Held(
-                            "this trustee declined the same payment before its node was restored"
+                            "this trustee may have declined or withdrawn from the same payment before its node was restored"
                                 .into(),
                         )
                     }

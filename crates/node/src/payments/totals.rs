@@ -138,7 +138,6 @@ async fn balances(
     let node = viewer.node;
     let read = stream::iter(tokens).map(|token| async move {
         let known = match purpose {
-            Purpose::Lookup => return None,
             // Another trustee can name any number of tokens.
             Purpose::List | Purpose::Callback
                 if token.iter().any(|it| !viewer.book.has_token(it)) =>

@@ -192,7 +192,10 @@ impl Callback {
                 memo,
                 ..answer(RequestAct::Decline, waiting)
             },
-            Decision::Hold => return Ok(never),
+            Decision::Hold => {
+                desk.assessor.note_hold(request.digest, &self.name, &memo);
+                return Ok(never);
+            }
             Decision::Later => {
                 return Ok(Duration::from_secs(
                     reply.retry_after_seconds.unwrap_or(60).clamp(1, 86_400),

@@ -183,9 +183,11 @@ impl Oversight {
     pub(super) fn pursued(&self, watcher: &str, ended: &Request) {
         let (tx_id, requested_by) = (&ended.tx_id, &ended.requested_by);
         tracing::warn!(watcher, tx_id, requested_by, "watcher.pursued");
-        self.raise(Name::EventUnpaid, format!(
-"the request of {requested_by} for the event {tx_id} was cancelled or has expired, so \
-                 {watcher} approves a new one. Decline that request if the event must not be paid"));
+        let detail = format!(
+            "the request of {requested_by} for the event {tx_id} was cancelled or has expired, so \
+             {watcher} approves a new one. Decline that request if the event must not be paid"
+        );
+        self.raise(Name::EventUnpaid, detail);
     }
 
     /// A callback has answered.

@@ -26,7 +26,7 @@ pub struct Access {
     #[arg(long, value_name = "FILE", conflicts_with = "rpc_url")]
     pub config: Option<PathBuf>,
 
-    /// Check a new starting point at this endpoint. `none` skips the check
+    /// Check a new starting point at this endpoint. `none` skips this check, but not your node's own
     #[arg(long, value_name = "URL|none")]
     pub rpc_url: Option<String>,
 

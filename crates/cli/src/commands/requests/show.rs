@@ -157,5 +157,8 @@ pub(crate) fn print_request(out: Out, payment: &Payment, ballots: &[Ballot]) {
     // The node reports a lack of money in both places.
     notices.retain(|it| !payment.waits_for.starts_with(&it.message));
     print_around(out, &notices, || ());
+    if payment.unchecked {
+        out.line("It is not compared with the chain yet, so a review may have more warnings.");
+    }
     out.line("");
 }

@@ -21,7 +21,16 @@ pub(super) fn is_numbered(rules: &Rules) -> bool {
     rules.exclusion().is_some_and(|it| it != Exclusion::Anchor)
 }
 
-fn section(access: &Access) -> Outcome<Option<ChainSection>> {
+fn section(access: &Access, rules: &Rules) -> Outcome<Option<ChainSection>> {
+    if let Some(path) = &access.config
+        && configured(path).is_ok_and(|(_, it)| it.exclusion() != rules.exclusion())
+    {
+        return Err(Failure::usage(format!(
+            "{} is the configuration of an account on another chain",
+            path.display()
+        ))
+        .hint("give --config with the configuration of this account's node"));
+    }
     match (
         &access.config,
         access.rpc_url.as_ref().filter(|it| *it != "none"),
@@ -37,7 +46,7 @@ fn section(access: &Access) -> Outcome<Option<ChainSection>> {
 
 /// The number for the starting point of a draft.
 pub(super) async fn number(access: &Access, draft: &Rules) -> Outcome<u64> {
-    let section = section(access)?.ok_or_else(|| {
+    let section = section(access, draft)?.ok_or_else(|| {
         Failure::usage("this change needs a new starting point, which only an endpoint can give")
             .hint("add --config with your node's configuration")
     })?;
@@ -128,7 +137,7 @@ pub(super) async fn check(access: &Access, next: &Rules) -> Outcome<Option<Strin
     if !is_numbered(next) || !next.starts_afresh() {
         return access.check_root(next).await;
     }
-    let Some(section) = section(access)? else {
+    let Some(section) = section(access, next)? else {
         // Whoever creates a multisig can keep the power to take its money.
         return match next.exclusion() == Some(Exclusion::Marker) && access.rpc_url.is_none() {
             true => Err(Failure::usage("the new account must be verified at your own endpoint").hint("add --config with your node's configuration")),

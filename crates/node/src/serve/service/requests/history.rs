@@ -48,7 +48,7 @@ pub(super) async fn get(
     tx_id: TxId,
     compares: bool,
 ) -> Result<GetPaymentResponse, ApiError> {
-    let mut viewer = Viewer::new(&api.assessor)?;
+    let (mut viewer, broken) = Viewer::lenient(&api.assessor);
     let (id, waits) = (tx_id.clone(), api.payments.waits());
     let look = move |engine: &Engine| {
         let open = engine
@@ -63,6 +63,10 @@ pub(super) async fn get(
         (open, ballots.collect::<Vec<_>>(), failure)
     };
     let (mut all, mut ballots, failure) = api.look(look).await?;
+    // Only an open request can be declined. A record of a payment needs the book's units.
+    if broken.is_some() && all.is_empty() {
+        api.assessor.address_book()?;
+    }
     viewer.catch_up().await?;
     for ballot in &mut ballots {
         api.payments.add_transaction(ballot).await;
@@ -113,11 +117,12 @@ pub(super) async fn get(
         let mut found = Found::new(&viewer, &tx_id, facts);
         if let Some(item) = item.filter(|_| is_open && compares) {
             let mut rows = [Row::of(found.payment, item)];
-            assess(&viewer, &mut rows, Purpose::Lookup, &[]).await?;
+            assess(&viewer, &mut rows, Purpose::List, &[]).await?;
             [found.payment] = rows.map(|it| it.payment);
         }
         // The payment is shown even if the endpoint is slow or unavailable.
         let _ = tokio::time::timeout(PAGE_TIME, found.add_details(&viewer)).await;
+        found.payment.warnings.splice(..0, broken.clone());
         payments.push(found.payment);
     }
     viewer.add_people(&mut payments).await?;

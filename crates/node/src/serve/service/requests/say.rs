@@ -348,12 +348,9 @@ impl<'a> Call<'a> {
                     .into(),
             });
         }
-        // A broken address book must not keep a trustee from taking an approval back.
-        let mut viewer = match Viewer::new(&self.api.assessor) {
-            Err(_) if act != RequestAct::Approve => {
-                Viewer::with(&self.api.assessor, self.api.book.current_or_empty())
-            }
-            viewer => viewer?,
+        let mut viewer = match act {
+            RequestAct::Approve => Viewer::new(&self.api.assessor)?,
+            _ => Viewer::lenient(&self.api.assessor).0,
         };
         // This approval must not complete that of a certificate which was revoked a moment ago.
         self.api.certificates.catch_up().await;
