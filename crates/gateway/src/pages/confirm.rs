@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::{Extension, Form, Json};
 use maud::html;
-use quorate_protocol::wire::{GetPaymentRequest, RequestAct};
+use quorate_protocol::wire::RequestAct;
 use quorate_review::{Answered, Interrupted, Pick, Plan, Source};
 
 use super::review::{Intent, page_below, picked};
@@ -41,20 +41,10 @@ pub(super) async fn challenge(
 
 /// Whether the policy has counted this person's approval of a request that it still holds.
 async fn is_counted(view: &View, tx_id: &str) -> bool {
-    let tx_id = tx_id.to_owned();
-    let found = view
-        .node
-        .client
-        .get_payment(GetPaymentRequest {
-            compare: false,
-            tx_id,
-        })
-        .await;
-    found.is_ok_and(|it| {
-        it.payments
-            .iter()
-            .any(|it| answers::own(view, it) == RequestAct::Approve)
-    })
+    let found = super::payment::under_id(view, tx_id).await;
+    found
+        .iter()
+        .any(|it| answers::own(view, it) == RequestAct::Approve)
 }
 
 pub(super) async fn submit(view: View, Form(form): Form<Pairs>) -> Result<Response, Problem> {

@@ -236,23 +236,24 @@ fn actions(view: &View, payment: &Payment, is_direct: bool) -> Markup {
     }
 }
 
+/// The payments under an id. There are none if the node does not answer.
+pub(super) async fn under_id(view: &View, tx_id: &str) -> Vec<Payment> {
+    let request = GetPaymentRequest {
+        compare: false,
+        tx_id: tx_id.to_owned(),
+    };
+    let found = view.node.client.get_payment(request).await;
+    found.unwrap_or_default().payments
+}
+
 /// Shows the cancelled request that a new one with this id would correct.
 pub(super) async fn corrected(view: &View, tx_id: &str) -> Markup {
     if tx_id.is_empty() {
         return html! {};
     }
-    let tx_id = tx_id.trim().to_owned();
-    let found = view
-        .node
-        .client
-        .get_payment(GetPaymentRequest {
-            compare: false,
-            tx_id,
-        })
-        .await
-        .unwrap_or_default();
+    let found = under_id(view, tx_id.trim()).await;
     html! {
-        @if let Some(old) = found.payments.first().filter(|it| Status::of(it) == Status::Cancelled) {
+        @if let Some(old) = found.first().filter(|it| Status::of(it) == Status::Cancelled) {
             div #corrected .notice {
                 p { "The cancelled request " (old.tx_id) " was for " strong .value { (view.describe(old)) } "." }
                 (calls::list(old))

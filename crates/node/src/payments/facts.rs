@@ -212,7 +212,7 @@ impl<'a> Viewer<'a> {
         }
     }
 
-    pub(crate) fn with(node: &'a Arc<Assessor>, book: Arc<Book>) -> Self {
+    fn with(node: &'a Arc<Assessor>, book: Arc<Book>) -> Self {
         Self {
             node,
             book,

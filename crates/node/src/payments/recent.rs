@@ -118,7 +118,7 @@ impl Assessor {
     }
 
     async fn check_slowly(self: &Arc<Self>, tokens: BTreeSet<Token>, items: Vec<Known>) {
-        let viewer = Viewer::with(self, self.book.current_or_empty());
+        let viewer = Viewer::lenient(self).0;
         let sent = || {
             self.payments
                 .chain()

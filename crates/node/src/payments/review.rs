@@ -138,10 +138,10 @@ pub(crate) async fn review(
     } else {
         Purpose::Review
     };
-    let (mut viewer, broken) = Viewer::lenient(node);
     if request.items.iter().all(|it| it.what.is_none()) {
         return uses::find(Viewer::new(node)?, &request.items).await;
     }
+    let (mut viewer, broken) = Viewer::lenient(node);
     let (mut reviews, mut items, mut places) = (Vec::new(), Vec::new(), Vec::new());
     for (at, item) in request.items.iter().enumerate() {
         let read = read_item(&viewer, item).await;

@@ -104,7 +104,7 @@ impl Assessor {
         let look = move |engine: &Engine, _| (wanted(engine), engine.outdated_ms());
         let (items, lost_ms) = self.mailbox.look(look).await?;
         for items in items.chunks(TOGETHER) {
-            let mut viewer = Viewer::with(self, self.book.current_or_empty());
+            let mut viewer = Viewer::lenient(self).0;
             if lost_ms.is_some() && viewer.catch_up().await.is_err() {
                 continue;
             }

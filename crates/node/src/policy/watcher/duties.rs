@@ -77,7 +77,7 @@ impl Running {
     }
 
     fn viewer(&self) -> Viewer<'_> {
-        Viewer::with(&self.desk.assessor, self.desk.book.current_or_empty())
+        Viewer::lenient(&self.desk.assessor).0
     }
 
     /// Stores that these requests are for confirmed deposits.
