@@ -9,6 +9,7 @@ mod crash;
 mod decide;
 mod gossip_network;
 mod gossip_peers;
+mod history;
 mod lies;
 mod mesh;
 mod operator;

@@ -41,7 +41,7 @@ pub(crate) fn only(verdict: Verdict) -> Policy {
     }
 }
 
-fn limited() -> Policy {
+pub(crate) fn limited() -> Policy {
     let limit = Limit {
         name: "limit".into(),
         scope: Scope::default(),

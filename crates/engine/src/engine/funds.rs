@@ -207,7 +207,7 @@ impl Engine {
         }
         released.sort_by_key(|(segment, it)| (!it.is_promised, *segment));
         let mut committed = Sums::new();
-        for ballot in self.state.ballots().filter(|it| !it.tx_id.is_rules()) {
+        for ballot in self.state.unfinished().filter(|it| !it.tx_id.is_rules()) {
             let is_executed = ballot
                 .reservation
                 .as_ref()

@@ -40,7 +40,7 @@ pub(super) struct Gate {
     /// The numbers of the active passkeys.
     pub(super) passkeys: BTreeSet<u64>,
     pub(super) kept: PolicyRecords,
-    /// The use of the limits. It is `None` until the payments have been counted.
+    /// The use of the limits. It is `None` until the count of the payments has begun.
     pub(super) counted: Option<Counted>,
     pub(super) habits: Habits,
     /// When the delay of each held request ends, on the wall clock.

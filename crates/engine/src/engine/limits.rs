@@ -9,20 +9,27 @@
 //! paid before the limit was set. [`super::dates`] says when each payment was made.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use quorate_protocol::wire::{BallotState, PolicyRuling, StateChanged};
 use quorate_protocol::words::duration;
 use quorate_protocol::{TxId, Value};
 
-use super::Engine;
 use super::start::Phase;
+use super::{Engine, Timer};
 use crate::api::Now;
 use crate::policy::{Action, Limit, Usage};
 use crate::signals::Habits;
 
+/// Earlier payments are read in steps of so many nonces, with this pause for the node's other work.
+const NONCES_IN_A_STEP: usize = 128;
+const STEP_MS: u64 = 2;
+
 /// The use of all limits.
 pub(super) struct Counted {
     usages: Vec<Usage>,
+    /// The earlier nonces that are still to be read. Nothing fits a limit until then.
+    unread: Range<u64>,
     /// The segment of each release that was counted. It is 0 for a submitted direct ballot.
     places: BTreeMap<TxId, u64>,
     /// The ids that were counted since the sums were last worked out.
@@ -52,15 +59,13 @@ impl Engine {
         self.policy().map_or(&[], |policy| &policy.limits)
     }
 
-    /// The use of each limit. There is none while the node is starting.
+    /// The use of each limit. There is none until the earlier payments have been counted.
     pub fn usages(&self) -> &[Usage] {
-        self.gate.counted.as_ref().map_or(&[], |it| &it.usages)
+        self.counted().map_or(&[], |it| &it.usages)
     }
 
-    /// The reserved nonces, newest first.
-    fn nonces(&self) -> impl DoubleEndedIterator<Item = u64> + use<> {
-        let first = self.state.rules().chain().first_nonce;
-        (first..first.saturating_add(self.state.reservations())).rev()
+    fn counted(&self) -> Option<&Counted> {
+        self.gate.counted.as_ref().filter(|it| it.unread.is_empty())
     }
 
     fn paid_at(&mut self, nonce: u64) -> Option<Paid> {
@@ -79,7 +84,12 @@ impl Engine {
     /// Reads the baseline of the anomaly signals, once the node has caught up with the log.
     pub(super) fn learn_habits(&mut self) {
         if self.state.rules().settlement().payments().is_some() {
-            let recent: Vec<_> = self.nonces().take(Habits::RECENT).collect();
+            let recent: Vec<_> = self
+                .state
+                .reserved_nonces()
+                .rev()
+                .take(Habits::RECENT)
+                .collect();
             for nonce in recent.into_iter().rev() {
                 if let Some(paid) = self.paid_at(nonce) {
                     self.gate.habits.note(paid.tx_id, paid.action);
@@ -107,22 +117,26 @@ impl Engine {
         now.wall_ms.min(self.state.time_ms())
     }
 
-    /// Counts the payments of the longest window, unless they are counted already.
+    /// Takes the next step in counting the longest window. That is needed only after a start, a
+    /// change of the limits, or an undone payment.
     pub(super) fn count_history(&mut self, now: Now) {
-        if self.gate.counted.is_some() || self.limits().is_empty() {
+        if self.counted().is_some() || self.limits().is_empty() {
             return;
         }
-        let mut counted = Counted {
+        let begun = self.gate.counted.take();
+        let mut counted = begun.unwrap_or_else(|| Counted {
+            unread: self.state.reserved_nonces(),
             usages: self.limits().iter().cloned().map(Usage::new).collect(),
             places: BTreeMap::new(),
             new: BTreeSet::new(),
-        };
+        });
         let from_ms = self.past_ms(now).saturating_sub(self.longest_window_ms());
         let skew_ms = self.state.rules().clock_skew_ms();
         let lowest = self
             .state
             .lowest_paid_since(from_ms.saturating_sub(skew_ms));
-        for nonce in self.nonces() {
+        for nonce in counted.unread.clone().rev().take(NONCES_IN_A_STEP) {
+            counted.unread.end = nonce;
             let Some(paid) = self.paid_at(nonce) else {
                 continue;
             };
@@ -132,15 +146,16 @@ impl Engine {
             }
             // No lower nonce was paid out of order, so all further payments are older still.
             if at_ms < from_ms && self.gate.kept.learned.range(..nonce).next().is_none() {
+                counted.unread = 0..0;
                 break;
             }
             counted.spend(&paid.action, at_ms);
         }
         self.gate.counted = Some(counted);
-        let submitted = self
-            .state
-            .ballots()
-            .filter(|it| it.state == BallotState::Submitted);
+        if self.counted().is_none() {
+            return self.timers.wake_by(Timer::Requests, now.mono_ms + STEP_MS);
+        }
+        let submitted = self.state.submitted();
         let requested = self.state.requests().map(|(tx_id, _)| tx_id);
         let open: Vec<_> = submitted
             .map(|it| &it.tx_id)
@@ -211,6 +226,8 @@ impl Engine {
             }
             let at_ms = self.paid_by(nonce, ballot.since_ms);
             match &mut self.gate.counted {
+                // A later step of the count will find the ballot as it is then.
+                Some(counted) if counted.unread.contains(&nonce) => {}
                 Some(counted) if is_paid => counted.spend(&action, at_ms),
                 // The chain has undone the payment, which must not count twice when it is repeated.
                 counted if changed.from() == BallotState::Confirmed => *counted = None,
@@ -226,7 +243,7 @@ impl Engine {
     /// Works out which released requests fit now. Returns whether any payment is pending.
     pub(super) fn settle_limits(&mut self, now: Now) -> bool {
         let (past_ms, window_ms) = (self.past_ms(now), self.longest_window_ms());
-        let Some(counted) = &mut self.gate.counted else {
+        let Some(counted) = self.gate.counted.as_mut().filter(|it| it.unread.is_empty()) else {
             return false;
         };
         counted
@@ -257,14 +274,12 @@ impl Engine {
             counted.places.get(tx_id) == Some(&segment)
                 && !counted.usages.iter().any(|it| it.blocks(&place))
         };
-        !self.enforces()
-            || self.limits().is_empty()
-            || self.gate.counted.as_ref().is_some_and(is_clear)
+        !self.enforces() || self.limits().is_empty() || self.counted().is_some_and(is_clear)
     }
 
     /// Says which limit a released request waits for, and for how long.
     pub fn limit_ruling(&self, now_ms: u64, tx_id: &TxId) -> Option<PolicyRuling> {
-        let counted = self.gate.counted.as_ref()?;
+        let counted = self.counted()?;
         let place = (*counted.places.get(tx_id)?, tx_id.clone());
         let blocking = counted.usages.iter().filter(|it| it.blocks(&place));
         let usage = blocking.max_by_key(|it| it.fits_at(&place).unwrap_or(u64::MAX))?;

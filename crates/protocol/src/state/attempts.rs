@@ -107,9 +107,14 @@ impl LogState {
         let (mut items, end) = (BTreeMap::new(), self.reserved_nonces().end);
         if let Some(first) = first {
             let item = |nonce| Some((nonce, self.item(nonce, first)?));
-            // A given-up ballot can fail without a transaction, and its nonce may still be open.
-            items.extend((self.attempts.start_nonce..first).rev().map_while(item));
-            items.extend((first..end).filter_map(item));
+            if self.keeps_attempts() {
+                // A given-up ballot can fail without a transaction, and its nonce may still be open.
+                // Such a chain pays in order, so no history gathers after a waiting nonce.
+                items.extend((self.attempts.start_nonce..first).rev().map_while(item));
+                items.extend((first..end).filter_map(item));
+            } else {
+                items.extend(self.submitted_nonces().filter_map(item));
+            }
         }
         self.work_on(items)
     }
@@ -127,9 +132,7 @@ impl LogState {
     }
 
     fn submitted_nonces(&self) -> impl Iterator<Item = u64> {
-        let submitted = self
-            .ballots()
-            .filter(|it| it.state == BallotState::Submitted);
+        let submitted = self.submitted();
         submitted.filter_map(|it| Some(it.reservation.as_ref()?.nonce))
     }
 

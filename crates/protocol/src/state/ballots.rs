@@ -14,6 +14,7 @@ use super::stored::unseal;
 use crate::ballot::{Ballot, STATES, is_final};
 use crate::ids::{TxId, TxMap};
 use crate::rules::Rules;
+use crate::wire::board_event::Event;
 use crate::wire::{self, BallotState};
 
 /// How many archive lookups may stay cached between two segments.
@@ -197,6 +198,8 @@ pub(super) struct Ballots {
     /// The ballots in memory. They are shared, so that a reader can keep one while the state
     /// changes.
     pub(super) resident: TxMap<Arc<Ballot>>,
+    /// The ballots that have not ended. They are all resident.
+    pub(super) unfinished: BTreeSet<TxId>,
     /// The alarms of the resident ballots.
     pub(super) alarms: Alarms,
     /// The ballots that were collected since the last snapshot.
@@ -222,6 +225,22 @@ impl Ballots {
             ballots: FrozenBTreeMap::new(),
             nonces: FrozenBTreeMap::new(),
         }));
+    }
+
+    /// Keeps `unfinished` up to date.
+    pub(super) fn note(&mut self, event: &wire::BoardEvent) {
+        let lasts = |state| state != BallotState::Unspecified && !is_final(state);
+        let begins = match &event.event {
+            Some(Event::StateChanged(it)) if lasts(it.from()) != lasts(it.to()) => lasts(it.to()),
+            Some(Event::Expired(_)) => false,
+            _ => return,
+        };
+        if let Ok(tx_id) = TxId::new(&event.tx_id) {
+            match begins {
+                true => self.unfinished.insert(tx_id),
+                false => self.unfinished.remove(&tx_id),
+            };
+        }
     }
 
     /// Forgets the archive's answers when they are many.

@@ -348,6 +348,7 @@ impl LogState {
         if effect == Effect::None {
             return Ok(None);
         }
+        step.events.iter().for_each(|it| self.ballots.note(it));
         if step.events.iter().any(|it| self.can_end_renewals(it)) {
             self.mark_last_nonces();
         }
@@ -430,6 +431,18 @@ impl LogState {
     /// archived. Archived ballots are finished and contain no evidence.
     pub fn ballots(&self) -> impl Iterator<Item = &Ballot> {
         self.ballots.resident.values().map(Arc::as_ref)
+    }
+
+    /// The ballots that have not ended. Whatever runs regularly must visit no others.
+    pub fn unfinished(&self) -> impl Iterator<Item = &Ballot> {
+        let all = self.ballots.unfinished.iter();
+        all.filter_map(|tx_id| self.ballot(tx_id))
+    }
+
+    /// The ballots that are SUBMITTED.
+    pub fn submitted(&self) -> impl Iterator<Item = &Ballot> {
+        self.unfinished()
+            .filter(|it| it.state == BallotState::Submitted)
     }
 
     /// How many ballots are in each state, archived ones included.

@@ -16,7 +16,7 @@ use super::custody::{Custody, StoreKind};
 use super::holders::Holders;
 use super::requests::Requests;
 use super::{Ban, LogState, MemberState, Proposal};
-use crate::ballot::{Ballot, Lease, RecordedVote, Violation};
+use crate::ballot::{Ballot, Lease, RecordedVote, Violation, is_final};
 use crate::chain_key::ChainAddress;
 use crate::choice::Value;
 use crate::ids::{NodeId, RulesDigest, TxId, TxMap};
@@ -231,6 +231,8 @@ impl Stored for Ballots {
         let mut ballots = Self::default();
         (ballots.resident, ballots.archived) = Stored::take(input)?;
         ballots.alarms = Stored::take(input)?;
+        let unfinished = ballots.resident.values().filter(|it| !is_final(it.state));
+        ballots.unfinished = unfinished.map(|it| it.tx_id.clone()).collect();
         Some(ballots)
     }
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::{Effect, Event, StreamId};
+use quorate_protocol::ballot::is_final;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::frame;
 
@@ -106,6 +107,14 @@ fn judge(world: &World, place: usize) -> Result<(), String> {
     let Some(engine) = world.places()[place].engine() else {
         return Ok(());
     };
+    let unfinished = engine.state().ballots().filter(|it| !is_final(it.state));
+    let listed = engine.state().unfinished().map(|it| &it.tx_id);
+    if !listed.eq(unfinished.map(|it| &it.tx_id)) {
+        return Err(format!(
+            "{} has a wrong list of unfinished ballots",
+            world.node_id(place)
+        ));
+    }
     // Assumption `store`: otherwise an engine may stop permanently and keep everything it holds.
     if !honest_store(world) {
         return Ok(());
