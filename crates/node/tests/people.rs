@@ -1,6 +1,8 @@
 //! Plays a dishonest gateway, which holds TLS certificates, sessions and earlier assertions, against a
 //! node whose policy needs the passkeys of two people.
 
+mod locks;
+
 use quorate_grpc::v1::people_service_client::PeopleServiceClient;
 use quorate_grpc::v1::request_service_client::RequestServiceClient;
 use quorate_node::NodeHandle;
@@ -44,13 +46,16 @@ fn fails<T: std::fmt::Debug>(result: Result<T, Status>, why: &str, words: &str) 
 
 impl Site {
     async fn start() -> (Self, NodeHandle, [Person; 3]) {
-        let mut cluster = Cluster::new(1, 1).without_pbft();
+        Self::on(Cluster::new(1, 1).without_pbft()).await
+    }
+
+    async fn on(mut cluster: Cluster) -> (Self, NodeHandle, [Person; 3]) {
         let path = cluster.home(0).join("policy.toml");
         std::fs::write(&path, POLICY).unwrap();
-        cluster.settings = vec![
+        cluster.settings.extend([
             ("node.policy".into(), path.display().to_string()),
             ("node.pages_url".into(), URL.into()),
-        ];
+        ]);
         issue(&cluster, "reader", "gateway");
         let node = cluster.start(0).await;
         takes_requests(&[&node]).await;

@@ -68,10 +68,14 @@ impl People {
 
     /// Names the first hold that too few people can satisfy, or that spells a person's name otherwise.
     pub(crate) fn shortage(&self, policy: &Policy) -> Option<String> {
-        let people = std::cell::LazyCell::new(|| self.store.all(0).unwrap_or_default());
+        let people = std::cell::LazyCell::new(|| self.store.all(0).map_err(tonic::Status::from));
         policy.rules.iter().find_map(|rule| {
             let (Verdict::Hold(hold), rule) = (&rule.verdict, &rule.name) else {
                 return None;
+            };
+            let people = match &*people {
+                Ok(people) => people,
+                Err(error) => return hold.needs_passkeys.then(|| error.message().to_owned()),
             };
             for Person { name, .. } in people.iter().filter(|it| !hold.approvers.contains(&it.name)) {
                 if let Some(other) = hold.approvers.iter().find(|it| it.eq_ignore_ascii_case(name)) {

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_protocol::wire::{self, PersonState};
 use rusqlite::types::FromSqlError;
-use rusqlite::{Connection, OptionalExtension as _, Row, ToSql, params};
+use rusqlite::{Connection, Row, ToSql, params};
 
 use super::webauthn::Passkey;
+use crate::shared::locks::{PATIENCE, SharedFile};
 use crate::shared::pages::PagesUrl;
 use crate::shared::status::{ApiError, unavailable};
 
@@ -108,11 +108,11 @@ fn new_secret() -> String {
 pub(crate) struct Store {
     path: PathBuf,
     /// The connection, and whether it is to the file.
-    connection: Mutex<(Connection, bool)>,
+    connection: SharedFile<(Connection, bool)>,
 }
 
 fn prepare(connection: Connection) -> Sql<Connection> {
-    connection.busy_timeout(Duration::from_secs(2))?;
+    connection.busy_timeout(Duration::ZERO)?;
     connection.execute_batch(
         "PRAGMA foreign_keys = 1; PRAGMA fullfsync = 1; PRAGMA trusted_schema = 0",
     )?;
@@ -125,36 +125,30 @@ impl Store {
     pub(crate) fn open(dir: &Path, earlier_dir: &Path) -> Result<Self, String> {
         let (path, earlier) = (dir.join(PEOPLE_FILE), earlier_dir.join(PEOPLE_FILE));
         if earlier.exists() && earlier_dir.canonicalize().ok() != dir.canonicalize().ok() {
-            let merge = || {
+            let merge = |(): &mut ()| {
                 let db = prepare(Connection::open(&path)?)?;
                 db.execute("ATTACH ?1 AS earlier", [earlier.to_string_lossy()])?;
                 db.execute_batch("INSERT OR IGNORE INTO main.person SELECT * FROM earlier.person")
             };
-            merge().map_err(|it| it.to_string())?;
+            SharedFile::new(())
+                .run(PATIENCE, merge)
+                .map_err(|it| it.to_string())?;
             std::fs::remove_file(&earlier).map_err(|it| it.to_string())?;
         }
         let empty = Connection::open_in_memory().and_then(prepare);
-        let connection = Mutex::new((empty.map_err(|it| it.to_string())?, false));
+        let connection = SharedFile::new((empty.map_err(|it| it.to_string())?, false));
         Ok(Self { path, connection })
     }
 
-    fn run<T>(
-        &self,
-        creates: bool,
-        work: impl FnOnce(&Connection) -> Sql<T>,
-    ) -> Result<T, ApiError> {
-        let open = &mut *self
-            .connection
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        let run = || {
+    fn run<T>(&self, creates: bool, work: impl Fn(&Connection) -> Sql<T>) -> Result<T, ApiError> {
+        let result = self.connection.run(PATIENCE, |open| {
             if !open.1 && (creates || self.path.exists()) {
                 *open = (prepare(Connection::open(&self.path)?)?, true);
             }
             work(&open.0)
-        };
+        });
         let path = self.path.display();
-        run().map_err(|it| {
+        result.map_err(|it| {
             unavailable(
                 "PEOPLE_UNAVAILABLE",
                 format!("the node cannot use {path}: {it}"),
@@ -234,7 +228,7 @@ impl Store {
     ) -> Result<Option<String>, ApiError> {
         let (id, token) = (rand::random_range(1..i64::MAX), new_secret());
         let sql = "REPLACE INTO person (id, name, role, url, since_ms, invitation) SELECT ?1, ?2, ?3, ?4, ?5, ?6
-                   WHERE NOT EXISTS (SELECT 1 FROM person WHERE name = ?2 AND is_active) RETURNING id";
+                   WHERE NOT EXISTS (SELECT 1 FROM person WHERE name = ?2 AND is_active)";
         let values = params![
             id,
             name,
@@ -243,8 +237,8 @@ impl Store {
             now_ms.cast_signed(),
             hash(&token)
         ];
-        let made = self.run(true, |db| db.query_row(sql, values, |_| Ok(())).optional())?;
-        Ok(made.map(|()| token))
+        let made = self.run(true, |db| db.execute(sql, values))?;
+        Ok((made > 0).then_some(token))
     }
 
     /// Uses an invitation up. Returns false if it is gone, or if another person has the credential.

@@ -100,6 +100,8 @@ struct Memory {
     latest: Option<(SourcePlace, Instant)>,
     /// Where the next second listing ends, and when that block had been read.
     mark: Option<(u64, Instant)>,
+    /// The revision of the log at which the stored duties needed nothing.
+    pursued: Option<u64>,
 }
 
 impl Watcher {

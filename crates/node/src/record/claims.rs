@@ -9,24 +9,29 @@ mod rebuild;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_engine::{ClaimedIds, Holder, Record, Reject};
 use quorate_protocol::{TxId, Value};
-use rusqlite::{Connection, OptionalExtension as _, Transaction, TransactionBehavior, params};
+use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior, params};
+use tokio::sync::Notify;
 
 pub(crate) use self::rebuild::Sources;
 use crate::config::AccountsSection;
+use crate::record::journal::JournalError;
+use crate::shared::locks::{PATIENCE, SharedFile, claims_locked, is_busy};
 use crate::shared::rules::InForce;
 
 /// The file's name in `accounts.claims_dir`.
 const CLAIMS_FILE: &str = "claims.db";
 
-/// How long the engine waits while another node writes.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long the engine gives another node's transaction to end. After that it waits no more until
+/// the file has been free again, and approvals and votes are repeated instead.
+const MOMENT: Duration = Duration::from_millis(20);
 
 /// `revision` is how far an account's log was read. It is null until the first reading is complete.
 const TABLES: &str = "
@@ -38,10 +43,19 @@ CREATE INDEX IF NOT EXISTS by_holder ON claim (account, is_ballot, holder);
 ";
 
 type Sql<T> = rusqlite::Result<T>;
+type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// One node's access to the claims.
 pub(crate) struct Claims {
-    connection: Mutex<Connection>,
+    file: SharedFile<Connection>,
+    /// SQLite's write-ahead log, which exists while any connection is open, and carries no lock.
+    wal: File,
+    /// Whether a claim has found the file locked since the last write.
+    is_locked: AtomicBool,
+    /// The approvals whose claims the next write releases.
+    dropped: Mutex<BTreeSet<TxId>>,
+    /// Makes `follow` write, so that it waits for the lock in the engine's place.
+    wanted: Notify,
     section: AccountsSection,
     rules: InForce,
     /// This account's number in the file.
@@ -61,30 +75,36 @@ fn columns(holder: Holder<'_>) -> (bool, &TxId) {
 
 impl Claims {
     /// Opens or creates the file, and makes the claims of approvals equal to the journal's.
-    pub(crate) fn open(section: AccountsSection, rules: InForce, approved: &[TxId]) -> Sql<Self> {
-        let connection = Connection::open(section.claims_dir.join(CLAIMS_FILE))?;
-        connection.busy_timeout(PATIENCE)?;
-        // SQLite does not wait for a node that changes the mode of a new file at the same moment.
-        let use_wal = || connection.pragma_update(None, "journal_mode", "WAL");
-        if !(0..20).any(|_| {
-            use_wal()
-                .inspect_err(|_| std::thread::sleep(PATIENCE / 20))
-                .is_ok()
-        }) {
-            use_wal()?;
-        }
-        connection.execute_batch(
-            "PRAGMA synchronous = NORMAL; PRAGMA fullfsync = 1; PRAGMA trusted_schema = 0",
-        )?;
-        connection.execute_batch(TABLES)?;
-        let own = connection.query_row(
-            "INSERT INTO account (cluster_id, name) VALUES (?1, ?2)
-             ON CONFLICT DO UPDATE SET name = ?2 RETURNING number",
-            [&rules.get().cluster_id().to_string(), &section.name],
-            |row| row.get(0),
-        )?;
+    pub(crate) fn open(
+        section: AccountsSection,
+        rules: InForce,
+        approved: &[TxId],
+    ) -> Result<Self, Failure> {
+        let path = section.claims_dir.join(CLAIMS_FILE);
+        let connection = Connection::open(&path)?;
+        connection.busy_timeout(Duration::ZERO)?;
+        let file = SharedFile::new(connection);
+        let own = file.run(PATIENCE, |db| {
+            db.pragma_update(None, "journal_mode", "WAL")?;
+            db.execute_batch(
+                "PRAGMA synchronous = NORMAL; PRAGMA fullfsync = 1; PRAGMA trusted_schema = 0",
+            )?;
+            db.execute_batch(TABLES)?;
+            db.query_row(
+                "INSERT INTO account (cluster_id, name) VALUES (?1, ?2)
+                 ON CONFLICT DO UPDATE SET name = ?2 RETURNING number",
+                [&rules.get().cluster_id().to_string(), &section.name],
+                |row| row.get(0),
+            )
+        })?;
+        let mut wal = path.canonicalize()?.into_os_string();
+        wal.push("-wal");
         let claims = Self {
-            connection: Mutex::new(connection),
+            file,
+            wal: File::open(wal)?,
+            is_locked: AtomicBool::new(false),
+            dropped: Mutex::default(),
+            wanted: Notify::new(),
             section,
             rules,
             own,
@@ -92,7 +112,7 @@ impl Claims {
             is_unsynced: AtomicBool::new(false),
             failure: Mutex::default(),
         };
-        claims.write(|db| {
+        claims.write(PATIENCE, |db| {
             db.execute(
                 "DELETE FROM claim WHERE account = ?1 AND is_ballot = 0",
                 [own],
@@ -104,17 +124,24 @@ impl Claims {
         Ok(claims)
     }
 
-    fn connection(&self) -> MutexGuard<'_, Connection> {
-        self.connection
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    fn dropped(&self) -> MutexGuard<'_, BTreeSet<TxId>> {
+        self.dropped.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write<T>(&self, change: impl FnOnce(&Transaction<'_>) -> Sql<T>) -> Sql<T> {
-        let mut connection = self.connection();
-        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-        let result = change(&transaction)?;
-        transaction.commit().map(|()| result)
+    fn write<T>(&self, patience: Duration, change: impl Fn(&Connection) -> Sql<T>) -> Sql<T> {
+        self.file.run(patience, |connection| {
+            let db = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+            // Releases come first, so that a late one never removes a newer claim.
+            let dropped = self.dropped().clone();
+            for tx_id in &dropped {
+                self.remove(&db, Holder::Approval(tx_id))?;
+            }
+            let result = change(&db)?;
+            db.commit()?;
+            self.dropped().retain(|it| !dropped.contains(it));
+            self.is_locked.store(false, Ordering::Relaxed);
+            Ok(result)
+        })
     }
 
     /// The ids that a payment pays: its own, and that of the payment which it repeats. Tries and
@@ -180,7 +207,9 @@ impl Claims {
     /// Why this account cannot claim a payment, if another account has it.
     pub(crate) fn refusal(&self, tx_id: &TxId, value: &Value) -> Option<String> {
         // `claim` and the health check report a file that cannot be read.
-        self.rival(&self.connection(), tx_id, value).ok()?
+        self.file
+            .run(PATIENCE, |db| self.rival(db, tx_id, value))
+            .ok()?
     }
 
     fn unusable(&self, error: impl std::fmt::Display) -> String {
@@ -197,9 +226,8 @@ impl Claims {
         let mut missing = Vec::new();
         for name in &self.section.all {
             match self
-                .connection()
-                .prepare_cached(sql)
-                .and_then(|mut it| it.exists([name]))
+                .file
+                .run(PATIENCE, |db| db.prepare_cached(sql)?.exists([name]))
             {
                 Ok(exists) => missing.extend((!exists).then_some(&**name)),
                 Err(error) => return Some(self.unusable(error)),
@@ -226,17 +254,16 @@ impl Claims {
         failure.or_else(|| self.awaited())
     }
 
-    /// Makes the claims durable, with one write to the disk for all that are new.
-    pub(crate) fn sync(&self) -> Sql<()> {
+    /// Makes the claims durable, with one write to the disk for all that are new. This is the flush
+    /// that `synchronous = FULL` would add to each commit, and it needs no lock.
+    pub(crate) fn sync(&self) -> Result<(), JournalError> {
         if !self.is_unsynced.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let sql = format!(
-            "PRAGMA synchronous = FULL; UPDATE account SET syncs = syncs + 1 WHERE number = {};
-             PRAGMA synchronous = NORMAL",
-            self.own
-        );
-        self.connection().execute_batch(&sql)?;
+        self.wal.sync_all().map_err(|error| JournalError::Io {
+            path: self.section.claims_dir.join(CLAIMS_FILE),
+            reason: error.to_string(),
+        })?;
         self.is_unsynced.store(false, Ordering::Relaxed);
         Ok(())
     }
@@ -248,15 +275,17 @@ impl Claims {
             _ => None,
         }));
         dropped.retain(|_, is_dropped| *is_dropped);
-        let release = |db: &Transaction<'_>| {
-            dropped
-                .keys()
-                .try_for_each(|it| self.remove(db, Holder::Approval(it)))
-        };
-        if !dropped.is_empty()
-            && let Err(error) = self.write(release)
-        {
-            tracing::warn!(%error, "claims.not_released: the next start releases them");
+        if dropped.is_empty() {
+            return;
+        }
+        self.dropped().extend(dropped.into_keys().cloned());
+        // The caller holds the journal, for which the node's other tasks may wait.
+        let result = self.write(Duration::ZERO, |_| Ok(()));
+        if let Err(error) = &result {
+            self.wanted.notify_one();
+            if !is_busy(&result) {
+                tracing::warn!(%error, "claims.not_released: the node keeps trying");
+            }
         }
     }
 }
@@ -273,10 +302,17 @@ impl ClaimedIds for Claims {
             retry_ms: 1_000,
         };
         self.awaited().map_or(Ok(()), |why| Err(unavailable(why)))?;
-        let rival = self.write(|db| match self.rival(db, tx_id, value)? {
+        let is_locked = self.is_locked.load(Ordering::Relaxed);
+        let patience = if is_locked { Duration::ZERO } else { MOMENT };
+        let rival = self.write(patience, |db| match self.rival(db, tx_id, value)? {
             None => self.add(db, holder, Some(value)).map(|()| None),
             rival => Ok(rival),
         });
+        if is_busy(&rival) {
+            self.is_locked.store(true, Ordering::Relaxed);
+            self.wanted.notify_one();
+            return Err(claims_locked());
+        }
         self.is_unsynced
             .fetch_or(matches!(rival, Ok(None)), Ordering::Relaxed);
         let rival = rival.map_err(|error| unavailable(self.unusable(error)))?;

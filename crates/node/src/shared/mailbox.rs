@@ -1,6 +1,7 @@
 //! Defines the driver's mailbox and its messages. Other tasks reach the engine only through
 //! this queue.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -8,11 +9,12 @@ use quorate_engine::{
     Accepted, Answer, Engine, Event, Now, OperatorAct, Reject, RequestId, StreamId, Submit,
 };
 use quorate_protocol::NodeId;
-use quorate_protocol::wire::Frame;
+use quorate_protocol::wire::{Frame, RequestAct};
 use quorate_telemetry::TraceContext;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tracing::Span;
 
+use crate::shared::locks::{is_locked_out, repeats};
 use crate::shared::queue::Queue;
 
 /// How many messages can be queued before senders have to wait.
@@ -106,21 +108,26 @@ pub(crate) struct Gone;
 
 /// The sending end of the driver's queue. Sending waits while the queue is full.
 #[derive(Clone)]
-pub(crate) struct Mailbox(mpsc::Sender<Message>);
+pub(crate) struct Mailbox {
+    sender: mpsc::Sender<Message>,
+    /// Counts the acts that can take an approval back, such as withdrawals and pauses.
+    objections: Arc<AtomicU64>,
+}
 
 impl Mailbox {
     pub(crate) fn new() -> (Self, mpsc::Receiver<Message>) {
         let (sender, receiver) = mpsc::channel(CAPACITY);
-        (Self(sender), receiver)
+        let objections = Arc::default();
+        (Self { sender, objections }, receiver)
     }
 
     /// How many messages wait for the driver.
     pub(crate) fn waiting(&self) -> usize {
-        self.0.max_capacity() - self.0.capacity()
+        self.sender.max_capacity() - self.sender.capacity()
     }
 
     pub(crate) async fn send(&self, message: Message) -> Result<(), Gone> {
-        self.0.send(message).await.map_err(|_| Gone)
+        self.sender.send(message).await.map_err(|_| Gone)
     }
 
     /// An event, in the span that is current now.
@@ -163,8 +170,40 @@ impl Mailbox {
         }
     }
 
-    /// Passes acts to the engine together, and returns its answer to each.
+    /// Passes acts to the engine together, and returns its answer to each. An approval is repeated
+    /// while the claims are locked, unless it could then overtake a later objection.
     pub(crate) async fn operate(
+        &self,
+        next_request: &AtomicU64,
+        acts: Vec<OperatorAct>,
+    ) -> Result<Vec<Result<Accepted, Reject>>, Gone> {
+        let objects = acts.iter().any(|act| match act {
+            OperatorAct::Request(it, _) => {
+                !matches!(it.act, RequestAct::Request | RequestAct::Approve)
+            }
+            _ => true,
+        });
+        let before = self.objections.fetch_add(objects.into(), Ordering::Relaxed);
+        let mut answers = self.operate_once(next_request, acts.clone()).await?;
+        for pause in repeats() {
+            let places = Vec::from_iter((0..acts.len()).filter(|at| is_locked_out(&answers[*at])));
+            if places.is_empty() {
+                break;
+            }
+            tokio::time::sleep(pause).await;
+            if self.objections.load(Ordering::Relaxed) != before {
+                break;
+            }
+            let again = places.iter().map(|at| acts[*at].clone()).collect();
+            let again = self.operate_once(next_request, again).await?;
+            for (at, answer) in places.into_iter().zip(again) {
+                answers[at] = answer;
+            }
+        }
+        Ok(answers)
+    }
+
+    async fn operate_once(
         &self,
         next_request: &AtomicU64,
         acts: Vec<OperatorAct>,

@@ -6,6 +6,7 @@ pub(crate) mod clock;
 pub(crate) mod faults;
 pub(crate) mod human;
 pub(crate) mod keys;
+pub(crate) mod locks;
 pub(crate) mod mailbox;
 pub(crate) mod network;
 pub(crate) mod pace;

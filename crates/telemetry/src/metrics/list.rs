@@ -281,6 +281,9 @@ list! {
         "Response time of the chain's endpoint";
     journal_commit_duration: Histogram [seconds] {SECONDS} = ()
         "Time that a commit to the node's journal took";
+    longest_stall: Gauge [seconds] = ()
+        "Longest time for which the node's main thread ran no timer in the last one to two minutes; \
+         it can be up to 0.1 s too low";
     store_up: Many<Gauge, 1> = ("store")
         "1 if the store answered the last probe, otherwise 0; the stores are `board` (the \
          replicated log), `audit` and `chain`";

@@ -72,6 +72,7 @@ impl Running {
                 .journal
                 .run(move |it| it.set_duties(&all))
                 .await?;
+            self.memory().pursued = None;
         }
         Ok(())
     }
@@ -114,8 +115,15 @@ impl Running {
     }
 
     pub(super) async fn pursue(&self, source: &Source) -> Result<(), Failure> {
-        let mut result = Ok(());
-        for (tx_id, block) in self.ended().await?.into_iter().take(CHECKS) {
+        let revision = self.desk.pulse.borrow().revision;
+        if self.memory().pursued.replace(revision) == Some(revision) {
+            return Ok(());
+        }
+        let (ended, mut result) = (self.ended().await, Ok(()));
+        if !ended.as_ref().is_ok_and(Vec::is_empty) {
+            self.memory().pursued = None;
+        }
+        for (tx_id, block) in ended?.into_iter().take(CHECKS) {
             let read = match self.ids.transaction(&tx_id) {
                 Some(hash) => source.events_of(hash, block).await,
                 None => Ok(Vec::new()),

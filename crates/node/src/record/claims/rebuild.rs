@@ -10,7 +10,7 @@ use quorate_protocol::{NodeId, TxId, Value};
 use rusqlite::{Connection, params};
 use tokio::sync::watch;
 
-use super::{Claims, Sql};
+use super::{Claims, Failure, PATIENCE, Sql};
 use crate::record::feed::Feed;
 use crate::record::journal::{SharedJournal, column};
 use crate::shared::mailbox::Pulse;
@@ -20,8 +20,6 @@ const PAGE: usize = 256;
 
 /// The pause after a failure.
 const AGAIN: Duration = Duration::from_secs(1);
-
-type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// What a node reads its claims from.
 pub(crate) struct Sources {
@@ -49,17 +47,20 @@ impl Claims {
 
     async fn change(
         self: &Arc<Self>,
-        change: impl FnOnce(&Self, &Connection) -> Sql<()> + Send + 'static,
+        change: impl Fn(&Self, &Connection) -> Sql<()> + Send + 'static,
     ) -> Result<(), Failure> {
         let this = self.clone();
-        Ok(tokio::task::spawn_blocking(move || this.write(|db| change(&this, db))).await??)
+        Ok(
+            tokio::task::spawn_blocking(move || this.write(PATIENCE, |db| change(&this, db)))
+                .await??,
+        )
     }
 
     async fn read_on(self: &Arc<Self>, from: &Sources) -> Result<(), Failure> {
         let sql = "SELECT revision FROM account WHERE number = ?1";
-        let known: Option<i64> = self
-            .connection()
-            .query_row(sql, [self.own], |row| row.get(0))?;
+        let known: Option<i64> = self.file.run(PATIENCE, |db| {
+            db.query_row(sql, [self.own], |row| row.get(0))
+        })?;
         if known.is_none() {
             self.read_votes(&from.journal).await?;
         }
@@ -80,7 +81,11 @@ impl Claims {
             })
             .await?;
             self.report(None);
-            if heads.wait_for(|head| *head > cursor).await.is_err() {
+            let has_ended = tokio::select! {
+                grown = heads.wait_for(|head| *head > cursor) => grown.is_err(),
+                () = self.wanted.notified() => false,
+            };
+            if has_ended {
                 return Ok(());
             }
         }

@@ -28,8 +28,9 @@ fn open(dir: &TempDir, name: &str, approved: &[TxId]) -> Claims {
 fn both(dir: &TempDir) -> [Claims; 2] {
     let both = ["a", "b"].map(|name| open(dir, name, &[]));
     both[0]
-        .connection()
-        .execute("UPDATE account SET revision = 0", [])
+        .write(PATIENCE, |db| {
+            db.execute("UPDATE account SET revision = 0", [])
+        })
         .unwrap();
     both
 }
@@ -42,9 +43,10 @@ fn is_free(claims: &Claims, text: &str) -> bool {
 fn only_changes_of_rules_are_signed_before_every_account_has_entered_its_ids() {
     let dir = TempDir::new().unwrap();
     let a = open(&dir, "a", &[]);
-    a.connection()
-        .execute("UPDATE account SET revision = 0", [])
-        .unwrap();
+    a.write(PATIENCE, |db| {
+        db.execute("UPDATE account SET revision = 0", [])
+    })
+    .unwrap();
     let _b = open(&dir, "b", &[]);
     let refused = a.claim(Holder::Ballot(&id("x")), &VALUE).unwrap_err();
     assert!(
@@ -84,8 +86,10 @@ fn a_claim_covers_tries_and_replacements_and_ends_with_its_last_holder() {
             events: vec![event],
             ..BoardEntry::default()
         };
-        a.enter(&a.connection(), &"node1".parse().unwrap(), &entry)
-            .unwrap();
+        a.write(PATIENCE, |db| {
+            a.enter(db, &"node1".parse().unwrap(), &entry)
+        })
+        .unwrap();
     }
     assert!(is_free(&b, "inv"));
 }
@@ -122,4 +126,25 @@ fn of_two_accounts_that_race_for_an_id_exactly_one_wins() {
             .map(|it| it.join().unwrap())
     });
     assert!(a.iter().zip(b).all(|(a, b)| *a != b));
+}
+
+#[test]
+fn a_lock_fails_no_flush_and_a_delayed_release_spares_a_newer_claim() {
+    let dir = TempDir::new().unwrap();
+    let [a, b] = both(&dir);
+    let (ids, approve) = (["gone", "again"], |it| {
+        a.claim(Holder::Approval(&id(it)), &VALUE)
+    });
+    assert_eq!(ids.map(approve), [Ok(()), Ok(())]);
+    let other = Connection::open(dir.path().join(CLAIMS_FILE)).unwrap();
+    other.execute_batch("BEGIN EXCLUSIVE").unwrap();
+    a.sync().unwrap();
+    a.committed(&ids.map(|it| Record::Approval {
+        tx_id: id(it),
+        approval: None,
+    }));
+    assert_eq!(approve("again"), Err(claims_locked()));
+    drop(other);
+    assert_eq!(["again", "later"].map(approve), [Ok(()), Ok(())]);
+    assert_eq!(ids.map(|it| is_free(&b, it)), [true, false]);
 }

@@ -49,7 +49,7 @@ use crate::shared::prewarm::Prewarmer;
 use crate::shared::rules::InForce;
 use crate::watch::alerts::Alerts;
 use crate::watch::health::{HealthLimits, Readiness};
-use crate::watch::metrics::Meter;
+use crate::watch::metrics::{Meter, stalls};
 use crate::watch::payments::Payments;
 use crate::watch::traces::Traces;
 use crate::watch::unexpected;
@@ -180,6 +180,7 @@ impl Common {
             stopping: self.shutdown.stopping(),
         };
         tokio::spawn(monitor.run(look));
+        tokio::spawn(stalls::measure(self.meter.longest_stall.clone()));
         let unexpected = unexpected::Watch {
             rules: self.rules.get(),
             chain: self.chain.clone(),

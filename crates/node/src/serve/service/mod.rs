@@ -33,7 +33,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Choice, TxId, Value};
 use quorate_telemetry::{TraceContext, trace};
 use quorate_tls::{Identity, PeerInfo};
-use tokio::sync::{broadcast, oneshot, watch as watch_channel};
+use tokio::sync::{broadcast, watch as watch_channel};
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
@@ -50,6 +50,7 @@ use crate::record::feed::Feed;
 use crate::record::requests::VoteRequests;
 use crate::record::seen::SeenAudit;
 use crate::shared::clock::Clock;
+use crate::shared::locks::{is_locked_out, repeats};
 use crate::shared::mailbox::{Gone, Handover, Mailbox, Message, Pulse};
 use crate::shared::rules::InForce;
 use crate::shared::status::{ApiError, invalid, no_room};
@@ -181,28 +182,35 @@ impl Api {
             None => None,
         };
         let request = RequestId(self.next_request.fetch_add(1, Ordering::Relaxed));
-        let (answer, answered) = oneshot::channel();
         let span = self.span(tx_id.as_ref());
-        let handover = Handover {
-            request,
-            submit,
-            answer,
-            arrived,
-            link,
-        };
         let mut abandon = Abandon {
             request,
             mailbox: Some(self.mailbox.clone()),
         };
         let whole = async {
             if let Some(tx_id) = tx_id.clone().filter(TxId::is_rules)
-                && handover.submit.handed != Handed::Choice(Choice::Abstention)
+                && submit.handed != Handed::Choice(Choice::Abstention)
             {
                 self.destinations.before_vote(tx_id).await?;
             }
-            let message = Message::Submit(Box::new(handover), span);
-            self.mailbox.send(message).await?;
-            answered.await.map_err(|_| Gone)
+            let message = |answer| {
+                let handover = Handover {
+                    request,
+                    submit: submit.clone(),
+                    answer,
+                    arrived,
+                    link,
+                };
+                Message::Submit(Box::new(handover), span.clone())
+            };
+            let mut pauses = repeats();
+            loop {
+                let answer = self.mailbox.ask(message).await?;
+                match pauses.next().filter(|_| is_locked_out(&answer)) {
+                    Some(pause) => tokio::time::sleep(pause).await,
+                    None => return Ok(answer),
+                }
+            }
         };
         let outcome: Result<Result<Answer, Reject>, Gone> =
             match tokio::time::timeout(deadline, whole).await {

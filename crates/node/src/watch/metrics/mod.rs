@@ -2,6 +2,7 @@
 //! the events of the replicated log, and [`stores`] times the requests to the stores.
 
 mod pbft;
+pub(crate) mod stalls;
 mod state;
 pub(crate) mod stores;
 

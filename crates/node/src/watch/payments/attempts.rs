@@ -59,9 +59,7 @@ pub(crate) fn delays(engine: &Engine, now_ms: u64) -> Vec<Delay> {
     if state.rules().settlement().attempts().is_none() || !engine.is_in_service() {
         return found;
     }
-    let submitted = state
-        .ballots()
-        .filter(|it| it.state == BallotState::Submitted);
+    let submitted = state.submitted();
     let submitted = submitted.filter_map(|it| Some((it.reservation.as_ref()?.nonce, it)));
     for (nonce, ballot) in submitted.collect::<BTreeMap<_, _>>() {
         let (cause, detail) = match wait_of(engine, ballot) {

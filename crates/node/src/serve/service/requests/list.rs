@@ -198,7 +198,7 @@ fn rows(engine: &Engine, inbox_of: Option<&str>) -> Vec<(TxId, Entry)> {
         return rows;
     }
     for ballot in state
-        .ballots()
+        .unfinished()
         .filter(|it| it.is_open() && it.requested.is_none())
     {
         if let Some((value, _)) = ballot.leading()

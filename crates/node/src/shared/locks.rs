@@ -1,0 +1,88 @@
+//! Uses a SQLite file that other processes lock, without holding up the node's thread.
+
+use std::sync::{Mutex, TryLockError};
+use std::time::{Duration, Instant};
+
+use quorate_engine::Reject;
+use rusqlite::{Error, ErrorCode, ffi};
+use tokio::sync::Semaphore;
+
+/// How long a task other than the driver waits for a lock.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The bounds of the pause between two tries. Most locks are held for less than a millisecond.
+const PAUSES: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(20));
+
+/// Each waiting task takes a thread, and the runtime must have one left for the other tasks.
+const MOST_WAITING: usize = 64;
+
+/// Holds a connection whose busy timeout is zero.
+pub(crate) struct SharedFile<C> {
+    connection: Mutex<C>,
+    waiting: Semaphore,
+}
+
+pub(crate) fn is_busy<T>(result: &Result<T, Error>) -> bool {
+    matches!(result, Err(it) if it.sqlite_error_code() == Some(ErrorCode::DatabaseBusy))
+}
+
+impl<C> SharedFile<C> {
+    pub(crate) fn new(connection: C) -> Self {
+        Self {
+            connection: connection.into(),
+            waiting: Semaphore::new(MOST_WAITING),
+        }
+    }
+
+    /// Runs one statement or transaction, and repeats it while the file is locked. Only the calling
+    /// task waits, because the node's other tasks first move to another thread.
+    pub(crate) fn run<T>(
+        &self,
+        patience: Duration,
+        work: impl Fn(&mut C) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let once = || match self.connection.try_lock() {
+            Ok(mut connection) => work(&mut connection),
+            // A panic leaves at most a transaction that was not committed.
+            Err(TryLockError::Poisoned(it)) => work(&mut it.into_inner()),
+            Err(TryLockError::WouldBlock) => Err(Error::SqliteFailure(
+                ffi::Error::new(ffi::SQLITE_BUSY),
+                None,
+            )),
+        };
+        let mut result = once();
+        if is_busy(&result)
+            && !patience.is_zero()
+            && let Ok(_place) = self.waiting.try_acquire()
+        {
+            tokio::task::block_in_place(|| {
+                let began = Instant::now();
+                while is_busy(&result) && began.elapsed() < patience {
+                    std::thread::sleep((began.elapsed() / 8).clamp(PAUSES.0, PAUSES.1));
+                    result = once();
+                }
+            });
+        }
+        result
+    }
+}
+
+/// The engine's answer to an approval or a vote while the claims are locked.
+pub(crate) fn claims_locked() -> Reject {
+    let why = "another process has locked claims.db in accounts.claims_dir. Try again. If this \
+               lasts, ask your operator to end that process";
+    Reject::Unavailable {
+        reason: "IDS_UNCHECKED",
+        why: why.into(),
+        retry_ms: 1_000,
+    }
+}
+
+pub(crate) fn is_locked_out<T>(answer: &Result<T, Reject>) -> bool {
+    answer.as_ref().is_err_and(|it| *it == claims_locked())
+}
+
+/// The pauses after which the node repeats such a call for its client. They add up to about 13 s.
+pub(crate) fn repeats() -> impl Iterator<Item = Duration> {
+    (0..8).map(|count| Duration::from_millis(50 << count))
+}
