@@ -49,6 +49,12 @@ pub enum BadEndpoint {
          `https://ethereum.example Authorization: Bearer TOKEN`. Give each URL separately"
     )]
     Header,
+    /// A password has a character that ends the host, so a part of it would be taken as the host.
+    #[error(
+        "an endpoint's password seems to contain a slash or a question mark: write %2F for / and \
+         %3F for ?. If the URL has no password, write %40 for the @ in its path"
+    )]
+    Password,
 }
 
 impl FromStr for Endpoint {
@@ -69,6 +75,9 @@ impl FromStr for Endpoint {
             Some((user, place)) => (Some(user), place),
             None => (None, authority),
         };
+        if authority.contains(':') && ends_in_a_password(place, path) {
+            return Err(BadEndpoint::Password);
+        }
         let scheme = scheme.to_ascii_lowercase();
         let spoken = match &*scheme {
             "https" => "https",
@@ -105,6 +114,22 @@ impl FromStr for Endpoint {
         endpoint.secrets.retain(|secret| !secret.is_empty());
         Ok(endpoint)
     }
+}
+
+/// Whether an `@` in the path ends a password. Some webhooks have one in a real path, but they also
+/// have a plausible host before it, and no port or IP address after it.
+fn ends_in_a_password(place: &str, path: &str) -> bool {
+    let Some((_, after)) = path.rsplit_once('@') else {
+        return false;
+    };
+    let after = after.split(['/', '?']).next().unwrap_or_default();
+    let host = match place.rsplit_once(':').filter(|_| !place.ends_with(']')) {
+        Some((_, port)) if port.parse::<u16>().is_err() => return true,
+        Some((host, _)) => host,
+        None => place,
+    };
+    let is_plausible = host.contains(['.', '[']) || is_this_machine(host);
+    !is_plausible || after.contains(':') || after.parse::<IpAddr>().is_ok()
 }
 
 pub(crate) fn is_this_machine(host: &str) -> bool {
@@ -156,5 +181,29 @@ impl fmt::Display for Endpoint {
 impl fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_part_of_a_password_becomes_the_host() {
+        for scheme in ["http", "https", "http+insecure"] {
+            for password in ["Ab3/xY+z=", "/x", "12/x", "a?b", "a@b/c"] {
+                for host in ["127.0.0.1:8332", "rpc.example/KEY"] {
+                    let url = format!("{scheme}://quorate:{password}@{host}");
+                    assert_eq!(url.parse::<Endpoint>(), Err(BadEndpoint::Password), "{url}");
+                }
+            }
+        }
+        for (url, shown) in [
+            ("http://quorate:Ab3%2FxY+z=@[::1]:8332", "[::1]:8332"),
+            ("https://hook.example/a@b/c", "hook.example"),
+            ("https://u:p@hook.example:8443/a@b.c", "hook.example:8443"),
+        ] {
+            assert_eq!(url.parse::<Endpoint>().unwrap().to_string(), shown);
+        }
     }
 }
