@@ -98,6 +98,14 @@ fn ordinary_files_are_paid_once_and_exported_as_a_workbook() {
             "is missing, hidden or empty",
         ),
         (
+            ["request", "--column", "id=id", "--asset", "ETH"],
+            "Leave out --asset",
+        ),
+        (
+            ["approve", "--column", "id=id", "--asset", "ETH"],
+            "Leave out --asset",
+        ),
+        (
             ["request", "--column", "id=id", "--id-prefix", "march"],
             "its own ids",
         ),

@@ -4,6 +4,7 @@ use crate::file::{check_rows, tables};
 use crate::grid::Line;
 use crate::header::column_of;
 use crate::note::Note;
+use crate::unread::is_address;
 
 /// One entry of an exported address book.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,8 +78,9 @@ pub fn read_contacts(bytes: &[u8]) -> Result<Vec<Result<Contact, Note>>, Note> {
             )),
         }
     };
-    let is_title =
-        |line: &Line| line.number < header.number && !line.texts().any(|it| it.contains("0x"));
+    let is_title = |line: &Line| {
+        line.number < header.number && !line.texts().any(|it| it.contains("0x") || is_address(it))
+    };
     Ok(lines
         .iter()
         .filter(|it| !is_title(it) && !is_header(it))

@@ -9,7 +9,7 @@ use crate::header::{Columns, Layout, Options};
 use crate::note::Note;
 use crate::rows::{self, Row};
 use crate::unread::Unread;
-use crate::{accounts, csv, workbook};
+use crate::{accounts, csv, lists, workbook};
 
 /// The payments of a spreadsheet.
 #[derive(Clone, Debug, PartialEq)]
@@ -94,9 +94,12 @@ impl Sheet {
 /// Returns every error that was found, and then the doubts, which may explain the errors.
 pub fn read(bytes: &[u8], options: &Options) -> Result<Sheet, Vec<Note>> {
     let tables = tables(bytes, options.worksheet.as_deref(), |it| {
-        options.is_header(it)
+        options.is_header(it) || lists::is_bare(it, options)
     });
     let mut others = tables.map_err(|it| vec![it])?;
+    for table in &mut others {
+        lists::add_header(table, options);
+    }
     let (chosen, at) = choose(&others, options).map_err(|it| vec![it])?;
     let table = &others.remove(chosen);
     let (above, header, body) = (&table.lines[..at], &table.lines[at], &table.lines[at + 1..]);
@@ -110,6 +113,7 @@ pub fn read(bytes: &[u8], options: &Options) -> Result<Sheet, Vec<Note>> {
         header,
         body,
     };
+    lists::check_asset(&layout).map_err(|it| vec![it])?;
     let (unread, mut warnings) = (Unread::of(&layout), Vec::new());
     unread.warnings(&others, &mut warnings);
     match rows::read(&layout, &unread, &mut warnings) {
@@ -198,7 +202,7 @@ fn choose(tables: &[Table], options: &Options) -> Result<(usize, usize), Note> {
             (None, ..) => format!(
                 "the file has no header that names the columns id, payee, amount and asset, or the \
              columns id and value.{} Add such a row, or name your own headings, as in --column \
-             payee=Vendor",
+             payee=Vendor. For a list of only addresses and amounts, add --asset",
                 widest
                     .map(|it| format!(" Row {} is {}.", it.number, it.excerpt()))
                     .unwrap_or_default()

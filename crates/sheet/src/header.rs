@@ -43,6 +43,8 @@ pub struct Options {
     pub headings: Vec<(&'static str, String)>,
     /// The name of the batch, from which a file without ids gets them.
     pub id_prefix: Option<String>,
+    /// The asset of every row, for a file without such a column.
+    pub asset: Option<String>,
     /// The decimal mark of amounts that are text.
     pub decimal_mark: Option<Mark>,
     /// The trustee's accounts, if it runs several. Otherwise a column named `account` is not read,
@@ -138,6 +140,8 @@ impl Options {
 pub(crate) struct Columns {
     positions: BTreeMap<&'static str, usize>,
     pub(crate) is_airdrop: bool,
+    /// The text that every row has in place of an asset column.
+    pub(crate) asset: Option<String>,
 }
 
 impl Columns {
@@ -160,6 +164,16 @@ impl Columns {
                 quoted(heading)
             ));
         }
+        let asset = options.asset.as_ref().map(|it| it.trim().to_owned());
+        let names_units = ["asset", "currency", "unit", "token"]
+            .iter()
+            .any(|it| column_of(header, it).is_some());
+        if asset.is_some() && (has("asset") || has("value") || names_units) {
+            return refuse(&format!(
+                "the header {found} has its own column for what is paid. Leave out --asset, and \
+                 name your own heading with --column asset=HEADING"
+            ));
+        }
         let needed: &[&str] = match has("value") {
             true if has("payee") || has("amount") || has("asset") || has("chain_memo") => {
                 return refuse(
@@ -168,12 +182,17 @@ impl Columns {
                 );
             }
             true => &["id"],
+            false if asset.is_some() => &["payee", "amount"],
             false => &["payee", "amount", "asset"],
         };
         if let Some(name) = needed.iter().find(|name| !has(name)) {
+            let or = match *name {
+                "asset" => ". If all rows have the same asset, name it with --asset",
+                _ => "",
+            };
             return refuse(&format!(
                 "the header {found} has no column named {name}. Add one, or name your own heading \
-                 with --column {name}=HEADING"
+                 with --column {name}=HEADING{or}"
             ));
         }
         let is_airdrop = options.is_airdrop(header);
@@ -193,6 +212,7 @@ impl Columns {
             _ => Ok(Self {
                 positions,
                 is_airdrop,
+                asset,
             }),
         }
     }
@@ -225,8 +245,10 @@ impl Columns {
     }
 
     /// The stored text of a cell. It is empty if there is no such cell.
-    pub(crate) fn text<'a>(&self, line: &'a Line, name: &str) -> &'a str {
-        self.cell(line, name).map_or("", |it| &it.text)
+    pub(crate) fn text<'a>(&'a self, line: &'a Line, name: &str) -> &'a str {
+        let given = self.asset.as_deref().filter(|_| name == "asset");
+        self.cell(line, name)
+            .map_or(given.unwrap_or(""), |it| &it.text)
     }
 
     pub(crate) fn note(&self, line: usize, name: &str, message: impl std::fmt::Display) -> Note {

@@ -15,6 +15,7 @@ mod export;
 mod file;
 mod grid;
 mod header;
+mod lists;
 mod note;
 mod rows;
 mod statement;

@@ -14,7 +14,7 @@ use crate::grid::{Cell, Kind, Line};
 use crate::header::{Layout, column_of};
 use crate::note::{Note, Warnings, letter};
 use crate::totals::{self, Totals};
-use crate::unread::{Unread, is_left_out};
+use crate::unread::{Unread, is_address, is_left_out};
 use crate::workbook::format::shown;
 
 /// The longest text that is read. It fits a value of 1,024 bytes in hexadecimal.
@@ -309,16 +309,15 @@ impl Reader<'_> {
     fn order(&mut self, line: &Line) -> Result<PaymentOrder, Note> {
         let columns = self.layout.columns;
         let payee = self.text(line, "payee")?;
-        let asset = if columns.is_airdrop {
-            self.airdrop_asset(line)?
-        } else {
-            self.text(line, "asset")?
+        let asset = match &columns.asset {
+            Some(given) => given.clone(),
+            None if columns.is_airdrop => self.airdrop_asset(line)?,
+            None => self.text(line, "asset")?,
         };
         let (mut amount, unit) = self.amounts.read(line, self.warnings)?;
         self.totals.add_payment(&asset, &amount);
         let currency = self.currencies.and_then(|column| line.get(column));
-        if currency.is_some_and(|it| !asset.contains("0x") && check_unit(&it.text, &asset).is_err())
-        {
+        if currency.is_some_and(|it| !is_address(&asset) && check_unit(&it.text, &asset).is_err()) {
             self.warn(Finding::AmbiguousAmount, line, "has a currency that is not its asset. The amount is paid in the asset, without a conversion");
         }
         let heading = columns.text(self.layout.header, "amount");
@@ -336,7 +335,7 @@ impl Reader<'_> {
         {
             amount += ".000";
         }
-        if asset.contains("0x") && !unit.is_empty() {
+        if is_address(&asset) && !unit.is_empty() {
             // Only the node knows which currency the token at an address has.
             amount = format!("{amount} {unit}");
         } else {

@@ -45,7 +45,7 @@ pub(crate) fn is_total(columns: &Columns, line: &Line) -> bool {
             && !["", "grand", &columns.text(line, "asset").to_lowercase()].contains(&&*word)
     };
     let is_company = !columns.has(columns.key())
-        && columns.cell(line, "asset").is_some()
+        && !columns.text(line, "asset").is_empty()
         && words(names[1]).any(is_name);
     columns.cell(line, "amount").is_some()
         && !is_company

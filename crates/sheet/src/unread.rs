@@ -35,20 +35,22 @@ fn has_digit(text: &str) -> bool {
 }
 
 /// Whether a text looks like an address of any chain. Only the node validates addresses.
-fn is_address(text: &str) -> bool {
+pub(crate) fn is_address(text: &str) -> bool {
     let is_base58 = (33..=44).contains(&text.len())
         && text
             .chars()
             .all(|it| it.is_ascii_alphanumeric() && !"0OIl".contains(it));
     let is_bech32 = text.rsplit_once('1').is_some_and(|(prefix, data)| {
         data.len() >= 38
-            && prefix.chars().all(|it| it.is_ascii_alphabetic())
+            && prefix
+                .chars()
+                .all(|it| it.is_ascii_alphanumeric() || ":@_-".contains(it))
             && data.chars().all(|it| it.is_ascii_alphanumeric())
     });
     is_base58 || is_bech32 || text.len() >= 42 && text.contains("0x")
 }
 
-fn is_number(text: &str) -> bool {
+pub(crate) fn is_number(text: &str) -> bool {
     has_digit(text)
         && text
             .chars()
@@ -70,6 +72,11 @@ impl<'a> Unread<'a> {
         }
     }
 
+    /// How many cells of each payment are not in the file, because the user has given them.
+    fn given(&self) -> usize {
+        self.layout.columns.asset.is_some().into()
+    }
+
     fn is_name(&self, text: &str) -> bool {
         text.len() < 100 && (self.names.contains(&text.to_lowercase()) || is_address(text))
     }
@@ -82,7 +89,7 @@ impl<'a> Unread<'a> {
             has_number = has_number || is_number(field);
             has_name = has_name || self.is_name(field);
         }
-        count >= 3 && has_number && has_name
+        count + self.given() >= 3 && has_number && has_name
     }
 
     /// Whether a row has a payment, in the header's columns or in others.
@@ -141,7 +148,8 @@ impl<'a> Unread<'a> {
         if other.is_hidden || self.layout.options.worksheet.is_some() {
             return Some((Finding::UnreadText, Note::of_file(message)));
         }
-        let is_table = |line: &Line| line.cells.len() >= 3 && line.texts().any(is_number);
+        let is_table =
+            |line: &Line| line.cells.len() + self.given() >= 3 && line.texts().any(is_number);
         let has_amounts = |line| {
             self.layout
                 .options
@@ -221,7 +229,8 @@ impl<'a> Unread<'a> {
             .find(|it| is_number(it))
             .or(Some(joined).filter(|it| is_number(it) && !it.starts_with(' ')))?;
         let last = header.cells.last()?.column;
-        let is_payment = unknown.count() >= 4 && body.iter().all(|it| it.get(last).is_none());
+        let is_payment =
+            unknown.count() + 2 * self.given() >= 4 && body.iter().all(|it| it.get(last).is_none());
         let reason = if is_payment {
             Finding::UnreadPayment
         } else {
@@ -251,7 +260,7 @@ impl<'a> Unread<'a> {
         let fits = |row: &str| {
             let field = |name| row.split(separator?).nth(columns.position(name)?);
             field("value")
-                .or(field("amount").filter(|_| field("asset").is_some()))
+                .or(field("amount").filter(|_| field("asset").is_some() || self.given() > 0))
                 .is_some_and(is_number)
         };
         let payment = text.lines().skip(1).find(|row| fits(row));

@@ -311,3 +311,46 @@ fn the_files_of_safe_are_read() {
     );
     assert_eq!(contacts[1].as_ref().unwrap_err().line, Some(3));
 }
+
+#[test]
+fn a_wallets_list_is_read_as_if_it_had_the_asset_column() {
+    let payee = "bcrt1qpdrx3fmnl7uxw8azwqecgu5ngtz7p59w8f2hn5";
+    let list = |file: &str, asset: Option<&str>, heading: Option<&str>| {
+        let options = Options {
+            id_prefix: Some("may".into()),
+            asset: asset.map(Into::into),
+            headings: Vec::from_iter(heading.map(|it| ("amount", it.into()))),
+            ..Options::default()
+        };
+        told_with(file.replace('@', payee), &options)
+    };
+    let expected = list("payee,amount,asset\n@,0.02,BTC\n@,3,BTC", None, None);
+    assert_eq!(
+        expected,
+        format!("may-{payee}-btc=0.02 may-{payee}-btc.2=3")
+    );
+    for file in ["@, 0.02\n@, 3", "@;0,02\n@;3", "amount,payee\n0.02,@\n3,@"] {
+        assert_eq!(list(file, Some("BTC"), None), expected, "{file}");
+    }
+    for heading in ["Amount (sats)", "Satoshis", "amountSat", "value_in_sats"] {
+        let said = |asset| list(&format!("payee,{heading}\n@,7"), Some(asset), Some(heading));
+        assert!(
+            said("BTC").starts_with("error: row 1, column B"),
+            "{heading}"
+        );
+        assert_eq!(said("sat"), format!("may-{payee}-sat=7"));
+    }
+    for (file, expected) in [
+        ("Address,Amount (sats)\n@,7", "has no header"),
+        ("In sats\npayee,amount\n@,7", "converts no amounts"),
+        ("payee,amount\n@,7 sats", "converts no currencies"),
+        ("payee,amount,unit\n@,7,sat", "Leave out --asset"),
+        ("payee,amount,asset\n@,7,sat", "Leave out --asset"),
+        ("@,1\n@,1,5", "column without a name"),
+        ("@,1\n@ 2", "error: row 2"),
+        ("@,1\npayee,amount\n@,2", "UNREAD_PAYMENT"),
+    ] {
+        let said = list(file, Some("BTC"), None);
+        assert!(said.contains(expected), "{file}: {said}");
+    }
+}

@@ -37,6 +37,7 @@ pub(super) fn form(view: &View, typed: Typed<'_>) -> Markup {
                     label { "Worksheet (--sheet)" input name="sheet" value=(typed("sheet")); }
                     @if view.pays() {
                         label { "Batch name, for a file without ids (--id-prefix)" input name="id_prefix" value=(typed("id_prefix")) autocapitalize="off"; }
+                        label { "Asset, for a file without that column (--asset)" input name="list_asset" value=(typed("list_asset")) autocapitalize="off"; }
                         label {
                             "Number format (--decimal-mark)"
                             select name="decimal_mark" {
@@ -92,6 +93,7 @@ pub(super) async fn submit(view: View, headers: HeaderMap, body: Bytes) -> Page 
         worksheet: given("sheet"),
         headings: COLUMNS.into_iter().filter_map(heading).collect(),
         id_prefix: given("id_prefix"),
+        asset: given("list_asset"),
         decimal_mark: given("decimal_mark")
             .map(|it| it.parse())
             .transpose()

@@ -37,6 +37,11 @@ pub(super) struct ReadArgs {
     #[arg(long, value_name = "BATCH", value_parser = parse_tx_id)]
     id_prefix: Option<quorate_protocol::TxId>,
 
+    /// The asset of every row, for a file without that column, such as a wallet's payment list. With
+    /// --id-prefix it is part of the ids, so all trustees must spell it in the same way
+    #[arg(long, value_name = "ASSET")]
+    asset: Option<String>,
+
     /// Say whether the file writes 1,250.50 (point) or 1.250,50 (comma)
     #[arg(long, value_name = "point|comma")]
     decimal_mark: Option<Mark>,
@@ -68,6 +73,7 @@ impl ReadArgs {
             worksheet: self.sheet.clone(),
             headings: self.column.clone(),
             id_prefix: self.id_prefix.as_ref().map(ToString::to_string),
+            asset: self.asset.clone(),
             decimal_mark: self.decimal_mark,
             accounts: several
                 .map(|it| it.context.account_names())
