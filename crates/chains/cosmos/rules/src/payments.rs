@@ -27,6 +27,11 @@ pub(crate) fn bech32_of(prefix: &str, bytes: &[u8]) -> Option<String> {
     bech32::encode::<Bech32>(Hrp::parse(prefix).ok()?, bytes).ok()
 }
 
+/// Whether a prefix may have this character, as `8ball`, `did:com:`, `lava@` and `addr_safro` need.
+pub(crate) fn is_in_prefix(it: char) -> bool {
+    matches!(it, 'a'..='z' | '0'..='9' | ':' | '@' | '_' | '-')
+}
+
 /// The SDK's default rule for denominations.
 pub(crate) fn is_denom(text: &str) -> bool {
     (3..=128).contains(&text.len())
@@ -52,7 +57,7 @@ pub(crate) fn words(value: &Value, native: Option<&Payments>) -> Option<String> 
         ..
     } = read_value(value)?;
     let units = units_in(&amount)?;
-    (is_denom(&denom) && payee.chars().all(|it| it.is_ascii_alphanumeric())).then_some(())?;
+    (is_denom(&denom) && payee.to_ascii_lowercase().chars().all(is_in_prefix)).then_some(())?;
     let amount = match native.filter(|it| it.network.denom == denom) {
         Some(it) => it.native().write(units),
         None => format!("{units} {denom}"),
@@ -130,6 +135,10 @@ impl Payments {
 impl PaymentFormat for Payments {
     fn assets(&self) -> Vec<Denomination> {
         vec![self.native()]
+    }
+
+    fn has_checksums(&self) -> bool {
+        true
     }
 
     fn is_address(&self, text: &str) -> bool {

@@ -58,8 +58,11 @@ impl ChainRules for CosmosRules {
                 "must be 1 to 50 letters, digits, points, underscores or hyphens",
             );
         }
-        if !consists_of(&network.prefix, 20, |it| it.is_ascii_lowercase()) {
-            return wrong("chain.cosmos.prefix", "must be 1 to 20 lower-case letters");
+        if !consists_of(&network.prefix, 20, payments::is_in_prefix) {
+            return wrong(
+                "chain.cosmos.prefix",
+                "must be 1 to 20 characters from a-z 0-9 : @ _ -",
+            );
         }
         if !is_denom(&network.denom) {
             return wrong("chain.cosmos.denom", "is not a valid denomination");

@@ -140,6 +140,29 @@ fn rules(n: u8, t: u32) -> Result<Arc<Rules>, String> {
     genesis((0..n).map(record).collect(), t, chain)
 }
 
+#[test]
+fn a_prefix_may_have_digits_and_signs() {
+    let usual = rules(1, 1).unwrap();
+    let with = |prefix: &str| {
+        let mut chain = usual.chain().clone();
+        chain.account.clear();
+        chain.cosmos.as_mut().unwrap().prefix = prefix.into();
+        genesis(usual.records().into_values().collect(), 1, chain)
+    };
+    for prefix in ["8ball", "l1", "did:com:", "lava@", "addr_safro"] {
+        let rules = with(prefix).unwrap();
+        let (format, payee) = (Payments::of(rules.chain()), &rules.chain().account);
+        assert!(format.is_address(payee));
+        let words = rules
+            .settlement()
+            .words(&format.parse("1 ATOM", payee).unwrap());
+        assert_eq!(words, Some(format!("pay 1 ATOM to {payee}")));
+    }
+    for prefix in ["", "Cosmos", "a b", "a\"b"] {
+        assert!(with(prefix).is_err(), "{prefix}");
+    }
+}
+
 /// Payments of these amounts, under 3 of 4.
 fn payments(amounts: &[&str]) -> Work {
     let rules = rules(4, 3).unwrap();
@@ -196,7 +219,7 @@ fn no_attempt_is_signed_that_would_fail_or_waste_money() {
     assert!((good.gas, good.fee) == (150_000, 750) && signs(&work, &good));
     for bad in [
         CosmosAttempt {
-            gas: 110_000,
+            gas: 124_000,
             ..good.clone()
         },
         CosmosAttempt {
