@@ -13,6 +13,7 @@ use quorate_settings::{ConfigError, Key, Settings};
 use quorate_signer::{AccountKey, KeySource};
 
 use crate::api::{Chain, ChainError};
+use crate::none::NoChain;
 use crate::recovery::Recovery;
 use crate::remote::Remote;
 
@@ -22,15 +23,81 @@ type Read = fn(&Settings) -> Result<Arc<dyn ChainProvider>, ConfigError>;
 pub struct ChainClient {
     /// The configuration keys that it owns. Two chains may own the same key.
     pub keys: &'static [Key],
-    /// A node can submit payments if one of these keys is set. The list is empty if the account
-    /// pays its own fees, so that every node can submit.
-    pub payer_keys: &'static [&'static str],
+    /// Who pays the fees.
+    pub payer: Payer,
     /// What an error says about one of its keys if the rules name another chain.
     pub purpose: &'static str,
     /// What an error about another chain's key adds if the rules name this chain.
     pub advice: Option<&'static str>,
     /// Reads its keys. None may be required here, because the rules may name another chain.
     pub read: Read,
+    /// How an account is set up, unless the chain is a local file.
+    pub profile: Option<Profile>,
+}
+
+/// Who pays the fees of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Payer {
+    /// The account does, so every node can submit payments.
+    Account,
+    /// The node does, so it can submit payments only if one of these configuration keys is set.
+    Node(&'static [&'static str]),
+}
+
+impl Payer {
+    /// The configuration keys that can name the payer.
+    pub fn keys(self) -> &'static [&'static str] {
+        match self {
+            Self::Account => &[],
+            Self::Node(keys) => keys,
+        }
+    }
+}
+
+/// What the commands that set an account up need to know about a chain on a network.
+pub struct Profile {
+    /// The chain's part of a genesis with its defaults, and without a network.
+    pub draft: fn() -> ChainTarget,
+    /// The flag that names a network.
+    pub network_flag: &'static str,
+    /// The values of that flag, for a question.
+    pub networks: &'static str,
+    /// The other flags that apply on this chain, but not on all.
+    pub flags: &'static [&'static str],
+    /// Whether only an endpoint can describe a network.
+    pub needs_endpoint: bool,
+    /// Whether chain keys sign something other than Keccak-256 hashes.
+    pub signs_digests: bool,
+    /// What a trustee sends to its gas wallet, if it has one.
+    pub gas_money: Option<&'static str>,
+    /// How the account comes to exist.
+    pub creation: Creation,
+    /// What `quorate dry-run` pays, in the smallest unit of the native asset.
+    pub test_units: u128,
+}
+
+/// How an account comes to exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Creation {
+    /// It needs no transaction.
+    Needless,
+    /// This command creates it once. Its address determines who controls it.
+    Command(&'static str),
+    /// [`Starts::create`] creates it for each starting point. Its creator could keep control of it,
+    /// so it must get no money until it has been verified.
+    Verified,
+}
+
+/// What a founder asks for.
+pub struct Founding<'a> {
+    /// The draft of the chain's part of the genesis. Its chain id is the name that the founder gave.
+    pub target: ChainTarget,
+    /// The native asset of a network that the client does not know.
+    pub fee_asset: Option<&'a str>,
+    /// The height from which nodes search for deposits.
+    pub first_block: Option<u64>,
+    /// How many trustees sign a payment.
+    pub threshold: usize,
 }
 
 /// Where the keys are that a node uses on a chain.
@@ -64,7 +131,8 @@ pub struct Setup<'a> {
     pub wallet: Option<AccountKey>,
 }
 
-/// A chain's settings on one node.
+/// A chain's settings on one node. No method of this trait or of its parts has a default, so a
+/// forgotten check does not compile.
 #[async_trait]
 pub trait ChainProvider: fmt::Debug + Send + Sync {
     /// Opens the chain. This blocks, and a remote chain needs a tokio runtime.
@@ -76,82 +144,119 @@ pub trait ChainProvider: fmt::Debug + Send + Sync {
     /// Where its keys are.
     fn keys(&self) -> KeySources<'_>;
 
+    /// Checks a network at the endpoints, if there are any, and completes the draft of a genesis.
+    /// A finding that is not a warning means that no account could pay on that network.
+    async fn target(&self, founding: &mut Founding<'_>) -> Result<Vec<Finding>, ChainError>;
+
+    /// Where the chain is.
+    fn location(&self) -> Location<'_>;
+}
+
+/// Where a chain is.
+pub enum Location<'a> {
+    /// The cluster has no chain.
+    Nowhere,
+    /// It is the file with this name in the shared directory.
+    File(&'static str),
+    /// It is behind endpoints.
+    Network(&'a dyn NetworkProvider),
+}
+
+/// The part of a [`ChainProvider`] for a chain behind endpoints.
+#[async_trait]
+pub trait NetworkProvider: Send + Sync {
+    /// The settings that all such chains share.
+    fn remote(&self) -> &Remote;
+
     /// Fails if a setting is missing that a node needs when the rules name this chain.
-    fn check_complete(&self, _rules: &Rules) -> Result<(), ConfigError> {
-        Ok(())
-    }
+    fn check_complete(&self, rules: &Rules) -> Result<(), ConfigError>;
 
-    /// Tests everything that a payment on a remote chain needs, for `quorate chain check`.
-    async fn check(&self, setup: Setup<'_>) -> Result<Vec<Finding>, ChainError> {
-        let place = setup.rules.settlement().place();
-        Err(ChainError::Settings(format!(
-            "this cluster pays {place}, and has no account on a network"
-        )))
-    }
+    /// Tests everything that a payment needs, for `quorate chain check`.
+    async fn check(&self, setup: Setup<'_>) -> Result<Vec<Finding>, ChainError>;
 
-    /// Runs [`Self::check_destination`], and also checks that the handover would succeed now.
-    async fn check_start(&self, proposed: &Rules) -> Result<Finding, ChainError> {
-        self.check_destination(proposed).await
-    }
+    /// How the account is emptied without a node.
+    fn recovery(&self) -> Box<dyn Recovery + '_>;
 
+    /// Forgets which block was final, after an operator has investigated why it was undone.
+    fn forget_final_block(&self, data_dir: &Path) -> std::io::Result<()>;
+
+    /// How starting points are chosen and checked, if the chain pays through attempts.
+    fn starts(&self) -> Option<&dyn Starts>;
+}
+
+/// The part of a [`ChainProvider`] for a chain whose rules name a starting point.
+#[async_trait]
+pub trait Starts: Send + Sync {
     /// Checks in a final state of the chain that the members of proposed rules control their account,
     /// and that it can pay from their starting point. Without this check, a node signs nothing for
     /// those rules. The error is for an endpoint that cannot tell.
-    async fn check_destination(&self, proposed: &Rules) -> Result<Finding, ChainError> {
-        let place = proposed.settlement().place();
-        Err(ChainError::Settings(format!(
-            "this cluster pays {place}, and needs no starting point"
-        )))
-    }
+    async fn check_destination(&self, proposed: &Rules) -> Result<Finding, ChainError>;
 
-    /// Checks a network at the endpoints, and returns its part of a genesis. `fee_asset` describes
-    /// the native asset of a network that the client does not know.
-    async fn target(
-        &self,
-        _network: &str,
-        _fee_asset: Option<&str>,
-    ) -> Result<ChainTarget, ChainError> {
-        Err(ChainError::Settings(
-            "this chain has flags of its own".into(),
-        ))
-    }
+    /// Runs [`Self::check_destination`], and also checks that the handover would succeed now.
+    async fn check_start(&self, proposed: &Rules) -> Result<Finding, ChainError>;
 
     /// The number in the starting point of rules that have a new account or a new start. The rules
     /// that are passed in have any other number.
-    async fn start_number(&self, _draft: &Rules) -> Result<u64, ChainError> {
-        Err(ChainError::Settings(
-            "name the starting point with --start".into(),
-        ))
-    }
+    async fn start_number(&self, draft: &Rules) -> Result<u64, ChainError>;
 
     /// Creates what the account needs on the chain, and what it needs to receive these tokens. It is
     /// safe to repeat. The wallet pays. Returns nothing if an account needs no creation.
     async fn create(
         &self,
-        _setup: Setup<'_>,
-        _tokens: &[Address],
-    ) -> Result<Vec<Finding>, ChainError> {
-        Ok(Vec::new())
-    }
+        setup: Setup<'_>,
+        tokens: &[Address],
+    ) -> Result<Vec<Finding>, ChainError>;
+}
 
-    /// How the account is emptied without a node, if the trustees' chain keys control it.
-    fn recovery(&self) -> Option<Box<dyn Recovery + '_>> {
-        None
-    }
-
-    /// The block explorer that responses link to, without a trailing slash.
-    fn explorer_url(&self) -> Option<String> {
-        None
+impl dyn ChainProvider + '_ {
+    /// The part for a chain behind endpoints.
+    pub fn network(&self) -> Option<&dyn NetworkProvider> {
+        match self.location() {
+            Location::Network(it) => Some(it),
+            Location::Nowhere | Location::File(_) => None,
+        }
     }
 
     /// The name of the chain's file in the shared directory, if the chain is a local file.
-    fn embedded_file(&self) -> Option<&'static str> {
-        None
+    pub fn embedded_file(&self) -> Option<&'static str> {
+        match self.location() {
+            Location::File(name) => Some(name),
+            Location::Nowhere | Location::Network(_) => None,
+        }
     }
 
-    /// Forgets which block was final, after an operator has investigated why it was undone.
-    fn forget_final_block(&self, _data_dir: &Path) -> std::io::Result<()> {
+    /// See [`NetworkProvider::recovery`].
+    pub fn recovery(&self) -> Option<Box<dyn Recovery + '_>> {
+        Some(self.network()?.recovery())
+    }
+
+    /// See [`NetworkProvider::starts`]. A missing part is an error, so that it verifies nothing.
+    pub fn starts(&self) -> Result<&dyn Starts, ChainError> {
+        let found = self.network().and_then(NetworkProvider::starts);
+        found.ok_or_else(|| ChainError::Settings("this chain has no starting points".into()))
+    }
+}
+
+#[async_trait]
+impl ChainProvider for NoChain {
+    fn open(&self, _: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError> {
+        Ok(Arc::new(Self))
+    }
+
+    fn rehearse(&self, _: bool) -> Result<(), ChainError> {
         Ok(())
+    }
+
+    fn keys(&self) -> KeySources<'_> {
+        KeySources::default()
+    }
+
+    async fn target(&self, _: &mut Founding<'_>) -> Result<Vec<Finding>, ChainError> {
+        Ok(Vec::new())
+    }
+
+    fn location(&self) -> Location<'_> {
+        Location::Nowhere
     }
 }
 

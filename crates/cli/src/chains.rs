@@ -1,18 +1,19 @@
-//! What the commands that found a cluster need to know about each chain. On Cosmos and Solana, the
-//! chain's own client describes the network and chooses starting points.
+//! The flags that name a chain and its endpoint, and the one way from them to a genesis. What differs
+//! between chains is in each chain's [`Profile`].
 
 use std::fmt::{self, Display};
-use std::path::Path;
+use std::path::PathBuf;
+use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
-use quorate_chain::ChainError;
+use quorate_chain::{ChainError, Creation, Founding, Profile};
 use quorate_chains::CHAINS;
+use quorate_chains::genesis::GenesisParams;
 use quorate_http::Endpoint;
 use quorate_node::config::ChainSection;
 use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::chain_key::Curve;
-use quorate_protocol::multisig::FIRST_START;
-use quorate_protocol::wire::{ChainKind, ChainTarget, CosmosNetwork, PayloadEncoding};
+use quorate_protocol::wire::{ChainKind, ChainTarget};
 use quorate_protocol::{ChainRules, Rules};
 use serde::{Deserialize, Serialize};
 
@@ -70,163 +71,251 @@ impl Chain {
         self.rules()?.chain_keys()
     }
 
-    /// Whether its networks are [`Network`]s.
-    pub(crate) fn has_networks(self) -> bool {
-        matches!(self, Self::Cosmos | Self::Solana)
+    /// How an account is set up, if the chain is on a network.
+    pub(crate) fn profile(self) -> Option<&'static Profile> {
+        profile(self.kind())
     }
 
     /// Whether each node has a wallet that pays fees.
     pub(crate) fn has_wallets(self) -> bool {
-        matches!(self, Self::Ethereum | Self::Solana)
+        self.profile().is_some_and(|it| it.gas_money.is_some())
     }
 
-    /// Whether chain keys sign something else than Keccak-256 hashes.
+    /// See [`Profile::signs_digests`].
     pub(crate) fn signs_digests(self) -> bool {
-        self == Self::Bitcoin || self.has_networks()
+        self.profile().is_some_and(|it| it.signs_digests)
+    }
+
+    /// Whether a flag that only some chains have applies to this one.
+    pub(crate) fn takes(self, flag: &str) -> bool {
+        match self.profile() {
+            Some(it) => it.network_flag == flag || it.flags.contains(&flag),
+            None => self == Self::Ledger && ["--confirmations", "--asset"].contains(&flag),
+        }
+    }
+
+    /// Fails if one of these flags is given, but does not apply to this chain.
+    pub(crate) fn check_flags(self, flags: &[(&str, bool)]) -> Outcome {
+        let Some((flag, _)) = flags.iter().find(|it| it.1 && !self.takes(it.0)) else {
+            return Ok(());
+        };
+        let others = Self::value_variants().iter().filter(|it| it.takes(flag));
+        let (own, others) = (
+            self.flag(),
+            Vec::from_iter(others.map(|it| it.flag())).join(" or "),
+        );
+        let why =
+            format!("{flag} does not fit the chain {own}: it applies only to --chain {others}");
+        Err(Failure::usage(why).hint(format!("remove {flag}")))
+    }
+}
+
+/// How an account is set up, if the chain is on a network.
+pub(crate) fn profile(kind: ChainKind) -> Option<&'static Profile> {
+    quorate_chains::client(kind)?.profile.as_ref()
+}
+
+/// A chain and the name of its network, which is empty if none has been named.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Place(pub(crate) Chain, pub(crate) String);
+
+impl FromStr for Place {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match (text.parse::<u64>(), Chain::from_str(text, false)) {
+            (Ok(id), _) => Ok(Self(Chain::Ethereum, id.to_string())),
+            _ if quorate_bitcoin_commands::is_network(text) => {
+                Ok(Self(Chain::Bitcoin, text.into()))
+            }
+            (_, Ok(chain)) => Ok(Self(chain, String::new())),
+            _ => Err("give a number, the name of a Bitcoin network, cosmos, solana or none"),
+        }
+    }
+}
+
+impl Place {
+    /// The chain's profile, if its network still has to be named.
+    pub(crate) fn lacks_network(&self) -> Option<&'static Profile> {
+        self.0.profile().filter(|_| self.1.is_empty())
+    }
+
+    /// The chain's part of a genesis, with the chain's defaults.
+    pub(crate) fn draft(&self) -> ChainTarget {
+        let mut draft = GenesisParams::new("", 0).chain;
+        if let Some(profile) = self.0.profile() {
+            draft = (profile.draft)();
+            draft.chain_id.clone_from(&self.1);
+        } else if self.0 == Chain::None {
+            draft.set_kind(ChainKind::None);
+            (draft.chain_id, draft.confirmations) = ("none".into(), 0);
+        }
+        draft
+    }
+}
+
+/// The files that go with an endpoint on the command line.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct EndpointFiles {
+    /// CA certificates for the endpoint, if the system does not already trust its CA
+    #[arg(long, value_name = "FILE", env = "QUORATE_RPC_CA_PATH")]
+    pub(crate) rpc_ca_path: Option<PathBuf>,
+
+    /// Bitcoin Core's cookie file, instead of a password in the endpoint's URL
+    #[arg(long, value_name = "FILE")]
+    pub(crate) rpc_cookie_path: Option<PathBuf>,
+}
+
+impl EndpointFiles {
+    /// The settings of a command that has only this endpoint, or none.
+    pub(crate) fn at(&self, url: Option<&str>) -> Outcome<ChainSection> {
+        // The URL may hold a password, so no error repeats it.
+        let read = url.map(Endpoint::from_str).transpose();
+        read.map_err(|it| Failure::named("BAD_ENDPOINT", it))?;
+        let files = [
+            ("chain.ca_path", &self.rpc_ca_path),
+            ("chain.cookie_path", &self.rpc_cookie_path),
+        ];
+        let flags = files.map(|(key, it)| Some((key.into(), it.as_ref()?.display().to_string())));
+        let flags = Vec::from_iter(flags.into_iter().flatten());
+        ChainSection::at(url, &flags).map_err(Failure::usage)
     }
 }
 
 /// The flags that `rules init` and `setup invite` share.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Payments on Cosmos")]
+#[command(next_help_heading = "The chain")]
 pub(crate) struct NetworkArgs {
-    /// The asset in which fees are paid, if --network is a chain id, as in JUNO:6:ujuno
-    #[arg(long, value_name = "SYMBOL:DECIMALS:DENOM")]
-    pub(crate) fee_asset: Option<String>,
+    /// The chain to pay on [default: ethereum with --chain-id, bitcoin with --network, and otherwise
+    /// ledger for `rules init`]
+    #[arg(long, value_enum)]
+    chain: Option<Chain>,
 
-    /// Accept a threshold that tolerates no dishonest trustee, such as 2 of 3
+    /// The network on Ethereum: 1 for mainnet, 11155111 for Sepolia, 31337 for anvil. `none` is the
+    /// same as --chain none
+    #[arg(long, value_name = "N|none")]
+    pub(crate) chain_id: Option<Place>,
+
+    /// The network. On Bitcoin: bitcoin (which is mainnet), testnet4, signet or regtest. On Cosmos:
+    /// cosmoshub, noble, osmosis, local or a chain id. On Solana: mainnet, devnet, testnet or local
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["chain_id", "call_gas"])]
+    network: Option<String>,
+
+    /// On Ethereum, the gas that each call is guaranteed to get, from 100000 to 10000000. A payee can
+    /// also burn this much gas, at the expense of the gas wallets
+    #[arg(long, value_name = "GAS", default_value_t = 1_000_000)]
+    call_gas: u64,
+
+    /// The depth at which a block counts as final. 1 means the latest block [default: 6 on Bitcoin, 1
+    /// on the embedded ledger]
+    #[arg(long, value_name = "N")]
+    pub(crate) confirmations: Option<u32>,
+
+    /// On Bitcoin, the height from which nodes search blocks for deposits. It must not be after the first
+    /// deposit [default: six blocks before the endpoint's latest block]
+    #[arg(long, value_name = "HEIGHT")]
+    pub(crate) first_block: Option<u64>,
+
+    /// On Cosmos, the asset in which fees are paid, if --network is a chain id, as in JUNO:6:ujuno
+    #[arg(long, value_name = "SYMBOL:DECIMALS:DENOM")]
+    fee_asset: Option<String>,
+
+    /// On Cosmos, accept a threshold that tolerates no dishonest trustee, such as 2 of 3
     #[arg(long)]
     pub(crate) yes: bool,
+
+    #[command(flatten)]
+    pub(crate) files: EndpointFiles,
 }
 
-/// A network of Cosmos or Solana, as an invitation names it. No change of the rules can alter it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Network {
-    pub(crate) chain: Chain,
-    /// The chain id, or the genesis hash.
-    id: String,
-    fees: Option<Fees>,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Fees {
-    prefix: String,
-    denom: String,
-    symbol: String,
-    decimals: u32,
-}
-
-impl Network {
-    /// Checks the network with this name at an endpoint, for a cluster with so many trustees.
-    pub(crate) async fn find(
-        chain: Chain,
-        name: &str,
-        args: &NetworkArgs,
-        (url, ca): (&str, Option<&Path>),
-        trustees: usize,
-    ) -> Outcome<ChainTarget> {
-        if let Some(most) = chain
-            .rules()
-            .map(ChainRules::most_members)
-            .filter(|most| trustees > *most)
-        {
-            let message = format!(
-                "a {chain} account can have at most {most} trustees, not {trustees}, because nobody \
-                 could spend from a larger multisig"
-            );
-            return Err(Failure::named("TOO_MANY_TRUSTEES", message).hint("name fewer trustees"));
-        }
-        let section = at_endpoint(url, ca)?;
-        let found = section
-            .provider_of(chain.kind())
-            .target(name, args.fee_asset.as_deref())
-            .await;
-        found.map_err(failure)
-    }
-
-    /// The network that a chain's part of the rules names.
-    pub(crate) fn of(target: &ChainTarget) -> Option<Self> {
-        let fees = |CosmosNetwork {
-                        prefix,
-                        denom,
-                        symbol,
-                        decimals,
-                    }| Fees {
-            prefix,
-            denom,
-            symbol,
-            decimals,
-        };
-        Some(Self {
-            chain: [Chain::Cosmos, Chain::Solana]
-                .into_iter()
-                .find(|it| it.kind() == target.kind())?,
-            id: target.chain_id.clone(),
-            fees: target.cosmos.clone().map(fees),
-        })
-    }
-
-    /// The chain's part of a genesis.
-    pub(crate) fn target(&self) -> ChainTarget {
-        let fees = |Fees {
-                        prefix,
-                        denom,
-                        symbol,
-                        decimals,
-                    }| CosmosNetwork {
-            prefix,
-            denom,
-            symbol,
-            decimals,
-        };
-        let encoding = if self.chain == Chain::Cosmos {
-            PayloadEncoding::CosmosPayment
-        } else {
-            PayloadEncoding::SolanaPayment
-        };
-        ChainTarget {
-            kind: self.chain.kind().into(),
-            chain_id: self.id.clone(),
-            encoding: encoding.into(),
-            confirmations: 1,
-            start: FIRST_START.into(),
-            cosmos: self.fees.clone().map(fees),
-            ..ChainTarget::default()
-        }
-    }
-}
-
-impl Display for Network {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let id = self.id.escape_debug();
-        match &self.fees {
-            Some(Fees {
-                denom,
-                symbol,
-                decimals,
-                ..
-            }) => {
-                write!(
-                    f,
-                    "the Cosmos chain {id}, with fees in {} ({}, {decimals} decimals)",
-                    symbol.escape_debug(),
-                    denom.escape_debug()
-                )
+impl NetworkArgs {
+    /// Where the cluster pays, as far as the flags say.
+    pub(crate) fn place(&self) -> Outcome<Option<Place>> {
+        match (self.chain, self.chain_id.clone(), self.network.clone()) {
+            (Some(chain), Some(Place(named, _)), _) if chain != named => {
+                let (own, named) = (chain.flag(), named.flag());
+                let why = format!(
+                    "this --chain-id does not fit --chain {own}: it applies only to --chain {named}"
+                );
+                Err(Failure::usage(why).hint("remove either --chain or --chain-id"))
             }
-            None => write!(f, "Solana, which is experimental (genesis hash {id})"),
+            (chain, _, Some(name)) => Ok(Some(Place(chain.unwrap_or(Chain::Bitcoin), name))),
+            (chain, place, None) => Ok(place.or(chain.map(|it| Place(it, String::new())))),
         }
     }
-}
 
-/// The settings of a command that has only an endpoint.
-pub(crate) fn at_endpoint(url: &str, ca: Option<&Path>) -> Outcome<ChainSection> {
-    // The URL may hold a password, so no error repeats it.
-    url.parse::<Endpoint>()
-        .map_err(|it| Failure::named("BAD_ENDPOINT", it))?;
-    let ca = Vec::from_iter(ca.map(|it| ("chain.ca_path".to_owned(), it.display().to_string())));
-    ChainSection::load(None, Some(url.into()), &ca).map_err(Failure::bad_config)
+    /// Fails if a flag does not apply to this chain.
+    pub(crate) fn check(&self, chain: Chain) -> Outcome {
+        chain.check_flags(&[
+            ("--network", self.network.is_some()),
+            ("--confirmations", self.confirmations.is_some()),
+            ("--first-block", self.first_block.is_some()),
+            ("--fee-asset", self.fee_asset.is_some()),
+            ("--rpc-cookie-path", self.files.rpc_cookie_path.is_some()),
+        ])
+    }
+
+    /// Checks the network for t of n trustees, and returns the chain's part of their genesis. `url`
+    /// gives an endpoint or `none`, and is called only for a chain on a network.
+    pub(crate) async fn target(
+        &self,
+        place: &Place,
+        (t, n): (u32, usize),
+        url: impl FnOnce() -> Outcome<String>,
+        out: Out,
+    ) -> Outcome<ChainTarget> {
+        let (chain, profile, mut target) = (place.0, place.0.profile(), place.draft());
+        self.check(chain)?;
+        let most = chain.rules().map_or(n, ChainRules::most_members);
+        if profile.is_some() && n > most {
+            let why = format!("an account on {chain} can have at most {most} trustees, not {n}");
+            return Err(Failure::named("TOO_MANY_TRUSTEES", why).hint("name fewer trustees"));
+        }
+        let url = profile.map(|_| url()).transpose()?;
+        let url = url.as_deref().filter(|it| *it != "none");
+        if url.is_none() && profile.is_some_and(|it| it.needs_endpoint) {
+            let why = format!("the network is checked at an endpoint on {chain}");
+            return Err(Failure::usage(why).hint(
+                "give a URL, with --endpoint for `rules init` or --rpc-url for `setup invite`",
+            ));
+        }
+        target.confirmations = self.confirmations.unwrap_or(target.confirmations);
+        if chain.takes("--call-gas") {
+            target.call_gas = self.call_gas;
+        }
+        let mut founding = Founding {
+            target,
+            fee_asset: self.fee_asset.as_deref(),
+            first_block: self.first_block,
+            // The rules refuse any other threshold with their own message.
+            threshold: (t as usize).min(n).max(1),
+        };
+        let section = self.files.at(url)?;
+        let found = section.provider_of(chain.kind()).target(&mut founding);
+        let explain = |error| match &error {
+            ChainError::OtherChain { found, expected } if chain.takes("--chain-id") => {
+                let hint = format!(
+                    "give an endpoint of chain {expected}, or use --chain-id {found} if you meant that chain"
+                );
+                failure(error).hint(hint)
+            }
+            _ => failure(error),
+        };
+        for finding in found.await.map_err(explain)? {
+            match finding.is {
+                Err(why) if finding.is_warning => out.note(format!("warning: {why}")),
+                is => drop(is.map_err(Failure::failed)?),
+            }
+        }
+        if url.is_none() && profile.is_some() {
+            out.note(
+                "warning: no endpoint was asked whether the account can pay on this network. Do not \
+                 send money to the account until `quorate chain check` has found it on the chain, \
+                 or asks for a first deposit",
+            );
+        }
+        Ok(founding.target)
+    }
 }
 
 /// Gives a chain's error its exit code and advice.
@@ -257,20 +346,26 @@ pub(crate) fn confirm_threshold(rules: &Rules, yes: bool, out: Out) -> Outcome {
     })
 }
 
-/// The step that creates the account of a genesis, if it needs one.
-pub(crate) fn creation_step(rules: &Rules, config: &dyn Display) -> Option<String> {
-    let command = match rules.exclusion() {
-        Some(Exclusion::Marker) => "chain create",
-        None if rules.settlement().account().is_some() && !rules.chain().adopted => "safe create",
-        _ => return None,
-    };
-    (rules.epoch() == 1).then(|| format!("quorate {command} --config {config}"))
+/// Whether each new account must be created, and then verified before it gets money.
+pub(crate) fn needs_verified_creation(rules: &Rules) -> bool {
+    profile(rules.chain().kind()).is_some_and(|it| it.creation == Creation::Verified)
 }
 
-/// Where deposits go. Money at a Solana address can be stolen until its multisig is verified.
+/// The step that creates the account of a genesis, if it needs one.
+pub(crate) fn creation_step(rules: &Rules, config: &dyn Display) -> Option<String> {
+    let command = match profile(rules.chain().kind())?.creation {
+        Creation::Needless => return None,
+        Creation::Command(command) => command,
+        Creation::Verified => "chain create",
+    };
+    let is_new = rules.epoch() == 1 && !rules.chain().adopted;
+    is_new.then(|| format!("quorate {command} --config {config}"))
+}
+
+/// Where deposits go.
 pub(crate) fn deposit_address(rules: &Rules) -> Option<String> {
-    match rules.exclusion() {
-        Some(Exclusion::Marker) => Some("the address that the check shows".into()),
-        _ => rules.settlement().account(),
+    match needs_verified_creation(rules) {
+        true => Some("the address that the check shows".into()),
+        false => rules.settlement().account(),
     }
 }

@@ -3,24 +3,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::str::FromStr;
 
 use prost::Message as _;
-use quorate_bitcoin_commands::{BitcoinTerms, Network};
+use quorate_bitcoin_commands::is_network;
 use quorate_chains::genesis::GenesisParams;
 use quorate_crypto::Ed25519Verifier;
 use quorate_engine::PROTOCOL_VERSION;
 use quorate_ethereum_commands::adopt::AdoptedSafe;
-use quorate_ethereum_commands::init::{network_name, target};
+use quorate_ethereum_commands::init::network_name;
 use quorate_protocol::ids::check_cluster_name;
 use quorate_protocol::rules::{FIRST_PROTOCOL, LEAST_NAMED_PROTOCOL, Member, open_member};
 use quorate_protocol::wire::{
-    ChainKind, ChainTarget, DissentPolicy, SignedMemberRecord, SilencePolicy,
+    ChainTarget, CosmosNetwork, DissentPolicy, SignedMemberRecord, SilencePolicy,
 };
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::chains::{self, Chain};
+use crate::chains::{Chain, Place};
 use crate::failure::{Failure, Outcome};
 use crate::files;
 
@@ -60,7 +59,7 @@ pub(crate) trait SetupFile: Serialize + DeserializeOwned {
 }
 
 /// What the founder sends to each trustee.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Invitation {
     pub(crate) cluster: String,
@@ -77,9 +76,43 @@ pub(crate) struct Invitation {
     /// The Bitcoin network that the cluster pays on, if any.
     pub(crate) bitcoin: Option<BitcoinTerms>,
     /// The network of Cosmos or Solana that the cluster pays on, if any.
-    pub(crate) network: Option<chains::Network>,
+    pub(crate) network: Option<Network>,
     /// Present if the cluster is a further account of trustees who are set up already.
     pub(crate) account: Option<AccountNames>,
+}
+
+/// How an invitation stores a network of Bitcoin.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BitcoinTerms {
+    #[serde(deserialize_with = "bitcoin_network")]
+    network: String,
+    first_block: u64,
+    confirmations: u32,
+}
+
+fn bitcoin_network<'a, D: Deserializer<'a>>(from: D) -> Result<String, D::Error> {
+    let name = Some(String::deserialize(from)?).filter(|it| is_network(it));
+    name.ok_or_else(|| D::Error::custom("the network of Bitcoin is not known"))
+}
+
+/// How an invitation stores a network of any later chain.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Network {
+    chain: Chain,
+    /// The chain id, or the genesis hash.
+    id: String,
+    fees: Option<Fees>,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Fees {
+    prefix: String,
+    denom: String,
+    symbol: String,
+    decimals: u32,
 }
 
 /// The name of an added account, and the name that the trustees' first account gets.
@@ -156,25 +189,13 @@ impl Terms {
 
     pub(crate) fn params(&self, of: &Invitation) -> GenesisParams {
         let defaults = GenesisParams::new(&of.cluster, self.threshold);
-        let chain = match (of.chain_id, &of.bitcoin, &of.network) {
-            (Some(chain_id), ..) => {
-                let mut chain = target(chain_id, self.call_gas.unwrap_or_default());
-                if let Some(safe) = &self.safe {
-                    // The owners' transaction and the trustees' acceptance take one nonce each.
-                    (chain.adopted, chain.first_nonce) = (true, u64::from(safe.nonce) + 2);
-                    chain.account = safe.address.to_lowercase();
-                }
-                chain
-            }
-            (None, Some(bitcoin), _) => bitcoin.target(),
-            (None, None, Some(network)) => network.target(),
-            (None, None, None) => ChainTarget {
-                kind: ChainKind::None.into(),
-                chain_id: "none".into(),
-                confirmations: 0,
-                ..defaults.chain
-            },
-        };
+        let mut chain = of.target();
+        chain.call_gas = self.call_gas.unwrap_or_default();
+        if let Some(safe) = &self.safe {
+            // The owners' transaction and the trustees' acceptance take one nonce each.
+            (chain.adopted, chain.first_nonce) = (true, u64::from(safe.nonce) + 2);
+            chain.account = safe.address.to_lowercase();
+        }
         GenesisParams {
             dissent: if self.dissent_aborts {
                 DissentPolicy::Abort
@@ -196,52 +217,64 @@ impl Terms {
     }
 }
 
-/// Where a cluster pays.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Place {
-    Ethereum(u64),
-    Bitcoin(Network),
-    /// Cosmos or Solana, whose network is named separately.
-    Other(Chain),
-    Nowhere,
-}
-
-impl Place {
-    pub(crate) fn chain(&self) -> Chain {
-        match self {
-            Self::Ethereum(_) => Chain::Ethereum,
-            Self::Bitcoin(_) => Chain::Bitcoin,
-            Self::Other(chain) => *chain,
-            Self::Nowhere => Chain::None,
-        }
-    }
-}
-
-impl FromStr for Place {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match (text.parse(), text.parse()) {
-            (Ok(id), _) => Ok(Self::Ethereum(id)),
-            (_, Ok(network)) => Ok(Self::Bitcoin(network)),
-            _ if text == "none" => Ok(Self::Nowhere),
-            _ if text == "cosmos" => Ok(Self::Other(Chain::Cosmos)),
-            _ if text == "solana" => Ok(Self::Other(Chain::Solana)),
-            _ => Err("give a number, the name of a Bitcoin network, cosmos, solana or none"),
-        }
-    }
-}
-
 impl Invitation {
-    pub(crate) fn place(&self) -> Place {
-        match (self.chain_id, &self.bitcoin) {
-            (Some(id), _) => Place::Ethereum(id),
-            (None, Some(it)) => Place::Bitcoin(it.network.clone()),
-            (None, None) => self
-                .network
-                .as_ref()
-                .map_or(Place::Nowhere, |it| Place::Other(it.chain)),
+    /// An invitation that names only this network. Released versions fix the field of each chain.
+    pub(crate) fn on(chain: Chain, target: &ChainTarget) -> Self {
+        let (mut it, id) = (Self::default(), target.chain_id.clone());
+        let fees = target.cosmos.clone().map(|it| Fees {
+            prefix: it.prefix,
+            denom: it.denom,
+            symbol: it.symbol,
+            decimals: it.decimals,
+        });
+        match chain {
+            Chain::None | Chain::Ledger => {}
+            Chain::Ethereum => it.chain_id = id.parse().ok(),
+            Chain::Bitcoin => {
+                it.bitcoin = Some(BitcoinTerms {
+                    network: id,
+                    first_block: target.first_block,
+                    confirmations: target.confirmations,
+                });
+            }
+            _ => it.network = Some(Network { chain, id, fees }),
         }
+        it
+    }
+
+    pub(crate) fn place(&self) -> Place {
+        match (self.chain_id, &self.bitcoin, &self.network) {
+            (Some(id), ..) => Place(Chain::Ethereum, id.to_string()),
+            (_, Some(it), _) => Place(Chain::Bitcoin, it.network.clone()),
+            (.., Some(it)) => Place(it.chain, it.id.clone()),
+            _ => Place(Chain::None, String::new()),
+        }
+    }
+
+    pub(crate) fn chain(&self) -> Chain {
+        self.place().0
+    }
+
+    /// The network, as the chain's part of a genesis. No change of the rules can alter it.
+    pub(crate) fn target(&self) -> ChainTarget {
+        let mut target = self.place().draft();
+        if let Some(it) = &self.bitcoin {
+            (target.first_block, target.confirmations) = (it.first_block, it.confirmations);
+        }
+        let fees = self.network.as_ref().and_then(|it| it.fees.as_ref());
+        target.cosmos = fees.map(|it| CosmosNetwork {
+            prefix: it.prefix.clone(),
+            denom: it.denom.clone(),
+            symbol: it.symbol.clone(),
+            decimals: it.decimals,
+        });
+        target
+    }
+
+    /// Whether it names the network of these rules.
+    pub(crate) fn is_on(&self, chain: &ChainTarget) -> bool {
+        let own = self.target();
+        own.kind == chain.kind && own == Self::on(self.chain(), chain).target()
     }
 
     /// The protocol version that the terms name, if any.
@@ -261,11 +294,30 @@ impl Invitation {
 
     /// Says what a trustee agrees to.
     pub(crate) fn summary(&self) -> String {
-        let pays = match (self.chain_id, &self.bitcoin, &self.network) {
-            (Some(id), ..) => format!("pays on {}", network_name(id)),
-            (None, Some(bitcoin), _) => format!("pays on {bitcoin}"),
-            (None, None, Some(network)) => format!("pays on {network}"),
-            (None, None, None) => "issues decision certificates and pays on no chain".into(),
+        let target = self.target();
+        let (id, fees) = (
+            target.chain_id.escape_debug(),
+            target.cosmos.unwrap_or_default(),
+        );
+        let pays = match self.chain() {
+            Chain::Ethereum => format!(
+                "pays on {}",
+                network_name(target.chain_id.parse().unwrap_or(0))
+            ),
+            Chain::Bitcoin => format!(
+                "pays on Bitcoin (network {id}, from block {}, final at depth {})",
+                target.first_block, target.confirmations
+            ),
+            Chain::Cosmos => format!(
+                "pays on the Cosmos chain {id}, with fees in {} ({}, {} decimals)",
+                fees.symbol.escape_debug(),
+                fees.denom.escape_debug(),
+                fees.decimals
+            ),
+            Chain::Solana => format!("pays on Solana, which is experimental (genesis hash {id})"),
+            Chain::None | Chain::Ledger => {
+                "issues decision certificates and pays on no chain".into()
+            }
         };
         let pays = match self.terms.as_ref().and_then(|it| it.safe.as_ref()) {
             Some(safe) => format!("{pays}, from the existing Safe {}", safe.address),

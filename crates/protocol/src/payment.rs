@@ -228,6 +228,9 @@ pub trait PaymentFormat: fmt::Debug + Send + Sync {
     /// Whether a text is meant as an address and not as a name, even if it is not a valid address.
     fn is_address(&self, text: &str) -> bool;
 
+    /// Whether wallets write addresses with a checksum, which reveals a typing error.
+    fn has_checksums(&self) -> bool;
+
     /// Reads an address in any spelling that the network accepts.
     fn address(&self, text: &str) -> Result<Address, String>;
 

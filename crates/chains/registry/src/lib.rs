@@ -48,6 +48,17 @@ register! {
     SolanaRules => Some(&quorate_chain_solana::CLIENT),
 }
 
+/// The client of a chain, if it has one.
+#[cfg(feature = "clients")]
+pub fn client(kind: ChainKind) -> Option<&'static ChainClient> {
+    Some(clients().find(|it| it.0 == kind)?.1)
+}
+
+/// Whether trustees observe a Safe's own hash, and not the hash of the chain's transaction.
+pub fn has_safe_hashes(encoding: PayloadEncoding) -> bool {
+    [PayloadEncoding::EvmCall, PayloadEncoding::EvmTemplate].contains(&encoding)
+}
+
 /// The notation in which a policy names functions and events.
 #[cfg(feature = "clients")]
 pub const CONTRACTS: &dyn Contracts = &quorate_chain_ethereum::Solidity;

@@ -13,9 +13,8 @@ use quorate_chain::Finding;
 use quorate_node::run::rules::configured_rules;
 use quorate_node::{Config, with_wallet};
 use quorate_protocol::Rules;
-use quorate_protocol::attempt::Exclusion;
 
-use crate::chains::{creation_step, failure};
+use crate::chains::{creation_step, failure, needs_verified_creation};
 use crate::doctor::Findings;
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
@@ -83,7 +82,7 @@ pub(crate) async fn run(args: ChainArgs, out: Out) -> Outcome {
 
 async fn create(path: &Path, tokens: &[String], out: Out) -> Outcome {
     let (config, rules) = configured(path)?;
-    if rules.exclusion() != Some(Exclusion::Marker) {
+    if !needs_verified_creation(&rules) {
         let message = format!(
             "this command creates no account {}",
             rules.settlement().place()
@@ -103,12 +102,8 @@ async fn create(path: &Path, tokens: &[String], out: Out) -> Outcome {
     let tokens = tokens.iter().map(token).collect::<Outcome<Vec<_>>>()?;
     let setup = with_wallet(&config, &rules).await.map_err(Failure::usage)?;
     out.note("Creating what is missing, and waiting until it is final.");
-    let created = config
-        .chain
-        .provider(&rules)
-        .create(setup, &tokens)
-        .await
-        .map_err(failure)?;
+    let starts = config.chain.provider(&rules).starts().map_err(failure)?;
+    let created = starts.create(setup, &tokens).await.map_err(failure)?;
     let mut found = check(&config, &rules).await?;
     // No address for deposits is shown unless the account is verified.
     if found
@@ -143,8 +138,11 @@ pub(crate) fn configured(path: &Path) -> Outcome<(Config, Arc<Rules>)> {
 /// Tests everything that a payment needs.
 pub(super) async fn check(config: &Config, rules: &Arc<Rules>) -> Outcome<Vec<Finding>> {
     let setup = with_wallet(config, rules).await.map_err(Failure::usage)?;
-    let found = config.chain.provider(rules).check(setup).await;
-    found.map_err(Failure::usage)
+    let place = rules.settlement().place();
+    let why = format!("this cluster pays {place}, and has no account on a network");
+    let network = config.chain.provider(rules).network();
+    let found = network.ok_or_else(|| Failure::usage(why))?.check(setup);
+    found.await.map_err(Failure::usage)
 }
 
 fn load(path: &Path) -> Outcome<Config> {

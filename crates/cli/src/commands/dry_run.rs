@@ -10,15 +10,16 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use quorate_bitcoin_commands::Network;
+use quorate_bitcoin_commands::is_network;
 use quorate_chain::Finding;
 use quorate_crypto::file;
 use quorate_http::Endpoint;
+use quorate_protocol::Rules;
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
 use super::chain::{check, configured, findings};
-use crate::chains::Chain;
+use crate::chains::{Chain, EndpointFiles, needs_verified_creation};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::files::absolute;
 use crate::output::{Out, clock_ms};
@@ -29,7 +30,7 @@ Examples:
   quorate dry-run https://sepolia.example.org/v3/KEY wallet.json --password-file wallet.pass
   quorate dry-run http://127.0.0.1:8545 wallet.key --chain-id 1337
   quorate dry-run https://signet.example.org/KEY --network signet --pay tb1q…
-  quorate dry-run https://noble.example.org --chain cosmos --network noble --pay noble1…
+  quorate dry-run https://cosmos.example.org --chain cosmos --network cosmoshub --pay cosmos1…
   quorate dry-run https://devnet.example.org wallet.json --chain solana --network devnet --pay 9xQe…
 
 Three trustees on this machine create an account on the network, send a test payment of zero ether
@@ -77,10 +78,6 @@ pub(crate) struct DryRunArgs {
     #[arg(long, value_name = "ADDRESS")]
     pay: Option<String>,
 
-    /// Bitcoin Core's cookie file, instead of a password in the URL
-    #[arg(long, value_name = "FILE", conflicts_with = "wallet")]
-    rpc_cookie_path: Option<PathBuf>,
-
     /// The file that holds the keystore's password
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
@@ -89,9 +86,8 @@ pub(crate) struct DryRunArgs {
     #[arg(long, value_name = "N", default_value_t = 11_155_111)]
     chain_id: u64,
 
-    /// CA certificates for the endpoint, if the system does not already trust its CA
-    #[arg(long, value_name = "FILE", env = "QUORATE_RPC_CA_PATH")]
-    rpc_ca_path: Option<PathBuf>,
+    #[command(flatten)]
+    files: EndpointFiles,
 
     /// How many minutes to wait for the account to become final, and again for the payment
     #[arg(long, value_name = "N", default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=10_080))]
@@ -110,18 +106,23 @@ pub(crate) async fn run(args: DryRunArgs, out: Out) -> Outcome {
     } else {
         Chain::Ethereum
     });
-    if chain.curve().is_none()
+    if chain.profile().is_none()
         || chain.has_wallets() != args.wallet.is_some()
-        || chain.signs_digests() != args.network.is_some()
+        || chain.takes("--network") != args.network.is_some()
     {
         return Err(Failure::usage(
             "a dry run needs a wallet on Ethereum and Solana, and --network on Bitcoin, Cosmos and Solana",
         ));
     }
+    chain.check_flags(&[("--rpc-cookie-path", args.files.rpc_cookie_path.is_some())])?;
     let name = match (&args.network, &args.pay) {
-        (Some(network), Some(payee)) if chain == Chain::Bitcoin => Network::named(network)?
-            .check_payee(payee)
-            .map(|()| network.clone())?,
+        (Some(network), _) if chain == Chain::Bitcoin => {
+            let why =
+                format!("{network:?} is not a network of Bitcoin. For another chain, add --chain");
+            is_network(network)
+                .then(|| network.clone())
+                .ok_or_else(|| Failure::usage(why))?
+        }
         (Some(network), _) => format!("{}-{}", chain.flag(), network.replace(['/', ' '], "-")),
         (None, None) => args.chain_id.to_string(),
         _ => return Err(Failure::usage("--pay needs --network")),
@@ -244,44 +245,43 @@ impl Run {
                     .await?;
             }
         }
-        match &self.args.network {
-            Some(network) if self.chain == Chain::Bitcoin => {
-                self.found_on_bitcoin(&Network::named(network)?).await
-            }
-            Some(network) => {
-                let more = self
-                    .args
-                    .fee_asset
-                    .iter()
-                    .map(|it| format!("--fee-asset={it}"));
-                // One process holds all keys, so the threshold protects nothing here.
-                self.init(
-                    &format!("-o genesis.rules --chain {chain} --yes"),
-                    more.chain([format!("--network={network}")]).collect(),
-                )
-                .await
-            }
-            None => {
-                self.init(
-                    &format!("-o genesis.rules --chain-id {}", self.args.chain_id),
-                    Vec::new(),
-                )
-                .await
-            }
+        match self.chain {
+            Chain::Bitcoin => self.found_on_bitcoin().await,
+            _ => self.init("-o genesis.rules").await,
         }
     }
 
-    /// Runs `rules init` with the endpoint and these flags.
-    async fn init(&self, flags: &str, mut more: Vec<String>) -> Outcome {
-        let init = format!("rules init --cluster dry-run --threshold 2 --members . {flags}");
-        let ca = self
-            .args
-            .rpc_ca_path
-            .iter()
-            .map(|path| absolute(path).display().to_string());
-        more.extend(["--endpoint".to_owned(), self.args.url.clone()]);
-        more.extend(ca.flat_map(|path| ["--rpc-ca-path".to_owned(), path]));
+    /// Runs `rules init` with the network, the endpoint and these flags.
+    async fn init(&self, flags: &str) -> Outcome {
+        // One process holds all keys, so the threshold protects nothing here.
+        let init = format!("rules init --cluster dry-run --threshold 2 --yes --members . {flags}");
+        let (args, path) = (&self.args, |it| absolute(it).display().to_string());
+        let more = [
+            ("chain", Some(self.chain.flag())),
+            (
+                "chain-id",
+                args.network.is_none().then(|| args.chain_id.to_string()),
+            ),
+            ("network", args.network.clone()),
+            ("fee-asset", args.fee_asset.clone()),
+            ("endpoint", Some(args.url.clone())),
+            ("rpc-ca-path", args.files.rpc_ca_path.as_deref().map(path)),
+            (
+                "rpc-cookie-path",
+                args.files.rpc_cookie_path.as_deref().map(path),
+            ),
+        ];
+        let more = more.map(|(flag, value)| Some(format!("--{flag}={}", value?)));
+        let more = Vec::from_iter(more.into_iter().flatten());
         self.quorate(&init, &more).await.map(drop)
+    }
+
+    /// Fails unless the address in `--pay` can be paid.
+    fn check_payee(&self, rules: &Rules) -> Outcome {
+        let payee = self.args.pay.as_deref().unwrap_or_default().trim();
+        let read = quorate_chains::payment_format(Some(rules)).address(payee);
+        read.map(drop)
+            .map_err(|why| Failure::named("BAD_ADDRESS", format!("--pay {payee:?}: {why}")))
     }
 
     /// Writes each node's configuration, and returns their ports. The first node pays for gas.
@@ -312,8 +312,8 @@ impl Run {
                 .collect();
             let pays = *name == TRUSTEES[0];
             let chain = [
-                ("ca_path", self.args.rpc_ca_path.as_ref()),
-                ("cookie_path", self.args.rpc_cookie_path.as_ref()),
+                ("ca_path", self.args.files.rpc_ca_path.as_ref()),
+                ("cookie_path", self.args.files.rpc_cookie_path.as_ref()),
                 (
                     "wallet_key_path",
                     self.args.wallet.as_ref().filter(|_| pays),
@@ -357,19 +357,21 @@ impl Run {
     /// Checks the chain, says which deposit is needed, and returns the flags of the vote.
     async fn prepare_multisig(&self, payee: &str) -> Outcome<String> {
         let (config, rules) = configured(&self.dir.join("alice.toml"))?;
-        let read = quorate_chains::payment_format(Some(&rules)).address(payee);
-        read.map_err(|why| Failure::named("BAD_ADDRESS", format!("--pay {payee:?}: {why}")))?;
-        let (amount, signers) = match &rules.chain().cosmos {
-            Some(network) => (format!("1{}", network.denom), ""),
-            None if self.chain == Chain::Solana => {
-                self.quorate("chain create --config alice.toml", &[])
-                    .await?;
-                ("0.001SOL".into(), " --signers alice,bob")
-            }
-            None => ("1000sat".into(), ""),
+        self.check_payee(&rules)?;
+        let units = self.chain.profile().map_or(0, |it| it.test_units);
+        let assets = quorate_chains::payment_format(Some(&rules)).assets();
+        let amount = String::from_iter(assets.first().map(|it| it.write(units).replace(' ', "")));
+        if needs_verified_creation(&rules) {
+            self.quorate("chain create --config alice.toml", &[])
+                .await?;
+        }
+        let signers = match self.chain {
+            Chain::Solana => " --signers alice,bob",
+            _ => "",
         };
         findings(check(&config, &rules).await?).print(self.out, true);
-        if self.chain.has_networks() {
+        // On Bitcoin, the root was the deposit.
+        if self.chain != Chain::Bitcoin {
             self.out.note(format!(
                 "The payment waits until the account has money. Send a small deposit to {}",
                 rules.chain().account
@@ -491,7 +493,12 @@ impl Run {
             .unwrap_or_default();
         let why = error["error"]["message"].as_str().unwrap_or(said.trim());
         let name: Vec<_> = words.split(' ').take(2).collect();
-        let message = format!("`quorate {}` failed: {why}", name.join(" "));
+        let mut message = format!("`quorate {}` failed: {why}", name.join(" "));
+        let report: Value = serde_json::from_slice(&ended.stdout).unwrap_or_default();
+        let found = report["findings"].as_array().into_iter().flatten();
+        for it in found.filter(|it| it["level"] != "good") {
+            message += &format!("\n  {}: {}", text(&it["subject"]), text(&it["found"]));
+        }
         let exit = match ended.status.code() == Some(Exit::Unavailable as i32) {
             true => Exit::Unavailable,
             false => Exit::Failed,

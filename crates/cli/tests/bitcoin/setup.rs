@@ -80,6 +80,12 @@ fn name_the_root(chain: &Bitcoin, all @ [alice, bob]: &[Trustee; 2], account: &s
         assert!(said.contains("do not vote"), "{said}");
     }
     refused(bob.home.run(&["rules", "vote", "--rpc-url", &url, "--json"]), 2, "BAD_ROOT");
+    let core = BitcoinProxy::core(chain);
+    let (url, cookie) = (core.endpoint(), cookie(&core));
+    let said = bob.home.run(&["rules", "diff", "--rpc-url", &url, "--rpc-cookie-path", &cookie, "--rpc-ca-path", "own/ca.crt"]).expect(0).stdout;
+    assert!(said.contains("do not vote"), "{said}");
+    refused(bob.home.run(&["rules", "vote", "--rpc-url", &url, "--rpc-cookie-path", &cookie, "--rpc-ca-path", "own/ca.crt", "--json"]), 2, "BAD_ROOT");
+    refused(bob.home.run(&["rules", "propose", "--no-handover", "--start", &wrong, "--rpc-url", &url, "--rpc-cookie-path", &cookie, "--rpc-ca-path", "own/ca.crt", "--json"]), 2, "BAD_ROOT");
     refused(bob.try_run("rules vote --rpc-url none --json"), 1, "does not pay the account");
 
     let root = chain.fund(account, 100_000_000).to_string();

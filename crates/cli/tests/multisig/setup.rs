@@ -301,12 +301,20 @@ fn dry_run(kind: fn(u16) -> Devnet, units: u128) {
         &chain.payee(1),
     ]);
     if name == "solana" {
-        fund(
-            chain,
-            text(&run(&home, "keygen --kind solana -o wallet.json")["address"]),
-            1,
+        let wallet = run(&home, "keygen --kind solana -o wallet.json")["address"].take();
+        // This pays for the account, but leaves too little for payments.
+        chain
+            .fund(&[(text(&wallet).into(), 14_000_000)])
+            .expect("money");
+        let failed = command
+            .arg("wallet.json")
+            .output()
+            .expect("the binary runs");
+        has(
+            &String::from_utf8_lossy(&failed.stderr),
+            &["gas wallet: ", "send it at least"],
         );
-        command.arg("wallet.json");
+        fund(chain, text(&wallet), 1);
     } else {
         fund(chain, &chain.payee(2), 1);
         command.args(["--fee-asset", "COIN:6:uatom"]);

@@ -133,7 +133,8 @@ fn facts(out: Out, ballot: &Ballot, now: u64) -> Vec<(&'static str, String)> {
         },
     ));
     if let Some(submission) = &ballot.submission {
-        facts.push(("submission", submission_text(submission)));
+        let is_safe = quorate_chains::has_safe_hashes(encoding);
+        facts.push(("submission", submission_text(submission, is_safe)));
         match quorate_review::transaction_hash(submission) {
             Some(hash) => facts.push((
                 "transaction",
@@ -178,16 +179,12 @@ fn missing(ballot: &Ballot) -> String {
     text
 }
 
-fn submission_text(submission: &Submission) -> String {
+fn submission_text(submission: &Submission, is_safe: bool) -> String {
     let mut text = match &submission.reservation {
         Some(reserved) => format!("account {}, nonce {}", reserved.account, reserved.nonce),
         None => "no chain needed".into(),
     };
     if !submission.tx_hash.is_empty() {
-        let is_safe = submission
-            .reservation
-            .as_ref()
-            .is_some_and(|it| it.account.starts_with("0x"));
         let name = if is_safe { "Safe's own hash" } else { "hash" };
         text += &format!(", {name} {}", short_hex(&submission.tx_hash));
     }

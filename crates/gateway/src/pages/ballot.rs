@@ -20,7 +20,7 @@ use super::act::vote_url;
 use super::words::{
     advice, badge, ballot_url, choice, copy, copyable, moment, outcome, payment_url, state, table,
 };
-use super::{Page, View, rules, settlement_of};
+use super::{Page, View, rules};
 use crate::access::Site;
 
 #[derive(Deserialize)]
@@ -61,9 +61,7 @@ pub(super) async fn page(
         .map(|(cluster_id, tx_id)| TraceId::of(&cluster_id, &tx_id).to_string())
         .unwrap_or_default();
     let encoding = view.summary().encoding();
-    // An attempt is itself the chain's transaction, so it has no second hash.
-    let has_own_hash =
-        settlement_of(&view.rules).is_some_and(|it| it.has_owners() && it.attempts().is_none());
+    let has_own_hash = quorate_chains::has_safe_hashes(encoding);
     let file = format!("./v1/ballot/proof?tx_id={tx_id}");
     let main = html! {
         div #ballot data-live data-spoken={ (tx_id) " is " (state_name(ballot.state())) } {

@@ -126,7 +126,7 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) ->
             @if payment.payee.is_empty() {
                 dt { "Value" } dd .value { (view.describe(payment)) }
             } @else {
-                dt { "Amount" } dd { strong { (amount(&payment.amount, &payment.asset)) } }
+                dt { "Amount" } dd { strong { (amount(&payment.amount, &payment.asset, &payment.token)) } }
                 dt { "Payee" } dd { (payee(payment)) }
                 @if !payment.token.is_empty() { dt { "Token" } dd { (copyable(&payment.token, "token's address")) } }
             }

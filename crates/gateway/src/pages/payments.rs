@@ -341,7 +341,7 @@ fn row(view: &View, payment: &Payment, scope: PaymentScope) -> Markup {
                 @let what = view.describe(payment);
                 td .what colspan="2" title=(what) { (what) }
             } @else {
-                td .amount title=(payment.description) { (amount(&payment.amount, &payment.asset)) }
+                td .amount title=(payment.description) { (amount(&payment.amount, &payment.asset, &payment.token)) }
                 td .payee title=(payment.payee) {
                     @if payment.payee_name.is_empty() { code { (short(&payment.payee)) } } @else { (payment.payee_name) }
                     (copy(&payment.payee, "address"))

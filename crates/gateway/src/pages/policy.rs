@@ -10,8 +10,10 @@ use super::{Page, View};
 pub(super) async fn page(view: View) -> Page {
     let policy = &view.policy;
     let limits = policy.limits.iter().map(|it| {
-        let [most, paid, pending, left] =
-            [&it.amount, &it.paid, &it.pending, &it.left].map(|number| amount(number, &it.asset));
+        let is_address = view.payments.iter().any(|own| own.is_address(&it.asset));
+        let token = if is_address { &*it.asset } else { "" };
+        let [most, paid, pending, left] = [&it.amount, &it.paid, &it.pending, &it.left]
+            .map(|number| amount(number, &it.asset, token));
         (
             "",
             [

@@ -162,13 +162,13 @@ pub(super) fn page_below(
             h2 { "Totals" }
             div #totals {
                 (table(["Total", "Payments", "Balance", "Already committed"], plan.totals.iter().map(|it| ("", [
-                    amount(&it.amount, &it.asset),
+                    amount(&it.amount, &it.asset, &it.token),
                     html! { (it.count) },
-                    html! { @if it.balance.is_empty() { "could not be read" } @else { (amount(&it.balance, &it.asset)) } },
-                    amount(&it.committed, &it.asset),
+                    html! { @if it.balance.is_empty() { "could not be read" } @else { (amount(&it.balance, &it.asset, &it.token)) } },
+                    amount(&it.committed, &it.asset, &it.token),
                 ]))))
                 @for total in plan.totals.iter().filter(|it| !it.fee.is_empty()) {
-                    p { "The account also pays a fee of about " (amount(&total.fee, &total.asset)) "." }
+                    p { "The account also pays a fee of about " (amount(&total.fee, &total.asset, &total.token)) "." }
                 }
             }
         }
@@ -314,7 +314,7 @@ fn entry(view: &View, item: &Entry, act: RequestAct, is_in_list: bool) -> Markup
                 @if payment.payee.is_empty() {
                     span .value { (view.describe(payment)) }
                 } @else {
-                    strong { (amount(&payment.amount, &payment.asset)) }
+                    strong { (amount(&payment.amount, &payment.asset, &payment.token)) }
                     span { "to " (payee(payment)) }
                     @if payment.asset == payment.token { span { "token " code { (payment.token) } } }
                 }

@@ -77,7 +77,7 @@ fn row(it: &AccountLine) -> (&'static str, [Markup; 6]) {
     let cells = [
         moment(it.time_ms),
         badge("", &it.kind),
-        html! { @if !it.amount.is_empty() { (amount(&it.amount, &it.asset)) } },
+        html! { @if !it.amount.is_empty() { (amount(&it.amount, &it.asset, &it.token)) } },
         details,
         approved,
         html! { @if !hash.is_empty() { code { (short(hash)) } (copy(hash, "transaction's hash")) } },
@@ -116,7 +116,7 @@ fn result(shown: &Shown, period: GetAccountStatementRequest) -> Markup {
         @for it in &shown.doubts {
             p .notice.warn {
                 strong { (it.kind) } " " (it.tx_id)
-                @if !it.amount.is_empty() { (amount(&it.amount, &it.asset)) }
+                @if !it.amount.is_empty() { (amount(&it.amount, &it.asset, &it.token)) }
                 ": " (it.description)
             }
         }

@@ -142,11 +142,11 @@ pub(super) fn short(address: &str) -> String {
     }
 }
 
-/// An amount of a token that is not in the address book is in the token's smallest unit.
-pub(super) fn amount(amount: &str, asset: &str) -> Markup {
+/// A token that is not in the address book is named by its address, and counted in its smallest unit.
+pub(super) fn amount(amount: &str, asset: &str, token: &str) -> Markup {
     html! {
         (amount) " "
-        @if asset.starts_with("0x") { "base units of " code { (short(asset)) } } @else { (asset) }
+        @if asset == token && !token.is_empty() { "base units of " code { (short(asset)) } } @else { (asset) }
     }
 }
 
@@ -191,4 +191,17 @@ pub(super) fn copyable(text: &str, what: &str) -> Markup {
 /// The field for the lifetime of new requests.
 pub(super) fn days_field(typed: &str) -> Markup {
     html! { label { "Days until it expires" input type="number" name="days" min="1" max="90" value=(if typed.is_empty() { "7" } else { typed }); } }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_unknown_token_is_in_base_units_on_every_chain() {
+        let shown = |asset, token| super::amount("5", asset, token).into_string();
+        assert_eq!(
+            shown("uusdc", "uusdc"),
+            "5 base units of <code>uusdc</code>"
+        );
+        assert_eq!(shown("0xBTC", "0xb6ed"), "5 0xBTC");
+    }
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_protocol::Rules;
+use quorate_protocol::wire::ChainKind;
 
 use super::dev::default_dir;
 use crate::local::{Cluster, Software, THIEF};
@@ -209,7 +210,7 @@ fn print_one(started: &Started, contexts: &Path, ui: &Ui, out: Out) {
     };
     let tx_id = match software.map(|it| (it, it.payees())) {
         None => vote("tx_001", "--value 42"),
-        Some((software, [acme, ..])) if rules.exclusion().is_some() => {
+        Some((software, [acme, ..])) if software.kind() != ChainKind::Ethereum => {
             let symbol = software.chain().1;
             out.line(format!(
                 "  quorate request inv-17 --pay {acme} --amount \"0.05 {symbol}\"{at}"

@@ -58,13 +58,11 @@ pub(super) async fn open_account(chain: Devnet, rules: &Arc<Rules>, layout: &Lay
     let Some((config, setup)) = configs.last().zip(setups.pop()).filter(|_| !has_run) else {
         return Ok(());
     };
-    config
-        .chain
-        .provider(rules)
-        .create(setup, &[])
-        .await
-        .map_err(Failure::failed)?;
-    let decimals = rules.chain().cosmos.as_ref().map_or(9, |it| it.decimals);
+    let starts = config.chain.provider(rules).starts();
+    let created = starts.map_err(Failure::failed)?.create(setup, &[]).await;
+    created.map_err(Failure::failed)?;
+    let assets = quorate_chains::payment_format(Some(rules)).assets();
+    let decimals = assets.first().map_or(0, |it| it.decimals);
     fund(
         chain,
         vec![(rules.chain().account.clone(), 1_000 * 10_u128.pow(decimals))],

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_chain::{ChainClient, ChainProvider, NoChain};
+use quorate_chain::{ChainClient, ChainProvider, NoChain, Payer};
 use quorate_protocol::Rules;
 use quorate_protocol::wire::ChainKind;
 use quorate_settings::{ConfigError, Key, Settings};
@@ -19,7 +19,7 @@ pub(super) fn chains() -> impl Iterator<Item = &'static ChainClient> {
 }
 
 fn client(rules: &Rules) -> Option<&'static ChainClient> {
-    quorate_chains::clients().find_map(|(kind, it)| (kind == rules.chain().kind()).then_some(it))
+    quorate_chains::client(rules.chain().kind())
 }
 
 /// `[chain]`: whether and when this node submits decided values.
@@ -56,21 +56,35 @@ impl ChainSection {
         Self::read(super::load_settings(path, &environment, flags)?)
     }
 
+    /// The settings of a command that has at most one endpoint, and no configuration.
+    ///
+    /// # Errors
+    /// The first [`ConfigError`] that applies.
+    pub fn at(url: Option<&str>, flags: &[(String, String)]) -> Result<Self, ConfigError> {
+        // A node's variables, such as its cookie file, are not meant for this endpoint.
+        let mut environment = super::environment();
+        environment.retain(|name, _| name == "QUORATE_CHAIN_CA_PATH");
+        // In a flag or a variable, a comma in the password would end the URL.
+        let text = url.map(|it| format!("chain.endpoints = {}", serde_json::json!([it])));
+        let file = text.as_deref().map(|it| ("the command line", it));
+        Self::read(super::merge_settings(file, &environment, flags)?)
+    }
+
     pub(super) fn read(mut settings: Settings) -> Result<Self, ConfigError> {
         let providers: BTreeMap<_, _> = quorate_chains::clients()
             .map(|(kind, it)| Ok((kind, (it.read)(&settings)?)))
             .collect::<Result<_, ConfigError>>()?;
-        let can_pay = chains().any(|it| it.payer_keys.iter().any(|key| settings.is_set(key)));
+        let can_pay = chains().any(|it| it.payer.keys().iter().any(|key| settings.is_set(key)));
         settings.set_default("chain.submit", can_pay);
         let read: Self = settings.section(KEYS, "chain")?;
         let may_need_no_payer = quorate_chains::clients().any(|(kind, it)| {
-            it.payer_keys.is_empty() && providers[&kind].keys().approver.is_some()
+            it.payer == Payer::Account && providers[&kind].keys().approver.is_some()
         });
         if read.submit && !can_pay && !may_need_no_payer {
             // The rules are not known yet, so the error is for the chain with the most keys set.
             let set = |keys: &[Key]| keys.iter().filter(|key| settings.is_set(key.name)).count();
             let meant = chains().min_by_key(|chain| Reverse(set(chain.keys)));
-            if let Some(key) = meant.and_then(|chain| chain.payer_keys.first()) {
+            if let Some(key) = meant.and_then(|chain| chain.payer.keys().first()) {
                 return Err(ConfigError::missing(key));
             }
         }
@@ -99,7 +113,7 @@ impl ChainSection {
 
     /// Whether this node submits decided values. By default it does if it can pay the fees.
     pub fn submits(&self, rules: &Rules) -> bool {
-        let needs_no_payer = client(rules).is_some_and(|it| it.payer_keys.is_empty());
+        let needs_no_payer = client(rules).is_some_and(|it| it.payer == Payer::Account);
         self.submit || needs_no_payer && !self.settings.is_set("chain.submit")
     }
 
@@ -113,7 +127,7 @@ impl ChainSection {
     /// that chain lacks a key.
     pub(super) fn check(&self, rules: &Rules) -> Result<(), ConfigError> {
         let (own, payers, advice) = client(rules)
-            .map(|it| (it.keys, it.payer_keys, it.advice))
+            .map(|it| (it.keys, it.payer.keys(), it.advice))
             .unwrap_or_default();
         let is_foreign = |name| self.settings.is_set(name) && own.iter().all(|it| it.name != name);
         for chain in chains() {
@@ -130,7 +144,8 @@ impl ChainSection {
         {
             return Err(ConfigError::missing(key));
         }
-        self.provider(rules).check_complete(rules)
+        let network = self.provider(rules).network();
+        network.map_or(Ok(()), |it| it.check_complete(rules))
     }
 }
 

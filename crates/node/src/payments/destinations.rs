@@ -34,7 +34,8 @@ pub(crate) struct Destinations {
 
 impl Destinations {
     async fn verify(&self, it: &Destination) -> Verification {
-        match timeout(ANSWER, self.provider.check_destination(&it.rules)).await {
+        let check = async { self.provider.starts()?.check_destination(&it.rules).await };
+        match timeout(ANSWER, check).await {
             Ok(Ok(found)) => found
                 .is
                 .map_or_else(Verification::Wrong, |_| Verification::Right(None)),
@@ -94,7 +95,8 @@ impl Destinations {
             && it.state != BallotState::Submitted
             && it.rules.handover().is_some()
         {
-            let failure = match timeout(ANSWER, self.provider.check_start(&it.rules)).await {
+            let check = async { self.provider.starts()?.check_start(&it.rules).await };
+            let failure = match timeout(ANSWER, check).await {
                 Ok(Ok(start)) => start.is.err(),
                 _ => Some("this node could not check whether the handover would succeed".into()),
             };

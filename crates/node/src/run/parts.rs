@@ -281,7 +281,9 @@ impl Parts {
             verifier,
             telemetry: config.telemetry.clone(),
             webhook: open_webhook(config)?,
-            explorer_url: provider.explorer_url(),
+            explorer_url: provider
+                .network()
+                .and_then(|it| it.remote().explorer_url.clone()),
             log: None,
             faults: Faults::default(),
             starting: None,

@@ -1,15 +1,20 @@
 //! The flags and checks of `quorate` that exist only for Bitcoin.
 
-mod access;
-mod terms;
-
 use std::fmt::Display;
+use std::path::Path;
 
-pub use access::Access;
 pub use bitcoin::OutPoint;
+use quorate_bitcoin_rules::{Account, network_of};
+use quorate_chain::ChainError;
+use quorate_chain_bitcoin::Rpc;
 pub use quorate_chain_bitcoin::descriptor;
+use quorate_http::Endpoint;
 use quorate_protocol::Rules;
-pub use terms::{BitcoinArgs, BitcoinTerms, Network};
+
+/// Whether the rules can name this network.
+pub fn is_network(name: &str) -> bool {
+    network_of(name).is_some()
+}
 
 /// Reads the value of a flag that names a coin.
 pub fn parse_coin(text: &str) -> Result<OutPoint, &'static str> {
@@ -33,7 +38,7 @@ pub fn only_these(coins: &[OutPoint]) -> Vec<(String, String)> {
 /// The steps that give an account its first root, if it is on Bitcoin and has none.
 pub fn root_steps(rules: &Rules, config: &dyn Display) -> Vec<String> {
     let chain = rules.chain();
-    if BitcoinTerms::of(rules).is_none() || !chain.start.is_empty() {
+    if Account::of(rules).is_none() || !chain.start.is_empty() {
         return Vec::new();
     }
     vec![
@@ -50,4 +55,33 @@ pub fn root_steps(rules: &Rules, config: &dyn Display) -> Vec<String> {
         ),
         format!("Check the root and vote for it: quorate rules vote --config {config}"),
     ]
+}
+
+/// Searches the blocks from `next` on for a deposit of at least so many satoshis, and advances `next`
+/// past the blocks that have none.
+pub async fn find_deposit(
+    (endpoint, ca, cookie): (Endpoint, Option<&Path>, Option<&Path>),
+    rules: &Rules,
+    next: &mut u64,
+    least: u64,
+) -> Result<Option<OutPoint>, ChainError> {
+    let rpc = Rpc::new(&[endpoint], ca, cookie, &rules.chain().chain_id)?;
+    let elsewhere = || ChainError::Settings("this cluster does not pay on Bitcoin".into());
+    let account = Account::of(rules).ok_or_else(elsewhere)?;
+    for height in *next..=rpc.tip().await?.height {
+        let script = account.address.script_pubkey();
+        let hash = rpc.hash_at(height).await?;
+        let read = rpc.fold_block(hash, None, move |found, tx| {
+            for (vout, it) in (0..).zip(&tx.output) {
+                if it.script_pubkey == script && it.value.to_sat() >= least {
+                    *found = Some(OutPoint::new(tx.compute_txid(), vout));
+                }
+            }
+        });
+        match read.await?.1 {
+            None => *next = height + 1,
+            found => return Ok(found),
+        }
+    }
+    Ok(None)
 }

@@ -129,6 +129,10 @@ impl PaymentFormat for Payments {
         vec![unit("BTC", "bitcoin", 8), unit("sat", "sats", 0)]
     }
 
+    fn has_checksums(&self) -> bool {
+        true
+    }
+
     fn is_address(&self, text: &str) -> bool {
         let lower = text.to_ascii_lowercase();
         let is_base58 = text.len() >= 26

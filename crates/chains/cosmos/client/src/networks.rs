@@ -1,10 +1,12 @@
 //! Knows the public networks, and describes any other one for a genesis.
 
-use quorate_chain::{ChainError, Remote};
-use quorate_protocol::multisig::FIRST_START;
-use quorate_protocol::wire::{ChainKind, ChainTarget, CosmosNetwork, PayloadEncoding};
+use quorate_chain::{ChainError, Finding, Founding, Remote};
+use quorate_protocol::wire::CosmosNetwork;
 
 use crate::node::Node;
+
+/// When the presets were last checked. The manual has this date too.
+const CHECKED: &str = "2026-12-29";
 
 /// The name, the chain id, the prefix, the fee asset, and the lowest price of a million gas.
 const PRESETS: [(&str, &str, &str, &str, u64); 4] = [
@@ -33,9 +35,9 @@ fn read_asset(prefix: String, text: &str) -> Option<CosmosNetwork> {
 /// Checks the network with this name or chain id at the endpoints.
 pub(crate) async fn target(
     remote: &Remote,
-    name: &str,
-    fee_asset: Option<&str>,
-) -> Result<ChainTarget, ChainError> {
+    founding: &mut Founding<'_>,
+) -> Result<Vec<Finding>, ChainError> {
+    let (name, fee_asset) = (&*founding.target.chain_id, founding.fee_asset);
     let preset = PRESETS.iter().find(|it| [it.0, it.1].contains(&name));
     let asset = fee_asset.or(preset.map(|it| it.3)).ok_or_else(|| {
         ChainError::Settings(format!(
@@ -58,13 +60,14 @@ pub(crate) async fn target(
         );
         return Err(ChainError::Settings(why));
     }
-    Ok(ChainTarget {
-        kind: ChainKind::Cosmos.into(),
-        chain_id: chain_id.into(),
-        encoding: PayloadEncoding::CosmosPayment.into(),
-        confirmations: 1,
-        start: FIRST_START.into(),
-        cosmos: Some(network),
-        ..ChainTarget::default()
-    })
+    let age = format!(
+        "the preset for {chain_id} was last checked on {CHECKED}. Read the notices of the chain and \
+         of the issuer of {0}, because no money can leave the account if {0} cannot be transferred",
+        network.symbol
+    );
+    (founding.target.chain_id, founding.target.cosmos) = (chain_id.into(), Some(network));
+    let public = preset.filter(|it| it.0 != "local");
+    Ok(Vec::from_iter(
+        public.map(|_| Finding::warning("preset", age)),
+    ))
 }

@@ -1,14 +1,18 @@
 //! Declares the settings for Cosmos, and connects them to the node and the commands.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_chain::recovery::Recovery;
+use quorate_chain::recovery::{NEW_ID_ADVICE, Recovery};
 use quorate_chain::{
-    Chain, ChainClient, ChainError, ChainProvider, Finding, KeySources, Remote, Setup, check_keys,
+    Chain, ChainClient, ChainError, ChainProvider, Creation, Finding, Founding, KeySources,
+    Location, NetworkProvider, Payer, Profile, Remote, Setup, Starts, check_keys,
 };
 use quorate_protocol::Rules;
-use quorate_protocol::wire::ChainTarget;
+use quorate_protocol::multisig::FIRST_START;
+use quorate_protocol::payment::Address;
+use quorate_protocol::wire::{ChainKind, ChainTarget, PayloadEncoding};
 use quorate_settings::{ConfigError, Key, Kind};
 
 use crate::chain::Cosmos;
@@ -17,7 +21,7 @@ use crate::recovery::BankRecovery;
 use crate::settings::CosmosSettings;
 use crate::{check, networks};
 
-const KEYS: &[Key] = &Remote::keys_with::<16>(&[
+const KEYS: &[Key] = &Remote::keys_with::<17>(&[
     Key::text("chain.max_fee"),
     Key::text("chain.max_daily_fees"),
     Key::new("chain.poll_ms", Kind::Number(50, 60_000)),
@@ -28,7 +32,7 @@ const KEYS: &[Key] = &Remote::keys_with::<16>(&[
 /// The entry of Cosmos in the registry.
 pub const CLIENT: ChainClient = ChainClient {
     keys: KEYS,
-    payer_keys: &[],
+    payer: Payer::Account,
     purpose: "is for payments on Cosmos",
     advice: Some("On Cosmos, keys.chain_key_path signs payments and the account pays its own fees"),
     read: |settings| {
@@ -38,6 +42,23 @@ pub const CLIENT: ChainClient = ChainClient {
             ..settings.section(KEYS, "chain")?
         }))
     },
+    profile: Some(Profile {
+        draft: || ChainTarget {
+            kind: ChainKind::Cosmos.into(),
+            encoding: PayloadEncoding::CosmosPayment.into(),
+            confirmations: 1,
+            start: FIRST_START.into(),
+            ..ChainTarget::default()
+        },
+        network_flag: "--network",
+        networks: "cosmoshub, noble, osmosis, or a chain id with --fee-asset",
+        flags: &["--fee-asset"],
+        needs_endpoint: true,
+        signs_digests: true,
+        gas_money: None,
+        creation: Creation::Needless,
+        test_units: 1,
+    }),
 };
 
 #[async_trait]
@@ -46,7 +67,12 @@ impl ChainProvider for CosmosSettings {
         check_keys(setup.rules, setup.node_id, setup.approver.as_ref(), None)?;
         let runtime = tokio::runtime::Handle::try_current();
         let runtime = runtime.map_err(|error| ChainError::Unavailable(error.to_string()))?;
-        Ok(Arc::new(runtime.block_on(Cosmos::open(self, setup))?))
+        match runtime.block_on(Cosmos::open(self, setup)) {
+            Err(why @ ChainError::OtherChain { .. }) => {
+                Err(ChainError::Settings(format!("{why}. {NEW_ID_ADVICE}")))
+            }
+            opened => Ok(Arc::new(opened?)),
+        }
     }
 
     fn rehearse(&self, _: bool) -> Result<(), ChainError> {
@@ -58,6 +84,21 @@ impl ChainProvider for CosmosSettings {
             approver: self.remote.chain_key.as_ref(),
             ..KeySources::default()
         }
+    }
+
+    async fn target(&self, founding: &mut Founding<'_>) -> Result<Vec<Finding>, ChainError> {
+        networks::target(&self.remote, founding).await
+    }
+
+    fn location(&self) -> Location<'_> {
+        Location::Network(self)
+    }
+}
+
+#[async_trait]
+impl NetworkProvider for CosmosSettings {
+    fn remote(&self) -> &Remote {
+        &self.remote
     }
 
     fn check_complete(&self, rules: &Rules) -> Result<(), ConfigError> {
@@ -73,20 +114,28 @@ impl ChainProvider for CosmosSettings {
         Ok(all)
     }
 
-    async fn check_start(&self, proposed: &Rules) -> Result<Finding, ChainError> {
-        check::check_start(self, proposed).await
+    fn recovery(&self) -> Box<dyn Recovery + '_> {
+        Box::new(BankRecovery(self))
     }
 
+    /// A node stores no final block on this chain.
+    fn forget_final_block(&self, _: &Path) -> std::io::Result<()> {
+        Ok(())
+    }
+
+    fn starts(&self) -> Option<&dyn Starts> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Starts for CosmosSettings {
     async fn check_destination(&self, proposed: &Rules) -> Result<Finding, ChainError> {
         check::check_sequence(&self.connect(proposed).await?, proposed).await
     }
 
-    async fn target(
-        &self,
-        network: &str,
-        fee_asset: Option<&str>,
-    ) -> Result<ChainTarget, ChainError> {
-        networks::target(&self.remote, network, fee_asset).await
+    async fn check_start(&self, proposed: &Rules) -> Result<Finding, ChainError> {
+        check::check_start(self, proposed).await
     }
 
     async fn start_number(&self, draft: &Rules) -> Result<u64, ChainError> {
@@ -98,11 +147,7 @@ impl ChainProvider for CosmosSettings {
         Ok(account.map_or(0, |it| it.sequence))
     }
 
-    fn recovery(&self) -> Option<Box<dyn Recovery + '_>> {
-        Some(Box::new(BankRecovery(self)))
-    }
-
-    fn explorer_url(&self) -> Option<String> {
-        self.remote.explorer_url.clone()
+    async fn create(&self, _: Setup<'_>, _: &[Address]) -> Result<Vec<Finding>, ChainError> {
+        Ok(Vec::new())
     }
 }

@@ -6,24 +6,43 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use quorate_chain::recovery::Recovery;
 use quorate_chain::{
-    Chain, ChainClient, ChainError, ChainProvider, Finding, GasWallet, KeySources, Remote, Setup,
+    Chain, ChainClient, ChainError, ChainProvider, Creation, Finding, Founding, GasWallet,
+    KeySources, Location, NetworkProvider, Payer, Profile, Remote, Setup, Starts,
 };
+use quorate_ethereum_rules::network::{network_name, unsupported};
+use quorate_ethereum_rules::{CALL_GAS, ChainAddress, Safe};
 use quorate_protocol::Rules;
+use quorate_protocol::wire::{ChainKind, ChainTarget, PayloadEncoding};
 use quorate_settings::{ConfigError, Key, Kind, Settings};
 use serde::Deserialize;
 
 use crate::recovery::SafeRecovery;
-use crate::{Endpoints, Ethereum, Options, Requests, check_chain, follower};
+use crate::{Endpoints, Ethereum, Options, Requests, check_chain, check_network, follower};
 
 /// Ethereum's entry in the registry.
 pub const CLIENT: ChainClient = ChainClient {
     keys: EthereumSettings::KEYS,
-    payer_keys: &GasWallet::PLACES,
+    payer: Payer::Node(&GasWallet::PLACES),
     purpose: "is for payments on Ethereum",
     advice: Some(
         "On Ethereum, keys.chain_key_path approves payments and chain.wallet_key_path pays for gas",
     ),
     read: |settings| Ok(Arc::new(EthereumSettings::read(settings)?)),
+    profile: Some(Profile {
+        draft: || ChainTarget {
+            kind: ChainKind::Ethereum.into(),
+            encoding: PayloadEncoding::EvmCall.into(),
+            ..ChainTarget::default()
+        },
+        network_flag: "--chain-id",
+        networks: "1 for Ethereum mainnet, or 11155111 for Sepolia",
+        flags: &["--call-gas", "--contract", "--safe"],
+        needs_endpoint: false,
+        signs_digests: false,
+        gas_money: Some("ether for a few days of gas"),
+        creation: Creation::Command("safe create"),
+        test_units: 0,
+    }),
 };
 
 const PER_DAY: Kind = Kind::Number(1_000, u64::MAX);
@@ -52,7 +71,6 @@ impl EthereumSettings {
         Key::new("chain.wallet_signer_url", Kind::Url),
         Key::text("chain.wallet"),
         Key::new("chain.max_fee_gwei", Kind::Number(1, 1_000_000)).or("100"),
-        Key::new("chain.max_requests_per_day", PER_DAY),
         Key::new("chain.idle_requests_per_day", PER_DAY).or("8640"),
     ]);
 
@@ -118,6 +136,49 @@ impl ChainProvider for EthereumSettings {
         }
     }
 
+    async fn target(&self, founding: &mut Founding<'_>) -> Result<Vec<Finding>, ChainError> {
+        let refuse = |why| Ok(vec![Finding::new("network", Err(why))]);
+        let (id, call_gas) = (&founding.target.chain_id, founding.target.call_gas);
+        let invalid = |_| ChainError::Settings(format!("the chain id {id:?} is not a number"));
+        let chain_id = id.parse().map_err(invalid)?;
+        if let Some(why) = unsupported(chain_id) {
+            return refuse(format!(
+                "{} is not supported: {why}",
+                network_name(chain_id)
+            ));
+        }
+        // The rules refuse an invalid amount of gas with their own message.
+        let endpoint = self.remote.endpoints.first();
+        let Some(endpoint) = endpoint.filter(|_| CALL_GAS.contains(&call_gas)) else {
+            return Ok(Vec::new());
+        };
+        let safe = Safe {
+            chain_id,
+            account: ChainAddress::ZERO,
+            call_gas,
+            template: None,
+            adopted_at: None,
+        };
+        let (ca, warn) = (self.remote.ca_path.as_deref(), |it| {
+            Finding::warning("network", it)
+        });
+        match check_network(endpoint.clone(), ca, &safe, founding.threshold).await {
+            Err(ChainError::Settings(why)) => refuse(why),
+            warnings => Ok(warnings?.into_iter().map(warn).collect()),
+        }
+    }
+
+    fn location(&self) -> Location<'_> {
+        Location::Network(self)
+    }
+}
+
+#[async_trait]
+impl NetworkProvider for EthereumSettings {
+    fn remote(&self) -> &Remote {
+        &self.remote
+    }
+
     fn check_complete(&self, _: &Rules) -> Result<(), ConfigError> {
         self.remote.check_complete()
     }
@@ -126,19 +187,19 @@ impl ChainProvider for EthereumSettings {
         check_chain(&self.options(setup)).await
     }
 
-    fn recovery(&self) -> Option<Box<dyn Recovery + '_>> {
-        Some(Box::new(SafeRecovery {
+    fn recovery(&self) -> Box<dyn Recovery + '_> {
+        Box::new(SafeRecovery {
             endpoints: &self.remote.endpoints,
             ca_path: self.remote.ca_path.as_deref(),
             max_fee_gwei: self.max_fee_gwei,
-        }))
-    }
-
-    fn explorer_url(&self) -> Option<String> {
-        self.remote.explorer_url.clone()
+        })
     }
 
     fn forget_final_block(&self, data_dir: &Path) -> std::io::Result<()> {
         follower::forget_final_block(data_dir)
+    }
+
+    fn starts(&self) -> Option<&dyn Starts> {
+        None
     }
 }

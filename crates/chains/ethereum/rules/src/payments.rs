@@ -46,6 +46,10 @@ impl PaymentFormat for EvmPayments {
         }]
     }
 
+    fn has_checksums(&self) -> bool {
+        true
+    }
+
     fn is_address(&self, text: &str) -> bool {
         text.to_lowercase().starts_with("0x") || text.contains(":0x")
     }

@@ -3,7 +3,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_chain::{Chain, ChainClient, ChainError, ChainProvider, KeySources, Setup};
+use async_trait::async_trait;
+use quorate_chain::{
+    Chain, ChainClient, ChainError, ChainProvider, Finding, Founding, KeySources, Location, Payer,
+    Setup,
+};
 use quorate_settings::Key;
 
 use crate::{ChainKey, Ledger, LedgerOptions};
@@ -14,7 +18,8 @@ const FILE: &str = "ledger.db";
 /// The ledger's entry in the registry.
 pub const CLIENT: ChainClient = ChainClient {
     keys: &[Key::text(KEY_PATH)],
-    payer_keys: &[KEY_PATH],
+    payer: Payer::Node(&[KEY_PATH]),
+    profile: None,
     purpose: "applies only to the embedded ledger",
     advice: None,
     read: |settings| {
@@ -36,6 +41,7 @@ impl LedgerSettings {
     }
 }
 
+#[async_trait]
 impl ChainProvider for LedgerSettings {
     fn open(&self, setup: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError> {
         let options = LedgerOptions::for_target(setup.rules.chain(), self.key(setup.submits)?);
@@ -54,7 +60,11 @@ impl ChainProvider for LedgerSettings {
         }
     }
 
-    fn embedded_file(&self) -> Option<&'static str> {
-        Some(FILE)
+    async fn target(&self, _: &mut Founding<'_>) -> Result<Vec<Finding>, ChainError> {
+        Ok(Vec::new())
+    }
+
+    fn location(&self) -> Location<'_> {
+        Location::File(FILE)
     }
 }

@@ -114,6 +114,11 @@ impl PaymentFormat for Assets {
         all.collect()
     }
 
+    /// An address is a readable name, which reveals a typing error as well as a checksum does.
+    fn has_checksums(&self) -> bool {
+        true
+    }
+
     /// An Ethereum address is refused as an address, so that the message says what one looks like.
     fn is_address(&self, text: &str) -> bool {
         let text = text.to_ascii_lowercase();

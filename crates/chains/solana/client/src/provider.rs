@@ -1,12 +1,13 @@
 //! Declares the settings for Solana, and connects them to the node and the commands.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_chain::recovery::Recovery;
 use quorate_chain::{
-    Chain, ChainClient, ChainError, ChainProvider, Finding, GasWallet, KeySources, Remote, Setup,
-    check_keys,
+    Chain, ChainClient, ChainError, ChainProvider, Creation, Finding, Founding, GasWallet,
+    KeySources, Location, NetworkProvider, Payer, Profile, Remote, Setup, Starts, check_keys,
 };
 use quorate_protocol::Rules;
 use quorate_protocol::multisig::FIRST_START;
@@ -23,7 +24,7 @@ use crate::recovery::NonceRecovery;
 use crate::settings::{SolanaSettings, random};
 use crate::{account, check};
 
-const KEYS: &[Key] = &Remote::keys_with::<18>(&[
+const KEYS: &[Key] = &Remote::keys_with::<19>(&[
     Key::text("chain.wallet_key_path"),
     Key::text("chain.wallet_key_uri"),
     Key::text("chain.wallet"),
@@ -36,7 +37,7 @@ const KEYS: &[Key] = &Remote::keys_with::<18>(&[
 /// Solana's entry in the registry.
 pub const CLIENT: ChainClient = ChainClient {
     keys: KEYS,
-    payer_keys: &["chain.wallet_key_path", "chain.wallet_key_uri"],
+    payer: Payer::Node(&["chain.wallet_key_path", "chain.wallet_key_uri"]),
     purpose: "is for payments on Solana",
     advice: Some(
         "On Solana, keys.chain_key_path signs payments and chain.wallet_key_path pays fees and rent",
@@ -49,6 +50,23 @@ pub const CLIENT: ChainClient = ChainClient {
             ..settings.section(KEYS, "chain")?
         }))
     },
+    profile: Some(Profile {
+        draft: || ChainTarget {
+            kind: ChainKind::Solana.into(),
+            encoding: PayloadEncoding::SolanaPayment.into(),
+            confirmations: 1,
+            start: FIRST_START.into(),
+            ..ChainTarget::default()
+        },
+        network_flag: "--network",
+        networks: "mainnet, devnet or testnet. Solana is experimental",
+        flags: &[],
+        needs_endpoint: true,
+        signs_digests: true,
+        gas_money: Some("SOL for a few days of fees and rent, such as 0.5 SOL,"),
+        creation: Creation::Verified,
+        test_units: 1_000_000,
+    }),
 };
 
 #[async_trait]
@@ -78,50 +96,10 @@ impl ChainProvider for SolanaSettings {
         }
     }
 
-    fn check_complete(&self, rules: &Rules) -> Result<(), ConfigError> {
-        self.remote.check_for_attempts(rules)
-    }
-
-    async fn check(&self, setup: Setup<'_>) -> Result<Vec<Finding>, ChainError> {
-        let mut all = Vec::new();
-        if let Err(error) = check::check_chain(self, &setup, &mut all).await {
-            all.push(Finding::new("endpoints", Err(error.to_string())));
-        }
-        all.push(Finding::of_chain_key(&self.remote, &setup).await);
-        Ok(all)
-    }
-
-    async fn check_start(&self, proposed: &Rules) -> Result<Finding, ChainError> {
-        let node = self.connect(proposed).await?;
-        match account::unmovable(&node, proposed).await? {
-            Some(why) => Ok(Finding::new("handover", Err(why))),
-            None => account::verify(&node, proposed, Checked::Proposal).await,
-        }
-    }
-
-    async fn check_destination(&self, proposed: &Rules) -> Result<Finding, ChainError> {
-        account::verify(
-            &self.connect(proposed).await?,
-            proposed,
-            Checked::Destination,
-        )
-        .await
-    }
-
-    async fn target(
-        &self,
-        network: &str,
-        fee_asset: Option<&str>,
-    ) -> Result<ChainTarget, ChainError> {
-        let genesis = match NETWORKS
-            .iter()
-            .find(|it| it.0 == network.trim_end_matches("-beta"))
-        {
-            _ if fee_asset.is_some() => {
-                return Err(ChainError::Settings(
-                    "--fee-asset applies only on Cosmos".into(),
-                ));
-            }
+    async fn target(&self, founding: &mut Founding<'_>) -> Result<Vec<Finding>, ChainError> {
+        let network = &*founding.target.chain_id;
+        let name = network.trim_end_matches("-beta");
+        let genesis = match NETWORKS.iter().find(|it| it.0 == name) {
             Some((_, hash)) => hash,
             None if network == "local" => "",
             None if network.parse::<Pubkey>().is_ok() => network,
@@ -144,14 +122,65 @@ impl ChainProvider for SolanaSettings {
                 expected: network.into(),
             });
         }
-        Ok(ChainTarget {
-            kind: ChainKind::Solana.into(),
-            chain_id: found,
-            encoding: PayloadEncoding::SolanaPayment.into(),
-            confirmations: 1,
-            start: FIRST_START.into(),
-            ..ChainTarget::default()
-        })
+        founding.target.chain_id = found;
+        Ok(Vec::new())
+    }
+
+    fn location(&self) -> Location<'_> {
+        Location::Network(self)
+    }
+}
+
+#[async_trait]
+impl NetworkProvider for SolanaSettings {
+    fn remote(&self) -> &Remote {
+        &self.remote
+    }
+
+    fn check_complete(&self, rules: &Rules) -> Result<(), ConfigError> {
+        self.remote.check_for_attempts(rules)
+    }
+
+    async fn check(&self, setup: Setup<'_>) -> Result<Vec<Finding>, ChainError> {
+        let mut all = Vec::new();
+        if let Err(error) = check::check_chain(self, &setup, &mut all).await {
+            all.push(Finding::new("endpoints", Err(error.to_string())));
+        }
+        all.push(Finding::of_chain_key(&self.remote, &setup).await);
+        Ok(all)
+    }
+
+    fn recovery(&self) -> Box<dyn Recovery + '_> {
+        Box::new(NonceRecovery(self))
+    }
+
+    /// A node stores no final block on this chain.
+    fn forget_final_block(&self, _: &Path) -> std::io::Result<()> {
+        Ok(())
+    }
+
+    fn starts(&self) -> Option<&dyn Starts> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Starts for SolanaSettings {
+    async fn check_destination(&self, proposed: &Rules) -> Result<Finding, ChainError> {
+        account::verify(
+            &self.connect(proposed).await?,
+            proposed,
+            Checked::Destination,
+        )
+        .await
+    }
+
+    async fn check_start(&self, proposed: &Rules) -> Result<Finding, ChainError> {
+        let node = self.connect(proposed).await?;
+        match account::unmovable(&node, proposed).await? {
+            Some(why) => Ok(Finding::new("handover", Err(why))),
+            None => account::verify(&node, proposed, Checked::Proposal).await,
+        }
     }
 
     /// A trustee that could predict the next address could block its removal by taking that address.
@@ -176,13 +205,5 @@ impl ChainProvider for SolanaSettings {
             &mints,
         )
         .await
-    }
-
-    fn recovery(&self) -> Option<Box<dyn Recovery + '_>> {
-        Some(Box::new(NonceRecovery(self)))
-    }
-
-    fn explorer_url(&self) -> Option<String> {
-        self.remote.explorer_url.clone()
     }
 }

@@ -116,6 +116,10 @@ impl PaymentFormat for Payments {
         vec![native()]
     }
 
+    fn has_checksums(&self) -> bool {
+        false
+    }
+
     fn is_address(&self, text: &str) -> bool {
         text.starts_with("0x")
             || text.len() >= 30 && text.chars().all(|it| it.is_ascii_alphanumeric())

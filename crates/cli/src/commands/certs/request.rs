@@ -146,7 +146,7 @@ pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
         files.member.display(),
         args.cluster,
         match address {
-            Some(_) if args.chain.signs_digests() => format!(
+            Some(_) if args.chain.takes("--network") => format!(
                 " --chain {} --network <NAME> --endpoint <URL>",
                 args.chain.flag()
             ),

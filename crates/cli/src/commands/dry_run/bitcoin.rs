@@ -2,12 +2,12 @@
 
 use std::time::Instant;
 
-use quorate_bitcoin_commands::{Access, Network};
+use quorate_bitcoin_commands::find_deposit;
 
 use super::{LOOK, Run};
+use crate::chains::failure;
 use crate::commands::rules;
-use crate::failure::Outcome;
-use crate::files::absolute;
+use crate::failure::{Failure, Outcome};
 
 /// No other payment will come, so the nodes need not wait for one.
 pub(super) const SETTINGS: &str = "gather_ms = 0\npoll_ms = 3000\n";
@@ -18,36 +18,27 @@ const LEAST_DEPOSIT: u64 = 20_000;
 impl Run {
     /// Waits for a deposit, and writes a genesis with it as the root. Real trustees must agree on
     /// their root, but here one process holds all keys.
-    pub(super) async fn found_on_bitcoin(&self, network: &Network) -> Outcome {
-        let access = Access {
-            rpc_url: Some(self.args.url.clone()),
-            rpc_ca_path: self.args.rpc_ca_path.clone(),
-            rpc_cookie_path: self.args.rpc_cookie_path.as_deref().map(absolute),
-            config: None,
-        };
-        let init = async |flags: &str| {
-            let cookie = access.rpc_cookie_path.iter();
-            let more = cookie.map(|it| format!("--rpc-cookie-path={}", it.display()));
-            self.init(
-                &format!("--network {network} --confirmations 1 {flags}"),
-                more.collect(),
-            )
-            .await
-        };
+    pub(super) async fn found_on_bitcoin(&self) -> Outcome {
+        let init = async |flags: &str| self.init(&format!("--confirmations 1 {flags}")).await;
+        let files = &self.args.files;
+        let (ca, cookie) = (
+            files.rpc_ca_path.as_deref(),
+            files.rpc_cookie_path.as_deref(),
+        );
         if !self.dir.join("unfunded.rules").exists() {
             init("-o unfunded.rules").await?;
         }
         let rules = rules::read(&self.dir.join("unfunded.rules"))?;
+        self.check_payee(&rules)?;
         let (account, first) = (&rules.chain().account, rules.chain().first_block);
         self.out.note(format!(
             "Waiting for a block with your deposit. Send at least {LEAST_DEPOSIT} sat to {account}"
         ));
         let (began, mut next) = (Instant::now(), first);
         while began.elapsed() < self.patience() {
-            if let Some(root) = access
-                .find_deposit(&rules, &mut next, LEAST_DEPOSIT)
-                .await?
-            {
+            let endpoint = (self.args.url.parse().map_err(Failure::usage)?, ca, cookie);
+            let found = find_deposit(endpoint, &rules, &mut next, LEAST_DEPOSIT).await;
+            if let Some(root) = found.map_err(failure)? {
                 self.say(format!("the deposit {root} is the root"));
                 return init(&format!(
                     "-o genesis.rules --first-block {first} --start {root}"

@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{ArgGroup, Args};
-use quorate_bitcoin_commands::{Access, OutPoint, parse_coin};
+use quorate_bitcoin_commands::{OutPoint, parse_coin};
 use quorate_crypto::Ed25519Verifier;
 use quorate_crypto::member::read_member;
-use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::rules::{Member, Settings};
 use quorate_protocol::{NodeId, Rules, TxId};
 use quorate_wire::v1::submit_request::Vote;
@@ -23,7 +22,8 @@ use serde_json::json;
 use super::init::{Dissent, Silence};
 use super::review::{Review, at_present, preview};
 use super::start;
-use crate::chains::confirm_threshold;
+use super::start::Access;
+use crate::chains::{confirm_threshold, needs_verified_creation};
 use crate::client::{Client, current};
 use crate::commands::vote::{Wait, cast};
 use crate::failure::{Exit, Failure, Outcome};
@@ -334,8 +334,7 @@ pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
     let access = args.access.or_of(&target);
     let next = Arc::new(args.applied(&now, &target, &access).await?);
     if args.dry_run {
-        let about_start = match next.exclusion() == Some(Exclusion::Marker) && next.starts_afresh()
-        {
+        let about_start = match needs_verified_creation(&next) && next.starts_afresh() {
             true => Some("each proposal gets another address, so send no money to this one".into()),
             false => start::check(&access, &next).await?,
         };

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args, ValueEnum};
-use quorate_bitcoin_commands::{Access, BitcoinArgs, OutPoint, parse_coin};
+use quorate_bitcoin_commands::{OutPoint, parse_coin};
 use quorate_chains::CHAINS;
 use quorate_chains::genesis::{GenesisParams, init_rules, make_genesis};
 use quorate_crypto::Ed25519Verifier;
@@ -13,12 +13,13 @@ use quorate_engine::PROTOCOL_VERSION;
 use quorate_ethereum_commands::init::EthereumArgs;
 use quorate_protocol::Rules;
 use quorate_protocol::rules::{FIRST_PROTOCOL, chain_of};
-use quorate_protocol::wire::{ChainKind, DissentPolicy, LedgerAsset, SilencePolicy};
+use quorate_protocol::wire::{DissentPolicy, LedgerAsset, SilencePolicy};
 use quorate_protocol::words::weak_threshold;
 use quorate_review::start_warning;
 
 use super::print_rules;
-use crate::chains::{Chain, Network, NetworkArgs, confirm_threshold};
+use super::start::{self, Access};
+use crate::chains::{Chain, NetworkArgs, Place, confirm_threshold};
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 
@@ -40,13 +41,14 @@ For a cluster that pays on Bitcoin, the member records must contain chain keys t
   quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules \\
     --chain bitcoin --network signet --endpoint https://rpc.example.org/KEY
 The same on Cosmos and Solana:
-    --chain cosmos --network noble --endpoint https://rpc.example.org/KEY
+    --chain cosmos --network cosmoshub --endpoint https://rpc.example.org/KEY
     --chain solana --network devnet --endpoint https://rpc.example.org/KEY";
 
 /// Create the genesis rules from the member records, and print the cluster id
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 #[command(group = ArgGroup::new("remote_chain").args(["chain_id", "network"]))]
+#[command(mut_arg("call_gas", |it| it.requires("chain_id")))]
 pub(super) struct InitArgs {
     /// The cluster's name, as in the member records: 1 to 63 characters from a-z 0-9 -
     #[arg(long, value_name = "NAME")]
@@ -65,16 +67,6 @@ pub(super) struct InitArgs {
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
 
-    /// What happens with a decided value [default: ethereum with --chain-id, bitcoin with --network,
-    /// otherwise ledger]
-    #[arg(
-        long,
-        value_enum,
-        requires_if("ethereum", "chain_id"),
-        requires_ifs = [("bitcoin", "network"), ("cosmos", "network"), ("solana", "network")]
-    )]
-    chain: Option<Chain>,
-
     #[command(flatten)]
     policy: PolicyArgs,
 
@@ -82,19 +74,19 @@ pub(super) struct InitArgs {
     ledger: LedgerArgs,
 
     #[command(flatten)]
-    ethereum: EthereumArgs,
+    network: NetworkArgs,
 
-    #[command(flatten)]
-    bitcoin: BitcoinArgs,
+    /// An endpoint with which the network is checked. On Ethereum and Bitcoin, `none` skips the check
+    #[arg(long, value_name = "URL|none", requires = "remote_chain")]
+    endpoint: Option<String>,
 
     /// On Bitcoin, the root, which is a confirmed deposit to the account. The account's address does not
     /// depend on it [default: the trustees name the root later, with `rules propose`]
     #[arg(long, value_name = "TXID:VOUT", value_parser = parse_coin)]
-    #[arg(requires = "network", conflicts_with = "chain_id")]
     start: Option<OutPoint>,
 
     #[command(flatten)]
-    cosmos: NetworkArgs,
+    ethereum: EthereumArgs,
 }
 
 /// The policies of a genesis, with the defaults of the protocol.
@@ -193,14 +185,10 @@ impl From<Silence> for SilencePolicy {
 
 /// Where the embedded ledger pays.
 #[derive(Clone, Debug, Args)]
+#[group(conflicts_with_all = ["chain_id", "network"])]
 struct LedgerArgs {
     /// The paying account on the embedded ledger
-    #[arg(
-        long,
-        value_name = "NAME",
-        default_value = "quorate",
-        conflicts_with = "network"
-    )]
+    #[arg(long, value_name = "NAME", default_value = "quorate")]
     account: String,
 
     /// The destination of decided values on the embedded ledger
@@ -208,28 +196,17 @@ struct LedgerArgs {
         long,
         value_name = "NAME",
         default_value = "",
-        hide_default_value = true,
-        conflicts_with = "network"
+        hide_default_value = true
     )]
     destination: String,
 
     /// The nonce of the first submission to the embedded ledger
-    #[arg(
-        long,
-        value_name = "N",
-        default_value_t = 0,
-        conflicts_with = "network"
-    )]
+    #[arg(long, value_name = "N", default_value_t = 0)]
     first_nonce: u64,
-
-    /// The depth at which a block counts as final. 1 means the latest block [default: 1 on the
-    /// embedded ledger, 6 on Bitcoin]
-    #[arg(long, value_name = "N")]
-    confirmations: Option<u32>,
 
     /// Give the account on the embedded ledger an asset with this opening balance, such as
     /// "1000000.00 USD". The asset gets as many decimals as are written. Repeat it for more assets
-    #[arg(long, value_name = "BALANCE", value_parser = asset, conflicts_with = "network")]
+    #[arg(long, value_name = "BALANCE", value_parser = asset)]
     asset: Vec<LedgerAsset>,
 }
 
@@ -248,34 +225,32 @@ fn asset(text: &str) -> Result<LedgerAsset, &'static str> {
 
 pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     let records = records(&args.members)?;
-    let params = params(&args, &records, out).await?;
+    let place = args.network.place()?;
+    let place = place.unwrap_or(Place(Chain::Ledger, String::new()));
+    let params = params(&args, &place, &records, out).await?;
     let invalid = |error: &dyn std::fmt::Display| {
+        let flag = place
+            .0
+            .curve()
+            .map(|_| format!(" --chain {}", place.0.flag()));
         Failure::usage(format!("the rules were not created: {error}")).hint(format!(
             "check that each trustee created its member record with `quorate certs request{}`, \
              and with this cluster's name",
-            match args.ethereum.chain_id {
-                Some(_) => " --chain ethereum".into(),
-                None if args.bitcoin.network.is_some() =>
-                    format!(" --chain {}", args.chain.unwrap_or(Chain::Bitcoin).flag()),
-                None => String::new(),
-            }
+            flag.unwrap_or_default()
         ))
     };
-    // Values that no rules can have are refused below, with their own message.
-    let threshold = args.threshold as usize;
-    if (1..=records.len()).contains(&threshold) {
-        args.ethereum.check(threshold, out).await?;
+    let rules = preview(&params, &records).map_err(|error| invalid(&error))?;
+    let access = Access {
+        config: None,
+        rpc_url: args.endpoint.clone(),
+        files: args.network.files.clone(),
+    };
+    if args.start.is_some()
+        && let Some(warning) = start::check(&access, &rules).await?
+    {
+        out.note(format!("warning: {warning}"));
     }
-    if args.start.is_some() {
-        let rules = preview(&params, &records).map_err(|error| invalid(&error))?;
-        if let Some(warning) = args.access().check_root(&rules).await? {
-            out.note(format!("warning: {warning}"));
-        }
-    }
-    if args.chain == Some(Chain::Cosmos) {
-        let rules = preview(&params, &records).map_err(|error| invalid(&error))?;
-        confirm_threshold(&rules, args.cosmos.yes, out)?;
-    }
+    confirm_threshold(&rules, args.network.yes, out)?;
     let rules = init_rules(&params, &records, &args.output).map_err(|error| invalid(&error))?;
     print_rules(out, &rules);
     let weak = weak_threshold(rules.threshold(), rules.total());
@@ -304,15 +279,6 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-impl InitArgs {
-    fn access(&self) -> Access {
-        self.bitcoin.access(
-            self.ethereum.endpoint.clone(),
-            self.ethereum.rpc_ca_path.clone(),
-        )
-    }
-}
-
 /// The genesis that would be written.
 fn preview(params: &GenesisParams, records: &[PathBuf]) -> anyhow::Result<Rules> {
     let members = records.iter().map(|it| read_member(it).map(|it| it.0));
@@ -333,7 +299,12 @@ fn records(members: &[PathBuf]) -> Outcome<Vec<PathBuf>> {
     Ok(records)
 }
 
-async fn params(args: &InitArgs, records: &[PathBuf], out: Out) -> Outcome<GenesisParams> {
+async fn params(
+    args: &InitArgs,
+    place: &Place,
+    records: &[PathBuf],
+    out: Out,
+) -> Outcome<GenesisParams> {
     let (policy, ledger) = (&args.policy, &args.ledger);
     let mut params = GenesisParams::new(&args.cluster, args.threshold);
     params.dissent = policy.dissent.into();
@@ -342,66 +313,27 @@ async fn params(args: &InitArgs, records: &[PathBuf], out: Out) -> Outcome<Genes
     params.settle_window_ms = policy.settle_window_ms;
     params.clock_skew_ms = policy.clock_skew_ms;
     params.first_protocol = policy.protocol.and_then(Protocol::named).unwrap_or(0);
-    if args.cosmos.fee_asset.is_some() && args.chain != Some(Chain::Cosmos) {
-        return Err(Failure::usage("--fee-asset applies only to --chain cosmos"));
+    if let Some(it) = place.lacks_network() {
+        let why = format!("{} is missing. Give {}", it.network_flag, it.networks);
+        return Err(Failure::usage(why));
     }
-    if let Some((chain, name)) = args
+    place.0.check_flags(&[
+        ("--start", args.start.is_some()),
+        ("--contract", args.ethereum.contract.is_some()),
+        ("--asset", !ledger.asset.is_empty()),
+    ])?;
+    let url = || match (&args.endpoint, &args.network.chain_id) {
+        (None, Some(_)) => Err(Failure::usage("--chain-id needs --endpoint <URL|none>")),
+        (url, _) => Ok(url.as_deref().unwrap_or("none").into()),
+    };
+    let size = (args.threshold, records.len());
+    params.chain = args.network.target(place, size, url, out).await?;
+    params
         .chain
-        .filter(|it| it.has_networks())
-        .zip(args.bitcoin.network.as_ref())
-    {
-        let (bitcoin, ethereum) = (&args.bitcoin, &args.ethereum);
-        if args.start.is_some()
-            || ledger.confirmations.is_some()
-            || bitcoin.first_block.is_some()
-            || bitcoin.rpc_cookie_path.is_some()
-            || ethereum.contract.is_some()
-        {
-            return Err(Failure::usage(format!("some flags do not apply on {chain}")).hint("remove --start, --confirmations, --first-block, --rpc-cookie-path and --contract"));
-        }
-        let url = ethereum.endpoint.as_ref().filter(|it| *it != "none");
-        let url = url.ok_or_else(|| {
-            Failure::usage(format!("the network is checked at an endpoint on {chain}"))
-                .hint("add --endpoint <URL>")
-        })?;
-        params.chain = Network::find(
-            chain,
-            name,
-            &args.cosmos,
-            (url, ethereum.rpc_ca_path.as_deref()),
-            records.len(),
-        )
-        .await?;
-        return Ok(params);
-    }
-    if let Some(chain_id) = args.ethereum.chain_id {
-        if args.chain.is_some_and(|chain| chain != Chain::Ethereum) {
-            return Err(
-                Failure::usage("--chain-id applies only to --chain ethereum")
-                    .hint("remove either --chain or --chain-id"),
-            );
-        }
-        params.chain = args.ethereum.target(chain_id)?;
-        return Ok(params);
-    }
-    if let Some(network) = &args.bitcoin.network {
-        if args.chain.is_some_and(|it| it != Chain::Bitcoin) || args.ethereum.contract.is_some() {
-            return Err(Failure::usage(
-                "--network applies only to --chain bitcoin, cosmos or solana",
-            )
-            .hint("remove either --network or the flags of the other chain"));
-        }
-        let network = &quorate_bitcoin_commands::Network::named(network)?;
-        let mut terms = network.terms(records.len(), ledger.confirmations)?;
-        terms.first_block = args
-            .access()
-            .first_block(network, args.bitcoin.first_block, out)
-            .await?;
-        params.chain = terms.target();
-        params
-            .chain
-            .start
-            .extend(args.start.map(|it| it.to_string()));
+        .start
+        .extend(args.start.map(|it| it.to_string()));
+    args.ethereum.apply(&mut params.chain)?;
+    if place.0.profile().is_some() {
         return Ok(params);
     }
     if let Some(owner) = records.iter().find(|record| is_owner(record)) {
@@ -419,23 +351,7 @@ async fn params(args: &InitArgs, records: &[PathBuf], out: Out) -> Outcome<Genes
     params.chain.account.clone_from(&ledger.account);
     params.chain.destination.clone_from(&ledger.destination);
     params.chain.first_nonce = ledger.first_nonce;
-    params.chain.confirmations = ledger.confirmations.unwrap_or(1);
     params.chain.ledger_assets.clone_from(&ledger.asset);
-    if args.chain == Some(Chain::None) {
-        if !ledger.asset.is_empty() {
-            return Err(
-                Failure::usage("--asset does not apply to --chain none").hint("remove --asset")
-            );
-        }
-        if ledger.confirmations.is_some() {
-            return Err(
-                Failure::usage("--confirmations does not apply to --chain none")
-                    .hint("remove --confirmations"),
-            );
-        }
-        params.chain.set_kind(ChainKind::None);
-        (params.chain.chain_id, params.chain.confirmations) = ("none".into(), 0);
-    }
     // A mistake in these flags must not be blamed on the member records.
     let read = chain_of(&params.chain, CHAINS).map(|it| it.read(&params.chain));
     read.transpose()

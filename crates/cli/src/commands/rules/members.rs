@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{ArgGroup, Args};
-use quorate_bitcoin_commands::Access;
 use quorate_protocol::{NodeId, Rules};
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{
@@ -18,6 +17,7 @@ use serde_json::{Value, json};
 use super::change::{Terms, amended, member_in, reviews, with_new_start};
 use super::review::{Review, at_present};
 use super::start;
+use super::start::Access;
 use crate::accounts::Results;
 use crate::chains::confirm_threshold;
 use crate::client::{Client, current};
@@ -319,9 +319,7 @@ pub(super) async fn run(args: ChangeArgs, out: Out) -> Outcome {
                 .iter()
                 .find(|it| it.0 == *account)
                 .map(|it| it.1.clone()),
-            rpc_url: None,
-            rpc_ca_path: None,
-            rpc_cookie_path: None,
+            ..Access::default()
         };
         results.add(
             account.as_deref(),

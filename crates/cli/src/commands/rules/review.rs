@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use quorate_bitcoin_commands::Access;
 use quorate_crypto::Ed25519Verifier;
 use quorate_pbft::quorum;
 use quorate_protocol::Rules;
@@ -14,6 +13,7 @@ use quorate_wire::v1::{BallotState, RulesProposal};
 use serde_json::{Value, json};
 
 use super::rules_json;
+use super::start::Access;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone};
 

@@ -1,20 +1,48 @@
 //! Chooses and checks the starting point and the handover of proposed rules.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_bitcoin_commands::Access;
+use clap::Args;
 use quorate_node::config::ChainSection;
 use quorate_node::with_wallet;
 use quorate_protocol::Rules;
 use quorate_protocol::attempt::Exclusion;
 
-use crate::chains::{at_endpoint, failure};
+use crate::chains::{EndpointFiles, failure, needs_verified_creation};
 use crate::client::Client;
 use crate::commands::chain::configured;
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::remote::Target;
+
+/// How a command reaches the chain.
+#[derive(Clone, Debug, Default, Args)]
+#[command(mut_arg("rpc_cookie_path", |it| it.requires("rpc_url").conflicts_with("config")))]
+pub(super) struct Access {
+    /// Check a new starting point, such as a root on Bitcoin, at the endpoints in this node's configuration
+    #[arg(long, value_name = "FILE", conflicts_with = "rpc_url")]
+    pub(super) config: Option<PathBuf>,
+
+    /// Check a new starting point at this endpoint. `none` skips this check, but not your node's own
+    #[arg(long, value_name = "URL|none")]
+    pub(super) rpc_url: Option<String>,
+
+    #[command(flatten)]
+    pub(super) files: EndpointFiles,
+}
+
+impl Access {
+    /// Falls back to the endpoint in the context of a development cluster.
+    pub(super) fn or_of(&self, target: &Target) -> Self {
+        let rpc_url = self.rpc_url.clone().or(target.context.rpc_url.clone());
+        Self {
+            rpc_url,
+            ..self.clone()
+        }
+    }
+}
 
 /// Whether the proposer's endpoint gives the starting point, instead of the proposer naming it.
 pub(super) fn is_numbered(rules: &Rules) -> bool {
@@ -23,7 +51,7 @@ pub(super) fn is_numbered(rules: &Rules) -> bool {
 
 fn section(access: &Access, rules: &Rules) -> Outcome<Option<ChainSection>> {
     if let Some(path) = &access.config
-        && configured(path).is_ok_and(|(_, it)| it.exclusion() != rules.exclusion())
+        && configured(path).is_ok_and(|(_, it)| it.chain().kind != rules.chain().kind)
     {
         return Err(Failure::usage(format!(
             "{} is the configuration of an account on another chain",
@@ -38,9 +66,7 @@ fn section(access: &Access, rules: &Rules) -> Outcome<Option<ChainSection>> {
         (Some(path), _) => ChainSection::load(Some(path), None, &[])
             .map(Some)
             .map_err(Failure::bad_config),
-        (None, url) => url
-            .map(|it| at_endpoint(it, access.rpc_ca_path.as_deref()))
-            .transpose(),
+        (None, url) => url.map(|it| access.files.at(Some(it))).transpose(),
     }
 }
 
@@ -50,11 +76,8 @@ pub(super) async fn number(access: &Access, draft: &Rules) -> Outcome<u64> {
         Failure::usage("this change needs a new starting point, which only an endpoint can give")
             .hint("add --config with your node's configuration")
     })?;
-    section
-        .provider(draft)
-        .start_number(draft)
-        .await
-        .map_err(failure)
+    let starts = section.provider(draft).starts().map_err(failure)?;
+    starts.start_number(draft).await.map_err(failure)
 }
 
 /// What a handover moves: the native asset, and the named tokens or else those of the address book
@@ -103,7 +126,7 @@ pub(super) async fn assets(now: &Rules, named: &[String], target: &Target) -> Ou
 
 /// Creates a new account on a chain where it must exist before trustees can verify it.
 pub(super) async fn create(access: &Access, next: &Arc<Rules>, out: Out) -> Outcome {
-    if next.exclusion() != Some(Exclusion::Marker) || !next.starts_afresh() {
+    if !needs_verified_creation(next) || !next.starts_afresh() {
         return Ok(());
     }
     let path = access.config.as_ref().ok_or_else(|| {
@@ -122,9 +145,8 @@ pub(super) async fn create(access: &Access, next: &Arc<Rules>, out: Out) -> Outc
     );
     let setup = with_wallet(&config, next).await.map_err(Failure::usage)?;
     out.note("Creating the new account, and waiting until it is final.");
-    config
-        .chain
-        .provider(next)
+    let starts = config.chain.provider(next).starts().map_err(failure)?;
+    starts
         .create(setup, &tokens)
         .await
         .map(drop)
@@ -134,21 +156,31 @@ pub(super) async fn create(access: &Access, next: &Arc<Rules>, out: Out) -> Outc
 /// Fails if these rules have a new starting point that the chain contradicts. Returns a warning if
 /// that could not be checked in full.
 pub(super) async fn check(access: &Access, next: &Rules) -> Outcome<Option<String>> {
-    if !is_numbered(next) || !next.starts_afresh() {
-        return access.check_root(next).await;
+    let (start, account) = (&next.chain().start, &next.chain().account);
+    if start.is_empty() || next.epoch() > 1 && !next.starts_afresh() {
+        return Ok(None);
     }
     let Some(section) = section(access, next)? else {
-        // Whoever creates a multisig can keep the power to take its money.
-        return match next.exclusion() == Some(Exclusion::Marker) && access.rpc_url.is_none() {
-            true => Err(Failure::usage("the new account must be verified at your own endpoint").hint("add --config with your node's configuration")),
-            false => Ok(Some("the starting point and the handover were not checked. Check them with --config or --rpc-url".into())),
+        if needs_verified_creation(next) && access.rpc_url.is_none() {
+            let why = "the new account must be verified at your own endpoint";
+            return Err(Failure::usage(why).hint("add --config with your node's configuration"));
+        }
+        let flags = match next.epoch() {
+            1 => "--endpoint",
+            _ => "--config or --rpc-url",
         };
+        return Ok(Some(match is_numbered(next) {
+            true => format!(
+                "the starting point and the handover were not checked. Check them with {flags}"
+            ),
+            false => format!(
+                "the root was not checked. Make sure that {start} is an unspent deposit to \
+                 {account}, with {flags} or in a block explorer"
+            ),
+        }));
     };
-    let found = section
-        .provider(next)
-        .check_start(next)
-        .await
-        .map_err(failure)?;
+    let starts = section.provider(next).starts().map_err(failure)?;
+    let found = starts.check_start(next).await.map_err(failure)?;
     match found.is {
         Err(why) if !found.is_warning => {
             Err(Failure::named("BAD_ROOT", why).hint("nothing was signed"))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use clap::Args;
-use quorate_bitcoin_commands::{BitcoinTerms, root_steps};
+use quorate_bitcoin_commands::{descriptor, root_steps};
 use quorate_chains::genesis::make_genesis;
 use quorate_crypto::read_member;
 use quorate_node::config::Explained;
@@ -20,7 +20,7 @@ use serde_json::json;
 
 use super::account;
 use super::home::{Home, renew_crl};
-use crate::chains::{Network, creation_step, deposit_address};
+use crate::chains::{creation_step, deposit_address, profile};
 use crate::commands::rules;
 use crate::config_file::{self, path, text};
 use crate::contexts::Contexts;
@@ -163,9 +163,7 @@ fn check_rules(rules: &Arc<Rules>, invitation: &Invitation, own: &Member) -> Res
     let is_as_invited = match &invitation.terms {
         None => {
             invitation.cluster_id == Some(rules.cluster_id().to_string())
-                && invitation.chain_id == quorate_ethereum_commands::init::chain_id_of(rules)
-                && invitation.bitcoin == BitcoinTerms::of(rules)
-                && invitation.network == Network::of(rules.chain())
+                && invitation.is_on(rules.chain())
         }
         Some(terms) => {
             let params = terms.params(invitation);
@@ -285,18 +283,12 @@ fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainKey>, first_r
     let mut steps =
         vec!["Tell all other trustees that you have accepted this cluster id.".to_owned()];
     steps.extend(rules.handover_segment().map(|_| handover::COMPARE.into()));
-    steps.extend(wallet.map(|it| match it {
-        ChainKey::Secp256k1(_) => {
-            format!("Send ether for a few days of gas to your gas wallet, {it}")
-        }
-        ChainKey::Ed25519(_) => format!(
-            "Send SOL for a few days of fees and rent, such as 0.5 SOL, to your gas wallet, {it}"
-        ),
-    }));
+    let gas = profile(rules.chain().kind()).and_then(|it| it.gas_money.zip(wallet));
+    steps.extend(gas.map(|(money, it)| format!("Send {money} to your gas wallet, {it}")));
     steps.extend(
         creation_step(rules, &config).map(|it| format!("One trustee creates the account: {it}")),
     );
-    steps.extend(BitcoinTerms::of(rules).map(|_| {
+    steps.extend(descriptor(rules).map(|_| {
         "Keep the descriptor with the backup of your chain key, because spending needs the public \
          keys of all trustees."
             .into()

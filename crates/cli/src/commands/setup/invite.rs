@@ -1,19 +1,17 @@
 //! `quorate setup invite` creates the cluster CA and the invitation.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Args;
-use quorate_bitcoin_commands::{self as bitcoin, BitcoinArgs};
 use quorate_chains::CHAINS;
 use quorate_chains::genesis::{GenesisParams, make_genesis};
 use quorate_crypto::member::make_ed25519_record;
 use quorate_crypto::{Ed25519Verifier, EthereumKey, SigningKey, make_member_record};
 use quorate_ethereum_commands::adopt::for_invitation;
-use quorate_ethereum_commands::init::check_payments;
 use quorate_pbft::{MAX_MEMBERS, quorum};
 use quorate_protocol::chain_key::Curve;
+use quorate_protocol::rules::FIRST_PROTOCOL;
 use quorate_protocol::words::weak_threshold;
 use quorate_protocol::{NodeId, Rules};
 use quorate_review::start_warning;
@@ -21,7 +19,7 @@ use quorate_tls::pki::{self, InitCa, Validity};
 use serde_json::json;
 
 use super::home::Founder;
-use crate::chains::{Chain, Network, NetworkArgs, confirm_threshold};
+use crate::chains::{Chain, NetworkArgs, Place, confirm_threshold};
 use crate::commands::rules;
 use crate::commands::rules::init::{Dissent, PolicyArgs, Protocol, Silence};
 use crate::failure::{Failure, Outcome};
@@ -29,7 +27,7 @@ use crate::files;
 use crate::output::Out;
 use crate::prompt::or_ask;
 use crate::setup_files::{
-    AccountNames, Invitation, Place, SetupFile as _, Terms, account_name, file_name,
+    AccountNames, Invitation, SetupFile as _, Terms, account_name, file_name,
 };
 
 const EXAMPLES: &str = "\
@@ -41,7 +39,7 @@ Examples:
   quorate setup invite --cluster vault --trustees alice,bob,carol,dave --threshold 3 \\
     --chain bitcoin --network signet --rpc-url https://signet.example.org/KEY
   quorate setup invite --cluster grants --trustees alice,bob,carol,dave --threshold 3 \\
-    --chain cosmos --network noble --rpc-url https://noble.example.org/KEY
+    --chain cosmos --network cosmoshub --rpc-url https://cosmos.example.org/KEY
   quorate setup invite --cluster oracle --trustees a,b,c,d -t 3 --protocol latest --chain-id none
   quorate setup invite --trustees frank         later: invite a trustee to the existing cluster
   quorate setup invite --account base --chain-id 8453 --rpc-url https://base.example.org/KEY
@@ -63,40 +61,6 @@ pub(super) struct InviteArgs {
     #[arg(short, long, value_name = "T")]
     threshold: Option<u32>,
 
-    /// The chain to pay on [default: ethereum with --chain-id, bitcoin with --network]
-    #[arg(long, value_enum)]
-    chain: Option<Chain>,
-
-    /// The network to pay on: 1 for Ethereum mainnet, 11155111 for Sepolia, or `none` for a cluster
-    /// that only issues decision certificates
-    #[arg(long, value_name = "N|none")]
-    chain_id: Option<Place>,
-
-    /// An endpoint of that network, with which the network is checked. It is not stored or sent
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "QUORATE_RPC_URL",
-        hide_env_values = true
-    )]
-    rpc_url: Option<String>,
-
-    /// CA certificates for that endpoint, if the system does not already trust its CA
-    #[arg(long, value_name = "FILE", env = "QUORATE_RPC_CA_PATH")]
-    rpc_ca_path: Option<PathBuf>,
-
-    /// The gas that each call is guaranteed to get, from 100000 to 10000000
-    #[arg(long, value_name = "GAS", default_value_t = 1_000_000)]
-    call_gas: u64,
-
-    /// On Ethereum, adopt this existing Safe instead of creating one
-    #[arg(long, value_name = "0xADDRESS", requires = "chain_id")]
-    safe: Option<String>,
-
-    /// The nonce with which the Safe's owners will hand it over [default: the Safe's next nonce]
-    #[arg(long, value_name = "N", requires = "safe")]
-    safe_nonce: Option<u32>,
-
     #[command(flatten)]
     policy: PolicyArgs,
 
@@ -108,14 +72,24 @@ pub(super) struct InviteArgs {
     first_account: Option<String>,
 
     #[command(flatten)]
-    bitcoin: BitcoinArgs,
+    network: NetworkArgs,
 
-    /// On Bitcoin, the depth at which a block counts as final, from 1 to 100 [default: 6]
-    #[arg(long, value_name = "N")]
-    confirmations: Option<u32>,
+    /// An endpoint with which the network is checked. It is not stored or sent
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "QUORATE_RPC_URL",
+        hide_env_values = true
+    )]
+    rpc_url: Option<String>,
 
-    #[command(flatten)]
-    cosmos: NetworkArgs,
+    /// On Ethereum, adopt this existing Safe instead of creating one
+    #[arg(long, value_name = "0xADDRESS", requires = "chain_id")]
+    safe: Option<String>,
+
+    /// The nonce with which the Safe's owners will hand it over [default: the Safe's next nonce]
+    #[arg(long, value_name = "N", requires = "safe")]
+    safe_nonce: Option<u32>,
 }
 
 #[derive(Clone, Debug)]
@@ -143,118 +117,32 @@ impl FromStr for Names {
 }
 
 impl InviteArgs {
-    /// Where the cluster pays, if the flags say so.
-    fn place(&self) -> Outcome<Option<Place>> {
-        let named = match (self.chain, &self.bitcoin.network) {
-            (Some(chain), _) if chain.has_networks() => Some(Place::Other(chain)),
-            (Some(Chain::Ledger), _) => {
-                return Err(Failure::usage(
-                    "independent trustees cannot share the embedded ledger",
-                )
-                .hint("try it with `quorate dev`"));
-            }
-            (_, Some(name)) => Some(Place::Bitcoin(bitcoin::Network::named(name)?)),
-            (chain, None) => (chain == Some(Chain::None)).then_some(Place::Nowhere),
-        };
-        Ok(self.chain_id.clone().or(named))
-    }
-
-    /// Whether all flags about the chain fit this place.
-    fn fits(&self, place: &Place) -> Outcome<bool> {
-        let is_for_bitcoin = self.confirmations.is_some() || self.bitcoin.first_block.is_some();
-        Ok(self.place()?.is_none_or(|it| it == *place)
-            && self.chain.is_none_or(|it| it == place.chain())
-            && (!is_for_bitcoin || place.chain() == Chain::Bitcoin)
-            && (self.cosmos.fee_asset.is_none() || place.chain() == Chain::Cosmos))
-    }
-
-    fn endpoint(&self, out: Out) -> Outcome<String> {
-        or_ask(
-            out,
-            self.rpc_url.clone(),
-            "--rpc-url",
-            "What is the URL of an endpoint of that network?",
-        )
-    }
-
-    async fn ask_for_network(
-        &self,
-        chain: Chain,
-        trustees: usize,
-        out: Out,
-    ) -> Outcome<Option<Network>> {
-        let choices = match chain {
-            Chain::Cosmos => "cosmoshub, noble, osmosis, or a chain id with --fee-asset",
-            _ => "mainnet, devnet or testnet. Solana is experimental",
-        };
-        let name: String = or_ask(
-            out,
-            self.bitcoin.network.clone(),
-            "--network",
-            &format!("Which network of {chain} is it? Give {choices}."),
-        )?;
-        let endpoint = (&*self.endpoint(out)?, self.rpc_ca_path.as_deref());
-        Ok(Network::of(
-            &Network::find(chain, &name, &self.cosmos, endpoint, trustees).await?,
-        ))
+    /// Whether the flags say where the cluster pays.
+    fn names_place(&self) -> bool {
+        matches!(self.network.place(), Ok(Some(it)) if it.lacks_network().is_none())
     }
 
     fn ask_for_place(&self, out: Out) -> Outcome<Place> {
-        let (flag, choices) = match self.chain {
-            Some(Chain::Bitcoin) => ("--network", "bitcoin, testnet4, signet or regtest"),
-            _ => (
-                "--chain-id",
-                "1 for Ethereum mainnet, 11155111 for Sepolia, bitcoin, testnet4 or signet for \
-                 Bitcoin, cosmos, solana, or none",
-            ),
-        };
-        let question = format!("Which network does the cluster pay on? Give {choices}.");
-        let place = or_ask(out, self.place()?, flag, &question)?;
-        match self.fits(&place)? {
-            true => Ok(place),
-            false => Err(
-                Failure::usage("the network does not fit the other flags").hint(
-                    "remove --chain, --confirmations, --first-block and --fee-asset, or name another network",
-                ),
-            ),
+        let question = "Which network does the cluster pay on? Give 1 for Ethereum mainnet, 11155111 \
+                        for Sepolia, bitcoin, testnet4 or signet for Bitcoin, cosmos, solana, or none.";
+        let mut place = or_ask(out, self.network.place()?, "--chain-id", question)?;
+        if place.0 == Chain::Ledger {
+            let why = "independent trustees cannot share the embedded ledger";
+            return Err(Failure::usage(why).hint("try it with `quorate dev`"));
         }
-    }
-
-    /// Checks the network at an endpoint, which also gives the first block on Bitcoin.
-    async fn check_network(&self, invitation: &mut Invitation, t: usize, out: Out) -> Outcome {
-        let url = || self.endpoint(out);
-        if let Some(chain_id) = invitation.chain_id {
-            check_payments(
-                (&url()?, self.rpc_ca_path.as_deref()),
-                chain_id,
-                self.call_gas,
-                t,
-                out,
-            )
-            .await?;
+        if let Some(it) = place.lacks_network() {
+            let question = format!("Which network of {} is it? Give {}.", place.0, it.networks);
+            place.1 = or_ask(out, None, it.network_flag, &question)?;
         }
-        if let Some(terms) = &mut invitation.bitcoin {
-            // Trustees may have joined with the earlier invitation, so a repetition must not differ.
-            let earlier = Invitation::read(&self.founder.invitation()).ok();
-            let earlier = earlier
-                .and_then(|it| it.bitcoin)
-                .filter(|it| it.network == terms.network);
-            let given = self
-                .bitcoin
-                .first_block
-                .or(earlier.map(|it| it.first_block));
-            let access = self.bitcoin.access(Some(url()?), self.rpc_ca_path.clone());
-            terms.first_block = access.first_block(&terms.network, given, out).await?;
-        }
-        Ok(())
+        place.0.check_flags(&[("--safe", self.safe.is_some())])?;
+        Ok(place)
     }
 }
 
 /// Names an added account, and gives it the trustees and the threshold of the first.
 fn inherit(args: &mut InviteArgs) -> Outcome<Option<AccountNames>> {
     let known = args.founder.first_name();
-    let is_founding =
-        args.threshold.is_some() || args.trustees.is_none() || args.place()?.is_some();
+    let is_founding = args.threshold.is_some() || args.trustees.is_none() || args.names_place();
     args.founder
         .account
         .take_if(|it| !is_founding && known.as_ref() == Some(it));
@@ -265,10 +153,8 @@ fn inherit(args: &mut InviteArgs) -> Outcome<Option<AccountNames>> {
         it.hint("an account is added to trustees whose set-up is finished. Run this command where you ran `quorate setup finish`, or leave out --account")
     })?;
     let usual = Invitation::read(&args.founder.first().invitation())?
-        .place()
         .chain()
-        .to_string()
-        .to_lowercase()
+        .flag()
         .replace("none", "main");
     let first = args
         .first_account
@@ -335,17 +221,15 @@ fn is_taken(founder: &Founder, cluster: &str) -> Failure {
 
 fn to_existing_cluster(args: &InviteArgs, trustees: BTreeSet<String>) -> Outcome<Invitation> {
     let first = Invitation::read(&args.founder.invitation())?;
+    let (flags, place, target) = (&args.network, first.place(), first.target());
+    let is_elsewhere = |it: Place| it.0 != place.0 || !it.1.is_empty() && it != place;
     if args.cluster.as_ref().is_some_and(|it| *it != first.cluster)
-        || !args.fits(&first.place())?
+        || flags.place()?.is_some_and(is_elsewhere)
         || args.safe.is_some()
-        || first.network.is_some() && args.bitcoin.network.is_some()
-        || first.bitcoin.as_ref().is_some_and(|it| {
-            args.confirmations.is_some_and(|n| n != it.confirmations)
-                || args
-                    .bitcoin
-                    .first_block
-                    .is_some_and(|n| n != it.first_block)
-        })
+        || flags
+            .confirmations
+            .is_some_and(|it| it != target.confirmations)
+        || flags.first_block.is_some_and(|it| it != target.first_block)
         || args
             .policy
             .protocol
@@ -353,6 +237,7 @@ fn to_existing_cluster(args: &InviteArgs, trustees: BTreeSet<String>) -> Outcome
     {
         return Err(is_taken(&args.founder, &first.cluster));
     }
+    flags.check(place.0)?;
     let cluster_id = Some(rules::read(&args.founder.rules())?.cluster_id().to_string());
     Ok(Invitation {
         trustees,
@@ -369,7 +254,7 @@ fn named_protocol(args: &InviteArgs) -> Option<u32> {
     let was_asked = args.trustees.is_none()
         || args.cluster.is_none()
         || args.threshold.is_none()
-        || matches!(args.place(), Ok(None));
+        || !args.names_place();
     match args.policy.protocol {
         None if was_asked => Invitation::read(&args.founder.invitation())
             .map_or(Protocol::Latest.named(), |it| it.named_protocol()),
@@ -396,55 +281,51 @@ async fn to_new_cluster(
     );
     let threshold = or_ask(out, args.threshold, "--threshold", &question)?;
     let place = args.ask_for_place(out)?;
-    let (mut chain_id, mut bitcoin, mut network) = (None, None, None);
-    match &place {
-        Place::Ethereum(id) => chain_id = Some(*id),
-        Place::Bitcoin(it) => bitcoin = Some(it.terms(n, args.confirmations)?),
-        Place::Other(chain) => network = args.ask_for_network(*chain, n, out).await?,
-        Place::Nowhere => {}
+    let (mut flags, mut url) = (args.network.clone(), String::new());
+    // Trustees may have joined with the earlier invitation, so a repetition must not differ.
+    if let Ok(earlier) = Invitation::read(&founder.invitation())
+        && earlier.place() == place
+        && place.0.takes("--first-block")
+    {
+        flags
+            .first_block
+            .get_or_insert(earlier.target().first_block);
     }
-    let safe = match (&args.safe, chain_id) {
-        (Some(safe), Some(chain_id)) => {
-            let endpoint = (&*args.endpoint(out)?, args.rpc_ca_path.as_deref());
-            Some(for_invitation((safe, args.safe_nonce), endpoint, chain_id, out).await?)
-        }
-        (Some(_), None) => {
-            return Err(Failure::usage(
-                "--safe needs the chain id of the Safe's network",
-            ));
-        }
-        (None, _) => None,
+    let ask = || {
+        let question = "What is the URL of an endpoint of that network?";
+        url = or_ask(out, args.rpc_url.clone(), "--rpc-url", question)?;
+        Ok(url.clone())
     };
-    let terms = Terms {
+    let target = flags.target(&place, (threshold, n), ask, out).await?;
+    let mut invitation = Invitation {
+        cluster,
+        trustees,
+        account,
+        ..Invitation::on(place.0, &target)
+    };
+    let endpoint = (&*url, flags.files.rpc_ca_path.as_deref());
+    let safe = match args.safe.as_ref().zip(invitation.chain_id) {
+        Some((safe, id)) => Some(for_invitation((safe, args.safe_nonce), endpoint, id, out).await?),
+        None => None,
+    };
+    let mut terms = Terms {
         threshold,
         dissent_aborts: policy.dissent == Dissent::Abort,
         silence_bans: policy.silence == Silence::Ban,
         vote_timeout_ms: policy.vote_timeout_ms,
         settle_window_ms: policy.settle_window_ms,
         clock_skew_ms: policy.clock_skew_ms,
-        call_gas: chain_id.map(|_| args.call_gas),
-        // No release with an older protocol can pay on these chains, or adopt a Safe.
-        first_protocol: match place.chain().signs_digests() || safe.is_some() {
-            true => Protocol::Latest.named(),
-            false => named_protocol(args),
-        },
+        call_gas: place.0.takes("--call-gas").then_some(target.call_gas),
+        first_protocol: named_protocol(args),
         safe,
-    };
-    let mut invitation = Invitation {
-        cluster,
-        trustees,
-        chain_id,
-        cluster_id: None,
-        ca: String::new(),
-        terms: None,
-        bitcoin,
-        network,
-        account,
     };
     let rules = rehearse(&terms.params(&invitation), &invitation)
         .map_err(|why| Failure::usage(format!("no cluster can have these terms: {why}")))?;
     let t = threshold as usize;
-    args.check_network(&mut invitation, t, out).await?;
+    // No release with an older protocol can read such a genesis anyway.
+    if rules.settlement().implied_protocol() > FIRST_PROTOCOL {
+        terms.first_protocol = Protocol::Latest.named();
+    }
     let fragile = (t.max(quorum(n)) == n).then(|| {
         format!("with {t} of {n} trustees and PBFT, the cluster stops whenever one node is down")
     });
@@ -452,7 +333,7 @@ async fn to_new_cluster(
     for warning in warnings.into_iter().flatten() {
         out.note(format!("warning: {warning}"));
     }
-    confirm_threshold(&rules, args.cosmos.yes, out)?;
+    confirm_threshold(&rules, flags.yes, out)?;
     let ca = pki::cluster_ca_cert(&founder.founder_dir);
     if !ca.exists() {
         let init = InitCa {
@@ -477,7 +358,7 @@ async fn to_new_cluster(
 
 /// Makes a genesis with throwaway keys, so that invalid terms fail before anybody has joined.
 fn rehearse(params: &GenesisParams, invitation: &Invitation) -> anyhow::Result<Rules> {
-    let (curve, mut records) = (invitation.place().chain().curve(), Vec::new());
+    let (curve, mut records) = (invitation.chain().curve(), Vec::new());
     for name in &invitation.trustees {
         let (cluster, name) = (&params.cluster_name, &name.parse()?);
         let (vote, node) = (&SigningKey::generate()?, &SigningKey::generate()?);

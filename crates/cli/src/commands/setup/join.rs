@@ -24,7 +24,7 @@ use crate::files;
 use crate::keys::{self, KeyArgs};
 use crate::output::Out;
 use crate::prompt::or_ask;
-use crate::setup_files::{Invitation, Place, SetupFile as _, file_name};
+use crate::setup_files::{Invitation, SetupFile as _, file_name};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -313,7 +313,7 @@ impl<'a> Joining<'a> {
     }
 
     fn pays(&self) -> bool {
-        self.invitation.place() != Place::Nowhere
+        self.invitation.chain().profile().is_some()
     }
 
     /// The URL to store, if there is a new one.
@@ -323,7 +323,7 @@ impl<'a> Joining<'a> {
             return Err(Failure::usage("this cluster pays on no chain")
                 .hint("remove --rpc-url and --wallet-key-uri"));
         }
-        let chain = self.invitation.place().chain();
+        let chain = self.invitation.chain();
         if chain.signs_digests() {
             self.args.keys.check_signs_digests(&chain.to_string())?;
         }
@@ -333,10 +333,7 @@ impl<'a> Joining<'a> {
                     .hint("remove --wallet-key-uri"),
             );
         }
-        if self.invitation.bitcoin.is_none() && self.args.rpc_cookie_path.is_some() {
-            return Err(Failure::usage("this cluster does not pay on Bitcoin")
-                .hint("remove --rpc-cookie-path"));
-        }
+        chain.check_flags(&[("--rpc-cookie-path", self.args.rpc_cookie_path.is_some())])?;
         if !self.pays() || given.is_none() && self.home.config().exists() {
             return Ok(None);
         }
@@ -356,7 +353,7 @@ impl<'a> Joining<'a> {
             &self.home.file(""),
             (&self.invitation.cluster, &self.name),
             self.invitation.account().map(|it| &**it),
-            self.invitation.place().chain().curve(),
+            self.invitation.chain().curve(),
         )
     }
 

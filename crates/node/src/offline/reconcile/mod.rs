@@ -257,7 +257,8 @@ fn open(config: &Config, purpose: Purpose) -> Result<Opened, StartError> {
         config
             .chain
             .provider(&genesis)
-            .forget_final_block(&node.data_dir)
+            .network()
+            .map_or(Ok(()), |it| it.forget_final_block(&node.data_dir))
             .map_err(|error| StartError::ReadOnly {
                 path: node.data_dir.clone(),
                 reason: error.to_string(),

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use quorate_invoice::{Finding, amount};
 use quorate_protocol::Rules;
-use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::payment::{Action, Address, Movement, Transfer};
 use quorate_protocol::wire::{self, Payment, Warning};
 
@@ -94,7 +93,7 @@ impl Book {
         if self.name(payee).is_none() {
             let why = format!("the payee {payee} is not in your address book");
             all.push(Finding::UnknownPayee.warning(why));
-            all.extend(self.lookalike(rules, payee));
+            all.extend(self.lookalike(payee));
             all.extend(self.former_names.get(payee).map(|name| {
                 Finding::FormerAddress.warning(format!(
                     "{payee} was the address of {name}, but has been removed from your address book"
@@ -109,9 +108,8 @@ impl Book {
     }
 
     /// Without a checksum, nothing else reveals a typing error at either end of an address.
-    fn lookalike(&self, rules: &Rules, payee: &Address) -> Option<Warning> {
-        rules.exclusion().filter(|it| *it == Exclusion::Marker)?;
-        let text = payee.as_str();
+    fn lookalike(&self, payee: &Address) -> Option<Warning> {
+        let text = Some(payee.as_str()).filter(|_| !self.format.has_checksums())?;
         let (start, end) = (text.get(..12)?, text.get(text.len() - 12..)?);
         let is_alike = |it: &str| it.starts_with(start) || it.ends_with(end);
         let (address, name) = self.names.iter().find(|it| is_alike(it.0.as_str()))?;

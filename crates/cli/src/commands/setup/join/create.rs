@@ -59,7 +59,7 @@ impl Joining<'_> {
                  votes\" in docs/recovery.md describes",
             );
         }
-        let chain = self.invitation.place().chain();
+        let chain = self.invitation.chain();
         if let Some(curve) = chain.curve().filter(|_| chain.has_wallets()) {
             let wallet = wallet.unwrap_or_else(|| {
                 KeySource::file(self.home.file(&format!("{}-gas.key", self.name)))
