@@ -3,12 +3,15 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bitcoin::consensus::encode::serialize_hex;
 use bitcoin::{Amount, OutPoint, Psbt};
+use quorate_testkit::regtest::{faucet, output, spend};
+use quorate_testkit::servers::provider::{Plan, Provider, Reply};
 use quorate_testkit::servers::{Bitcoin, BitcoinProxy};
 use serde_json::{Value, json};
 
 use crate::common::trustee::Trustee;
-use crate::common::{Run, refused, text};
+use crate::common::{Run, has, refused, text};
 
 const ROOT: u64 = 20_000;
 
@@ -72,6 +75,17 @@ impl Scene {
 
     fn plan(&self, to: &str, flags: &str) -> Run {
         self.online(&format!("plan --rules rules --to {to} {flags}"))
+    }
+
+    /// Changes a plan's first transaction, and saves the result as `edited`.
+    fn edit(&self, file: &str, edit: fn(&mut Psbt)) {
+        let mut plan: toml::Table = self.desk.read(file).parse().expect("a plan");
+        let stored = &mut plan["parameters"]["psbt_001"];
+        let bytes = STANDARD.decode(stored.as_str().expect("text").replace('\n', ""));
+        let mut psbt = Psbt::deserialize(&bytes.expect("Base64")).expect("a PSBT");
+        edit(&mut psbt);
+        *stored = STANDARD.encode(psbt.serialize()).into();
+        self.desk.write("edited", &plan.to_string());
     }
 
     fn sign(&self, file: &str) {
@@ -147,7 +161,8 @@ fn a_recovery_spends_the_anchor_first_and_continues_after_a_part_was_mined() {
     refused(it.online("send lone"), 1, "ASSETS_REMAIN");
     chain.mine(1);
     it.core.set_estimate(Some(10));
-    let plan = refused(it.plan(&to, "-o all"), 0, "0.000006 BTC is in coins").json();
+    let plan = refused(it.plan(&to, "-o all"), 0, "not worth their fee").json();
+    assert_eq!(plan["left_out"][0]["units"], "600");
     it.sign("all");
     for _ in 0..2 {
         assert_eq!(
@@ -174,6 +189,7 @@ fn a_recovery_spends_the_anchor_first_and_continues_after_a_part_was_mined() {
 
     chain.fund(account, 70_000);
     let again = refused(it.online("send all"), 1, "ASSETS_REMAIN").json();
+    has(text(&again["not_searched"][0]), &["is not verified"]);
     assert_eq!(again["sent"], json!([]));
     assert_eq!(again["remaining"][0]["units"], "70000");
     assert_eq!(again["confirmations"], 2);
@@ -224,13 +240,134 @@ fn a_signer_without_an_endpoint_verifies_the_amounts_the_recipient_and_the_fee()
         ),
     ];
     for (edit, why) in edits {
-        let mut plan: toml::Table = it.desk.read("good").parse().unwrap();
-        let stored = &mut plan["parameters"]["psbt_001"];
-        let bytes = STANDARD.decode(stored.as_str().unwrap().replace('\n', ""));
-        let mut psbt = Psbt::deserialize(&bytes.unwrap()).unwrap();
-        edit(&mut psbt);
-        *stored = STANDARD.encode(psbt.serialize()).into();
-        it.desk.write("edited", &plan.to_string());
+        it.edit("good", edit);
         refused(it.offline("sign edited --chain-key a.key --yes"), 2, why);
     }
+}
+
+#[test]
+#[ignore = "needs btcd"]
+fn on_pruned_nodes_each_signer_verifies_the_amounts_at_its_own_endpoint() {
+    let (it, to) = (Scene::new(), faucet().to_string());
+    let (chain, account, id) = (
+        &it.chain,
+        text(&it.rules["account"]),
+        text(&it.rules["cluster_id"]),
+    );
+    let pay = |from: OutPoint, to: &str, satoshis| {
+        let tx = spend(from, vec![output(to, satoshis).expect("an output")]);
+        chain.ask("sendrawtransaction", json!([serialize_hex(&tx)]));
+    };
+    let old = chain.fund_many(account, &[100_000; 12])[1];
+    chain.fund(account, 600);
+    let spare = chain.fund(&to, 31_000);
+    chain.fund(account, 40_000);
+    it.core.prune_below(chain.height());
+
+    // Without scantxoutset, only the root, the last block and named coins are found.
+    let partial = refused(it.plan(&to, "-o partial"), 0, "no endpoint estimates fees").json();
+    has(text(&partial["not_searched"][0]), &["pruned", "--coin"]);
+    assert_eq!(partial["left_out"][0].get("units"), Some(&Value::Null));
+    it.plan(&to, &format!("--coin {old} -o named")).expect(0);
+    refused(
+        it.offline("sign named --chain-key a.key --yes --json"),
+        2,
+        "UNVERIFIED_COINS",
+    );
+    it.edit("named", |it| {
+        it.inputs[1].witness_utxo.as_mut().unwrap().value -= Amount::ONE_SAT
+    });
+    refused(
+        it.online("sign edited --chain-key a.key --yes"),
+        2,
+        "your endpoint shows 0.001 BTC",
+    );
+
+    it.core.set_scanning(true);
+    it.core.set_estimate(Some(10));
+    pay(spare, account, 30_000);
+    let port = it
+        .core
+        .endpoint()
+        .rsplit(':')
+        .next()
+        .unwrap()
+        .parse()
+        .unwrap();
+    let slow = Provider::before(port);
+    slow.reset(Plan {
+        seconds: 1,
+        requests: Some(10),
+        ..Plan::default()
+    });
+    let mut busy = 0..4;
+    slow.script(move |call| {
+        let is_busy = call.method == "scantxoutset" && busy.next().is_some();
+        is_busy.then_some(Reply::Error(500, -8, "Scan already in progress"))
+    });
+    let cookie = it.core.cookie_path().display().to_string();
+    let flags = format!("--cluster-id {id} --rpc-url http://127.0.0.1:{}", slow.port);
+    let plan = it.desk.run(&format!(
+        "chain recover plan --rules rules --to {to} -o all --rpc-cookie-path {cookie} {flags}"
+    ));
+    assert_eq!(
+        [0, 1].map(|at| text(&plan["left_out"][at]["units"])),
+        ["600", "30000"]
+    );
+    assert_eq!(plan["not_searched"], json!([]));
+    for name in ["a", "c"] {
+        let (signer, own, key) = (
+            Trustee::new(name),
+            BitcoinProxy::core(chain),
+            format!("{name}.key"),
+        );
+        own.prune_below(chain.height());
+        std::fs::copy(
+            it.desk.home.path().join(&key),
+            signer.home.path().join(&key),
+        )
+        .unwrap();
+        it.desk.send("all", &signer);
+        signer.run(&format!(
+            "chain recover sign all --chain-key {key} --yes --cluster-id {id} --rpc-url {} --rpc-cookie-path {}",
+            own.endpoint(), own.cookie_path().display()));
+        assert_eq!(own.calls("gettxout"), 13);
+        signer.send("all", &it.desk);
+    }
+    let sent = it.desk.try_run(&format!(
+        "chain recover send all --rules rules --json --rpc-cookie-path {cookie} {flags}"
+    ));
+    let sent = refused(sent, 1, "ASSETS_REMAIN").json();
+    assert_eq!(
+        (&sent["sent"], &sent["left_out"]),
+        (&plan["hashes"], &plan["left_out"])
+    );
+
+    chain.mine(2);
+    it.core.prune_below(chain.height());
+    let again = refused(it.online("send all"), 1, "ASSETS_REMAIN").json();
+    assert_eq!(again["confirmations"], 2);
+    assert_eq!(again["remaining"][0]["units"], "30000");
+    refused(
+        it.online("sign named --chain-key a.key --yes"),
+        2,
+        "UNVERIFIED_COINS",
+    );
+    it.core.set_scanning(false);
+    let again = refused(it.online("send all"), 1, "ASSETS_REMAIN").json();
+    assert_eq!(again["remaining"], json!([{"token": null, "units": null}]));
+    refused(it.plan(&to, ""), 1, "SEARCH_INCOMPLETE");
+
+    // The recipient spends the money, so only a pruned block shows that the plan was executed.
+    let received = OutPoint::new(text(&plan["hashes"][0]).parse().unwrap(), 0);
+    pay(received, &Bitcoin::payee(1), 1_240_000);
+    chain.mine(1);
+    refused(it.online("send all"), 1, "OUTCOME_UNKNOWN");
+
+    // A flood of dust neither hides the last deposit nor costs a request for every coin.
+    chain.fund_many(account, &[600; 1_200]);
+    it.core.set_scanning(true);
+    let before = it.core.calls("gettxout");
+    refused(it.plan(&to, ""), 0, "202 smallest coins");
+    assert_eq!(it.core.calls("gettxout") - before, 1_000);
 }

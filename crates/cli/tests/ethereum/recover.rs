@@ -3,6 +3,8 @@
 
 use quorate_crypto::{EthereumKey, file};
 use quorate_ethereum_rules::{ChainAddress, abi};
+use quorate_protocol::chain_key::keccak;
+use quorate_testkit::servers::provider::{Plan, Provider, Reply};
 use quorate_testkit::servers::{Anvil, AnvilOptions, Moto, SoftHsm};
 use serde_json::{Value, json};
 
@@ -150,6 +152,7 @@ fn keys_in_a_file_a_token_and_kms_empty_a_safe_that_was_never_created() {
         it.anvil
             .set_storage(token, &abi::address(&it.account), &abi::number(25_u64));
     }
+    find_tokens_that_nobody_has_named(&it);
     let left_out = it.plan(TO, "first").expect(0).json()["left_out"].take();
     assert_eq!(left_out[0]["why"], "its transfer returns false");
     assert_eq!(left_out[1]["token"], TOKENS[2].to_string());
@@ -189,6 +192,61 @@ fn keys_in_a_file_a_token_and_kms_empty_a_safe_that_was_never_created() {
     override_a_configuration_with_flags_and_a_keystore(&it);
     it.online("send third").expect(0);
     assert_eq!(it.received(), (5 * ETHER, [25; 3]));
+}
+
+/// One token is in an address book, and another has logged a transfer. The provider allows ten
+/// requests a second, and ten blocks in a query.
+fn find_tokens_that_nobody_has_named(it: &Scene) {
+    let event = keccak(&[b"Transfer(address,address,uint256)"]);
+    let logs = format!(
+        "73{}5f7f{}5f5fa300",
+        hex::encode(it.account.0),
+        hex::encode(event)
+    );
+    it.set_tokens([&logs, RETURNS_FALSE, REVERTS]);
+    it.anvil
+        .send(&Anvil::wallet(0), TOKENS[0], 0, &[])
+        .expect("an event");
+    it.anvil.mine(120);
+    it.set_tokens([MOVES, RETURNS_FALSE, REVERTS]);
+    it.all[0].write(
+        "book",
+        &format!("tokens.USD = {{ address = '{}', decimals = 6 }}", TOKENS[1]),
+    );
+    let provider = Provider::before(it.anvil.port());
+    provider.reset(Plan {
+        seconds: 1,
+        requests: Some(10),
+        ..Plan::default()
+    });
+    provider.script(|call| {
+        let block = |key: &str| u64::from_str_radix(&call.params[0][key].as_str()?[2..], 16).ok();
+        let is_wide = block("toBlock")? - block("fromBlock")? >= 10;
+        is_wide.then_some(Reply::Error(400, -32_600, "the range is too wide"))
+    });
+    let url = format!("http://127.0.0.1:{}", provider.port);
+    let plan = |flags: &str| {
+        it.run(
+            0,
+            &format!("plan --rules cluster.rules --to {TO} --rpc-url {url} --json {flags}"),
+        )
+    };
+    let found = plan("-o unnamed --set node.address_book=book");
+    let found = refused(found, 0, &format!("--token {}", TOKENS[0])).json();
+    for (at, token) in [(0, TOKENS[1]), (1, TOKENS[0])] {
+        let left = &found["left_out"][at];
+        assert_eq!(
+            [&left["token"], &left["units"]],
+            [&*token.to_string(), "25"]
+        );
+    }
+    assert_eq!(found["not_searched"], json!([]));
+
+    provider.answer("eth_getLogs", Reply::Status(403));
+    it.anvil.set_balance(it.account, 0);
+    let empty = refused(plan(""), 1, "NOTHING_TO_RECOVER");
+    refused(empty, 1, "has not covered blocks 1 to");
+    it.anvil.set_balance(it.account, 4 * ETHER);
 }
 
 fn override_a_configuration_with_flags_and_a_keystore(it: &Scene) {

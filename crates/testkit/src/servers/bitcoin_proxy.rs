@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use bitcoin::Transaction;
 use bitcoin::consensus::encode::deserialize_hex;
+use bitcoin::{OutPoint, Transaction, TxOut};
 use serde_json::{Value, json};
 use tempfile::{NamedTempFile, TempDir};
 use tokio::sync::oneshot;
@@ -33,6 +33,7 @@ struct State {
     is_warming_up: bool,
     estimate: Option<u64>,
     pruned_below: u64,
+    scans: bool,
     calls: BTreeMap<String, usize>,
 }
 
@@ -55,6 +56,7 @@ impl BitcoinProxy {
             is_warming_up: false,
             estimate: None,
             pruned_below: 0,
+            scans: false,
             calls: BTreeMap::new(),
         }));
         let shared = state.clone();
@@ -126,6 +128,11 @@ impl BitcoinProxy {
         lock(&self.state).pruned_below = height;
     }
 
+    /// Searches the unspent coins and the mempool, as an own node does and a provider does not.
+    pub fn set_scanning(&self, scans: bool) {
+        lock(&self.state).scans = scans;
+    }
+
     /// How often a method was called, including the calls that were refused.
     pub fn calls(&self, method: &str) -> usize {
         lock(&self.state).calls.get(method).copied().unwrap_or(0)
@@ -176,6 +183,16 @@ fn respond(state: &Mutex<State>, headers: &HeaderMap, body: &str) -> (StatusCode
     (status, text)
 }
 
+/// The outputs that match a list of `raw(…)` descriptors.
+fn outputs<'a>(tx: &'a Transaction, descriptors: &Value) -> Vec<(OutPoint, &'a TxOut)> {
+    let wanted = descriptors.as_array().expect("descriptors");
+    (0..)
+        .zip(&tx.output)
+        .filter(|(_, it)| wanted.contains(&format!("raw({:x})", it.script_pubkey).into()))
+        .map(|(vout, it)| (OutPoint::new(tx.compute_txid(), vout), it))
+        .collect()
+}
+
 impl State {
     fn pass(&self, method: &str, params: &Value) -> Answer {
         match self.node.exchange(method, params) {
@@ -217,11 +234,45 @@ impl State {
             "gettxout" if self.is_core && params[2] != false && self.is_being_spent(params) => {
                 Ok(Value::Null)
             }
+            "scantxoutset" if self.scans => Ok(self.unspent(&params[1])),
+            "getdescriptoractivity" if self.scans => {
+                let all = self.node.mempool().expect("the mempool");
+                let all = all.iter().flat_map(|tx| outputs(tx, &params[1]));
+                let all = all.map(|(at, it)| {
+                    json!({
+                        "type": "receive", "txid": at.txid.to_string(), "vout": at.vout,
+                        "amount": it.value.to_btc(),
+                        "output_spk": {"hex": it.script_pubkey.to_hex_string()},
+                    })
+                });
+                Ok(json!({"activity": Value::from_iter(all)}))
+            }
             "sendrawtransaction" if self.is_core => self.send_like_core(params),
             "getbestblockhash" | "getblock" | "getblockcount" | "getblockhash"
             | "getblockheader" | "gettxout" | "sendrawtransaction" => pass(),
             _ => refuse(-32601, "Method not found"),
         }
+    }
+
+    /// Reads every block, because btcd has no `scantxoutset`.
+    fn unspent(&self, descriptors: &Value) -> Value {
+        let (tip, mut coins) = (self.node.height().expect("a height"), BTreeMap::new());
+        for height in 1..=tip {
+            for tx in self.node.block(height).expect("a block").txdata {
+                for input in &tx.input {
+                    coins.remove(&input.previous_output);
+                }
+                for (at, it) in outputs(&tx, descriptors) {
+                    let coin = json!({
+                        "txid": at.txid.to_string(), "vout": at.vout, "height": height,
+                        "amount": it.value.to_btc(), "coinbase": tx.is_coinbase(),
+                        "scriptPubKey": it.script_pubkey.to_hex_string(),
+                    });
+                    coins.insert(at, coin);
+                }
+            }
+        }
+        json!({"success": true, "height": tip, "unspents": Value::from_iter(coins.into_values())})
     }
 
     fn is_being_spent(&self, coin: &Value) -> bool {

@@ -2,24 +2,27 @@
 //! The first transaction spends the anchor, which voids every attempt that waits for a block.
 
 mod coins;
+mod search;
 mod sweep;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bitcoin::consensus::serialize;
 use bitcoin::{OutPoint, ScriptBuf};
-use quorate_bitcoin_rules::{Account, LEAST_RATE, Mined, Payments, View, btc};
+use quorate_bitcoin_rules::{Account, LEAST_RATE, Payments, View, btc};
 use quorate_chain::ChainError;
 use quorate_chain::recovery::{
-    LeftOut, Plan, Recovery, RecoveryError, Signatures, Unsigned, Wish, check_recipient,
+    Left, Plan, Procedure, Recovery, RecoveryError, Rest, Scope, Signatures, Unsigned, Wish,
+    check_recipient,
 };
 use quorate_protocol::Rules;
 use quorate_protocol::payment::{Address, Token};
 use quorate_protocol::rules::Member;
 use quorate_signer::{AccountKey, SignError};
 
+use self::search::{Coin, Found, REMEDY};
 use self::sweep::Sweep;
 use crate::rpc::{Rpc, RpcError};
 use crate::settings::BitcoinSettings;
@@ -30,12 +33,6 @@ const PSBT: &str = "psbt_";
 const BLOCK: &str = "block";
 /// The satoshis that the plan leaves behind, if that is known.
 const LEFT: &str = "left";
-
-impl From<RpcError> for RecoveryError {
-    fn from(error: RpcError) -> Self {
-        Self::Chain(error.into())
-    }
-}
 
 /// The recovery of a multisig account.
 pub(crate) struct CoinRecovery<'a>(pub(crate) &'a BitcoinSettings);
@@ -81,18 +78,9 @@ fn sweeps_of(plan: &Plan) -> Result<Vec<Sweep>, RecoveryError> {
     }
 }
 
-/// The coins that a script has received after a block, whether or not they are spent.
-async fn received(rpc: &Rpc, script: &ScriptBuf, after: u64) -> Result<View, RpcError> {
-    let mut view = View::default();
-    for height in after.saturating_add(1)..=rpc.tip().await?.height {
-        let (hash, scripts) = (rpc.hash_at(height).await?, [script.clone()]);
-        let mined = Mined { height, hash };
-        let read = rpc.fold_block(hash, view, move |view, tx| view.read(&tx, mined, &scripts));
-        view = read.await?.1;
-        view.height = height;
-    }
-    view.coins.retain(|_, it| it.script == *script);
-    Ok(view)
+fn inputs_of(sweeps: &[Sweep]) -> BTreeSet<OutPoint> {
+    let inputs = sweeps.iter().flat_map(|it| &it.tx().input);
+    inputs.map(|it| it.previous_output).collect()
 }
 
 /// The first input of a transaction that the endpoint does not show as unspent.
@@ -113,6 +101,7 @@ async fn depths(rpc: &Rpc, plan: &Plan, sweeps: &[Sweep]) -> Result<Vec<u64>, Re
         return Err(ChainError::Unavailable(why).into());
     }
     let (mut all, mut lost, mut seen) = (Vec::new(), None, View::default());
+    let mut is_whole = true;
     for sweep in sweeps {
         let missing = missing_input(rpc, sweep).await?;
         let output = OutPoint::new(sweep.tx().compute_txid(), 0);
@@ -120,7 +109,8 @@ async fn depths(rpc: &Rpc, plan: &Plan, sweeps: &[Sweep]) -> Result<Vec<u64>, Re
         if missing.is_some() && unspent.is_none() && !seen.coins.contains_key(&output) {
             // The recipient may have spent its coin, and a reorganisation may have moved it.
             let after = block.saturating_sub(plan.rules.chain().confirmations.into());
-            seen = received(rpc, &sweep.tx().output[0].script_pubkey, after).await?;
+            let to = [sweep.tx().output[0].script_pubkey.clone()];
+            (seen, is_whole) = rpc.received(&to, after).await?;
         }
         let spent = seen
             .coins
@@ -133,6 +123,11 @@ async fn depths(rpc: &Rpc, plan: &Plan, sweeps: &[Sweep]) -> Result<Vec<u64>, Re
     let Some(coin) = lost else {
         return Ok(all);
     };
+    if !is_whole {
+        return Err(RecoveryError::Untraceable(format!(
+            "the coin {coin} is spent, and no endpoint shows all blocks since the plan was written"
+        )));
+    }
     let why = format!("the coin {coin} is gone. A pending payment may have spent it");
     Err(match all.iter().any(|it| *it > 0) {
         true => RecoveryError::WouldFail(format!(
@@ -149,30 +144,30 @@ impl Recovery for CoinRecovery<'_> {
         Ok(())
     }
 
-    async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, LeftOut), RecoveryError> {
-        let Wish {
-            rules, to, tokens, ..
-        } = wish;
-        if !tokens.is_empty() {
+    fn procedure(&self) -> Procedure {
+        Procedure {
+            names_signers: false,
+            has_coins: true,
+            keeps_address: false,
+            has_optional_checksum: false,
+            has_memos: false,
+            can_change_id: false,
+            page: "docs/chains/bitcoin.md",
+        }
+    }
+
+    async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, Rest), RecoveryError> {
+        let (mut plan, scope) = (wish.draft(), wish.scope);
+        if !scope.tokens.is_empty() {
             return Err(invalid("Bitcoin has no tokens, so remove --token"));
         }
-        let chosen =
-            coins::choose(self.0, rules, account_of(rules)?, &recipient(rules, to)?).await?;
-        let numbered = (1..).zip(&chosen.sweeps);
-        let mut parameters =
-            BTreeMap::from_iter(numbered.map(|(n, it)| (format!("{PSBT}{n:03}"), it.text())));
+        let chosen = coins::choose(self.0, scope, &recipient(scope.rules, wish.to)?).await?;
+        let (numbered, parameters) = ((1..).zip(&chosen.sweeps), &mut plan.parameters);
+        parameters.extend(numbered.map(|(n, it)| (format!("{PSBT}{n:03}"), it.text())));
         parameters.insert(BLOCK.into(), chosen.height.to_string());
         parameters.extend(chosen.left.map(|it| (LEFT.into(), it.to_string())));
-        let plan = Plan {
-            rules: rules.clone(),
-            to: to.clone(),
-            amounts: amounts(&chosen.sweeps),
-            parameters,
-        };
-        Ok((
-            plan,
-            chosen.notes.into_iter().map(|it| (None, it)).collect(),
-        ))
+        plan.amounts = amounts(&chosen.sweeps);
+        Ok((plan, chosen.rest))
     }
 
     fn build(&self, plan: &Plan) -> Result<Vec<Unsigned>, RecoveryError> {
@@ -190,7 +185,7 @@ impl Recovery for CoinRecovery<'_> {
         let unsigned = |it: &Sweep| {
             let (tx, network) = (it.tx(), &plan.rules.chain().chain_id);
             let (first, more) = (tx.input[0].previous_output, tx.input.len() - 1);
-            let rate = it.fee / account.vsize(more + 1, [tx.output[0].script_pubkey.len()]);
+            let rate = it.rate(account) / 1_000;
             Unsigned {
                 hash: tx.compute_txid().to_string(),
                 summary: format!(
@@ -205,6 +200,40 @@ impl Recovery for CoinRecovery<'_> {
             }
         };
         Ok(sweeps.iter().map(unsigned).collect())
+    }
+
+    async fn check_facts(&self, plan: &Plan) -> Result<(), RecoveryError> {
+        let stated = Vec::from_iter(sweeps_of(plan)?.into_iter().flat_map(|it| it.stated));
+        let Some((first, _)) = stated.first() else {
+            return Ok(());
+        };
+        if self.0.remote.endpoints.is_empty() {
+            return Err(RecoveryError::Unverified(format!(
+                "the coin {first} lacks its previous transaction, so only an endpoint can verify its \
+                 amount and the fee"
+            )));
+        }
+        let (rpc, script) = (
+            self.0.rpc(&plan.rules)?,
+            account_of(&plan.rules)?.address.script_pubkey(),
+        );
+        rpc.tip().await?;
+        for (at, satoshis) in stated {
+            let Some(found) = rpc.unspent(at).await?.filter(|it| it.script == script) else {
+                return Err(RecoveryError::Unverified(format!(
+                    "your endpoint does not show {at} as an unspent coin of the account"
+                )));
+            };
+            if found.satoshis != satoshis {
+                return Err(invalid(format!(
+                    "it states {} for the coin {at}, but your endpoint shows {}. A false amount can \
+                     turn money into a fee, so do not sign it, and tell the other trustees",
+                    btc(satoshis),
+                    btc(found.satoshis)
+                )));
+            }
+        }
+        Ok(())
     }
 
     async fn sign(&self, key: &AccountKey, message: &[u8]) -> Result<Vec<u8>, SignError> {
@@ -247,7 +276,7 @@ impl Recovery for CoinRecovery<'_> {
             let tx = tx.ok_or_else(|| invalid("it has too few signatures"))?;
             let txid = tx.compute_txid();
             rpc.send(&serialize(&tx)).await.map_err(|error| match error {
-                RpcError::Refused(_) => RecoveryError::NotSent(format!(
+                RpcError::Refused { .. } => RecoveryError::NotSent(format!(
                     "transaction {txid} was not accepted, after {} others were sent: {error}. If \
                      its fee is too low, or a pending payment spends its coins, write a new plan \
                      with a higher chain.fee_rate",
@@ -265,24 +294,44 @@ impl Recovery for CoinRecovery<'_> {
         Ok(all.into_iter().min())
     }
 
-    /// Adds later deposits to what the plan has left. As in a node's balance, dust does not count.
-    async fn balance(&self, plan: &Plan, _: &Token) -> Result<Option<u128>, RecoveryError> {
+    /// Without a search of the unspent coins, it adds later deposits to what the plan has left.
+    async fn remaining(&self, plan: &Plan, scope: Scope<'_>) -> Result<Rest, RecoveryError> {
         let (account, rpc) = (account_of(&plan.rules)?, self.0.rpc(&plan.rules)?);
-        let (block, oldest) = (block_of(plan)?, rpc.tip().await?.oldest);
-        let Some(left) = number(plan, LEFT).filter(|_| oldest.saturating_sub(1) <= block) else {
-            return Ok(None);
+        let (block, sweeps) = (block_of(plan)?, sweeps_of(plan)?);
+        let (moved, mut earlier) = (inputs_of(&sweeps), None);
+        let found = match Found::unspent(&rpc, scope, &moved).await? {
+            Ok(found) => found,
+            Err(why) => {
+                let (later, is_whole) = rpc.received(&search::scripts(scope), block).await?;
+                let mut found = Found::of(&later);
+                found.coins.retain(|it| !moved.contains(&it.at));
+                earlier = number(plan, LEFT).filter(|_| is_whole);
+                match earlier {
+   Some(_) => found.not_searched.push(format!(
+                        "the blocks up to {block} were not searched again ({why}). What remains of \
+                         their deposits is taken from the plan's file, and is not verified. Write a \
+                         new plan to search them"
+)),
+   None => found.gap = Some(format!("not every block was searched ({why}). {REMEDY}")),
+  }
+                found
+            }
         };
-        let later = received(&rpc, &account.address.script_pubkey(), block).await?;
-        let later = later
-            .coins
-            .values()
-            .filter(|it| it.spent.is_none() && account.is_worth_spending(it.satoshis, LEAST_RATE));
-        Ok(Some(
-            later
-                .map(|it| it.satoshis)
-                .chain([left])
-                .map(u128::from)
-                .sum(),
-        ))
+        let planned = sweeps.first().map_or(LEAST_RATE, |it| it.rate(account));
+        let is_dust = |it: &Coin| {
+            let rate = if it.height > block {
+                LEAST_RATE
+            } else {
+                planned
+            };
+            !account.is_worth_spending(it.satoshis, rate)
+        };
+        let own = Vec::from_iter(sweeps.iter().map(|it| it.tx().compute_txid()));
+        let mut rest = found.into_rest(&rpc, scope, &own, is_dust).await?;
+        if let Some(satoshis) = earlier {
+            let why = "the plan's file says so, which is not verified. A new plan searches again";
+            rest.add(Left::new(&plan.rules, None, Some(satoshis.into())).because(why));
+        }
+        Ok(rest)
     }
 }

@@ -1,22 +1,23 @@
 //! Empties the address of one epoch with one transaction that its members sign outside the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod choice;
+mod search;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_chain::ChainError;
 use quorate_chain::recovery::{
-    LeftOut, Plan, Recovery, RecoveryError, Signatures, Unsigned, Wish, check_recipient,
+    Plan, Procedure, Recovery, RecoveryError, Rest, Scope, Signatures, Unsigned, Wish,
+    check_recipient,
 };
-use quorate_cosmos_rules::{Account, MAX_DENOMS, Payments, Transaction, coin, fee_for, tag_of};
+use quorate_cosmos_rules::{Account, Payments, Transaction, coin, tag_of};
 use quorate_protocol::Rules;
-use quorate_protocol::payment::{PaymentFormat as _, Token};
 use quorate_protocol::rules::Member;
 use quorate_signer::{AccountKey, SignError};
 
-use crate::node::{Admission, broadcast};
-use crate::results::find;
+use crate::node::{Admission, Node, broadcast};
 use crate::settings::CosmosSettings;
 
 /// How many seconds `send` waits for a block.
@@ -24,6 +25,29 @@ const PATIENCE: u32 = 90;
 
 /// The recovery of a multisig account.
 pub(crate) struct BankRecovery<'a>(pub(crate) &'a CosmosSettings);
+
+impl BankRecovery<'_> {
+    async fn connect(&self, plan: &Plan) -> Result<Node, RecoveryError> {
+        match Node::connect(&self.0.remote, chain_id(plan)).await {
+            Err(ChainError::OtherChain { found, expected }) => {
+                Err(RecoveryError::OtherId { found, expected })
+            }
+            node => Ok(node?),
+        }
+    }
+}
+
+fn chain_id(plan: &Plan) -> &str {
+    plan.new_chain_id
+        .as_ref()
+        .unwrap_or(&plan.rules.chain().chain_id)
+}
+
+fn digest(plan: &Plan, tx: &Transaction) -> Result<[u8; 32], RecoveryError> {
+    let why = "a chain id consists of letters, digits, points, underscores and hyphens";
+    tx.digest_on(&plan.rules, chain_id(plan))
+        .ok_or_else(|| RecoveryError::Invalid(why.into()))
+}
 
 fn transaction(plan: &Plan) -> Result<Transaction, RecoveryError> {
     check_recipient(&plan.rules, &plan.to)?;
@@ -43,7 +67,7 @@ fn transaction(plan: &Plan) -> Result<Transaction, RecoveryError> {
         fee: plan.parameter("fee")?,
         ..Transaction::default()
     };
-    tx.tag = tag_of(&tx.digest(&plan.rules), false);
+    tx.tag = tag_of(&digest(plan, &tx)?, false);
     Ok(tx)
 }
 
@@ -54,84 +78,24 @@ impl Recovery for BankRecovery<'_> {
         Ok(())
     }
 
-    async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, LeftOut), RecoveryError> {
-        let Wish {
-            rules, to, tokens, ..
-        } = wish;
-        check_recipient(rules, to)?;
-        let (node, address, format) = (
-            self.0.connect(rules).await?,
-            &rules.chain().account,
-            Payments::of(rules.chain()),
-        );
-        let mut plan = Plan {
-            rules: rules.clone(),
-            to: to.clone(),
-            amounts: BTreeMap::new(),
-            parameters: BTreeMap::new(),
-        };
-        let (height, Some(account)) = node.account(address).await? else {
-            return Ok((plan, Vec::new()));
-        };
-        let held = node.denoms(address).await?;
-        let held = held
-            .iter()
-            .filter_map(|it| format.token(it).ok().filter(|token| token.as_str() == it));
-        let (mut seen, mut left_out, mut gas) = (BTreeSet::new(), LeftOut::new(), 0);
-        // The named tokens come first, because strangers can fill an account with worthless ones.
-        for token in [None]
-            .into_iter()
-            .chain(tokens.iter().cloned().chain(held).map(Some))
-        {
-            let denom = format.denom(token.as_ref());
-            let units = node.balance(address, denom, height).await?;
-            if !seen.insert(token.clone()) || units == 0 {
-                continue;
-            }
-            let tx = Transaction {
-                to: to.to_string(),
-                coins: vec![coin(denom, 1)],
-                gas: 1,
-                fee: 1,
-                ..Transaction::default()
-            };
-            match node.simulate(rules, tx).await? {
-                Ok(_) if plan.amounts.len() >= MAX_DENOMS => left_out.push((
-                    token,
-                    format!("a plan moves at most {MAX_DENOMS} denominations"),
-                )),
-                Ok(used) => {
-                    gas += used;
-                    plan.amounts.insert(token, units);
-                }
-                Err(why) => left_out.push((token, format!("its transfer would fail: {why}"))),
-            }
+    fn procedure(&self) -> Procedure {
+        Procedure {
+            names_signers: false,
+            has_coins: false,
+            keeps_address: false,
+            has_optional_checksum: false,
+            has_memos: true,
+            can_change_id: true,
+            page: "docs/chains/cosmos.md",
         }
-        // Whoever sees the signatures can pad the transaction until it runs out of gas.
-        let gas = gas * 3 / 2 + (node.params().await?.byte_gas << 20);
-        let fee = fee_for(gas, self.0.price(&node, rules).await.0);
-        let has = node.balance(address, format.denom(None), height).await?;
-        let Some(rest) = has.checked_sub(fee.into()) else {
-            let (needs, has) = (
-                format.native().write(fee.into()),
-                format.native().write(has),
-            );
-            return Err(ChainError::Settings(format!(
-                "the fee is {needs}, but {address} has only {has}: send it the difference"
-            ))
-            .into());
-        };
-        plan.amounts.entry(None).and_modify(|it| *it = rest);
-        plan.amounts.retain(|_, units| *units > 0);
-        let numbers = [
-            ("account_number", account.number),
-            ("sequence", account.sequence),
-            ("gas", gas),
-            ("fee", fee),
-        ];
-        plan.parameters
-            .extend(numbers.map(|(name, it)| (name.to_owned(), it.to_string())));
-        Ok((plan, left_out))
+    }
+
+    async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, Rest), RecoveryError> {
+        check_recipient(wish.scope.rules, wish.to)?;
+        let mut plan = wish.draft();
+        let node = self.connect(&plan).await?;
+        let rest = choice::fill(self.0, &node, wish.scope, &mut plan).await?;
+        Ok((plan, rest))
     }
 
     fn build(&self, plan: &Plan) -> Result<Vec<Unsigned>, RecoveryError> {
@@ -150,16 +114,21 @@ impl Recovery for BankRecovery<'_> {
                 native.write(most.into())
             )));
         }
-        let digest = tx.digest(&plan.rules);
+        let digest = digest(plan, &tx)?;
         Ok(vec![Unsigned {
             hash: hex::encode_upper(digest),
             summary: format!(
                 "sequence {} on {}, with a fee of {fee}",
                 tx.sequence,
-                plan.rules.chain().chain_id
+                chain_id(plan)
             ),
             messages: vec![digest.into()],
         }])
+    }
+
+    /// A signature covers the amounts and the fee, and a false parameter makes the transaction fail.
+    async fn check_facts(&self, _: &Plan) -> Result<(), RecoveryError> {
+        Ok(())
     }
 
     async fn sign(&self, key: &AccountKey, message: &[u8]) -> Result<Vec<u8>, SignError> {
@@ -193,13 +162,13 @@ impl Recovery for BankRecovery<'_> {
             .map(|(by, all)| (by.clone(), all.concat()));
         let raw = tx.signed(&plan.rules, &signatures.collect());
         let raw = raw.ok_or_else(|| RecoveryError::Invalid("it has too few signatures".into()))?;
-        let (node, mut is_sent) = (self.0.connect(&plan.rules).await?, false);
+        let (node, mut is_sent) = (self.connect(plan).await?, false);
         for _ in 0..PATIENCE {
             let (height, account) = node.account(address).await?;
             if account.is_some_and(|it| it.sequence > tx.sequence) {
                 let found = node
                     .endpoints
-                    .first(|it| find(it, address, tx.sequence, (1, height)))
+                    .first(|it| node.find(it, address, tx.sequence, (1, height)))
                     .await?;
                 return match found.get(&tx.sequence).filter(|it| it.tag == tx.tag) {
                     Some(it) if it.has_succeeded => {
@@ -248,11 +217,11 @@ impl Recovery for BankRecovery<'_> {
         )))
     }
 
-    async fn balance(&self, plan: &Plan, token: &Token) -> Result<Option<u128>, RecoveryError> {
-        let (node, chain) = (self.0.connect(&plan.rules).await?, plan.rules.chain());
-        Ok(Some(
-            node.balance(&chain.account, Payments::of(chain).denom(token.as_ref()), 0)
-                .await?,
-        ))
+    async fn confirmations(&self, _: &Plan) -> Result<Option<u64>, RecoveryError> {
+        Ok(None)
+    }
+
+    async fn remaining(&self, plan: &Plan, scope: Scope<'_>) -> Result<Rest, RecoveryError> {
+        self.connect(plan).await?.survey(scope).await
     }
 }

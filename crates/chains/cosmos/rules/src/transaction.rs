@@ -168,7 +168,7 @@ impl Transaction {
     }
 
     /// The Amino JSON that members sign. Only the memo can have characters that need escaping.
-    pub fn sign_doc(&self, rules: &Rules) -> String {
+    fn sign_doc(&self, rules: &Rules, chain_id: &str) -> String {
         let Self {
             to,
             tag,
@@ -177,7 +177,7 @@ impl Transaction {
             gas,
             ..
         } = self;
-        let (chain_id, from) = (&rules.chain().chain_id, &rules.chain().account);
+        let from = &rules.chain().account;
         let (fee, coins) = (coins_json(&self.fee_coins(rules)), coins_json(&self.coins));
         let escape = |it| match it {
             '"' | '\\' => format!("\\{it}"),
@@ -193,7 +193,14 @@ impl Transaction {
 
     /// The hash that a chain key signs.
     pub fn digest(&self, rules: &Rules) -> [u8; 32] {
-        Sha256::digest(self.sign_doc(rules)).into()
+        Sha256::digest(self.sign_doc(rules, &rules.chain().chain_id)).into()
+    }
+
+    /// The same after an upgrade has changed the chain's id, unless that id is not valid.
+    pub fn digest_on(&self, rules: &Rules, chain_id: &str) -> Option<[u8; 32]> {
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+        let is_valid = !chain_id.is_empty() && chain_id.chars().all(is_plain);
+        is_valid.then(|| Sha256::digest(self.sign_doc(rules, chain_id)).into())
     }
 
     /// The bytes to send, if at least t members have signed.

@@ -3,6 +3,8 @@
 //! The transaction also sets a marker. Once its nonce is used, that marker tells whether the
 //! recovery or a pending payment has used it, without a search through old blocks.
 
+mod search;
+
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,7 +12,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_chain::ChainError;
-use quorate_chain::recovery::{LeftOut, Plan, Recovery, RecoveryError, Signatures, Unsigned, Wish};
+use quorate_chain::recovery::{
+    Plan, Procedure, Recovery, RecoveryError, Rest, Scope, Signatures, Unsigned, Wish,
+};
 use quorate_crypto::Ed25519Verifier;
 use quorate_ethereum_rules::contracts::COURIER;
 use quorate_ethereum_rules::network::network_name;
@@ -27,16 +31,10 @@ use super::creation::{CreateError, CreationOutcome, Maker};
 use super::encoding::{Data, data, quantity};
 use super::repair::{latest_block, safe_at};
 use super::rpc::{Endpoints, RpcError};
-use super::{account, balance, wallet};
+use super::{account, wallet};
 
 /// The only parameter of a plan.
 const NONCE: &str = "nonce";
-
-impl From<RpcError> for RecoveryError {
-    fn from(error: RpcError) -> Self {
-        ChainError::Unavailable(error.to_string()).into()
-    }
-}
 
 impl From<CreateError> for RecoveryError {
     fn from(error: CreateError) -> Self {
@@ -62,9 +60,10 @@ impl SafeRecovery<'_> {
             let why = "no endpoint is given: add --rpc-url or --config";
             return Err(ChainError::Settings(why.into()));
         }
-        let endpoints = Endpoints::new(self.endpoints.to_vec(), self.ca_path)?;
-        endpoints.check_chain_id(safe.chain_id).await?;
-        Ok(Arc::new(endpoints.of_chain(safe.chain_id)))
+        let endpoints =
+            Endpoints::new(self.endpoints.to_vec(), self.ca_path)?.of_chain(safe.chain_id);
+        endpoints.check_network().await?;
+        Ok(Arc::new(endpoints))
     }
 }
 
@@ -75,41 +74,45 @@ impl Recovery for SafeRecovery<'_> {
         compare_owners(&state(&endpoints, rules).await?.0, rules)
     }
 
-    async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, LeftOut), RecoveryError> {
-        let Wish {
-            rules, to, tokens, ..
-        } = wish;
+    fn procedure(&self) -> Procedure {
+        Procedure {
+            names_signers: false,
+            has_coins: false,
+            keeps_address: true,
+            has_optional_checksum: true,
+            has_memos: false,
+            can_change_id: false,
+            page: "docs/guides/withdraw.md",
+        }
+    }
+
+    async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, Rest), RecoveryError> {
+        let (mut plan, rules, to) = (wish.draft(), wish.scope.rules, wish.to);
         let safe = safe_of(rules)?;
         let endpoints = self.connect(safe).await?;
         // The nonce is read first, so that a payment in between makes the plan outdated.
         let nonce = account::nonce(&endpoints, &safe.account, &json!("latest")).await?;
-        let (mut amounts, mut left_out) = (BTreeMap::new(), Vec::new());
-        for token in [None].into_iter().chain(tokens.iter().cloned().map(Some)) {
-            let Some(units) = held(&endpoints, safe, &token).await? else {
-                left_out.push((token, "it reports no balance: check its address".into()));
-                continue;
-            };
+        plan.parameters.insert(NONCE.into(), nonce.to_string());
+        let mut rest = search::survey(&endpoints, safe, wish.scope).await?;
+        // Only named tokens are moved, because a stranger's contract could make the whole plan fail.
+        for token in wish.scope.wanted() {
+            let held = rest.take(rules, &token);
+            let units = held.units.unwrap_or(0);
             let call = transfer(safe, to, &token, units)?;
             if units == 0 {
                 continue;
             }
             match simulate(&endpoints, safe, &call).await? {
-                Ok(true) => drop(amounts.insert(token, units)),
-                Ok(false) => left_out.push((token, "its transfer returns false".into())),
+                Ok(true) => drop(plan.amounts.insert(token, units)),
+                Ok(false) => rest.add(held.because("its transfer returns false")),
                 // A contract that refuses ether may be unable to pass tokens on.
                 Err(why) if token.is_none() => {
                     return Err(invalid(format!("{to} does not accept ether ({why})")));
                 }
-                Err(why) => left_out.push((token, format!("its transfer fails ({why})"))),
+                Err(why) => rest.add(held.because(format!("its transfer fails ({why})"))),
             }
         }
-        let plan = Plan {
-            rules: rules.clone(),
-            to: to.clone(),
-            amounts,
-            parameters: [(NONCE.into(), nonce.to_string())].into(),
-        };
-        Ok((plan, left_out))
+        Ok((plan, rest))
     }
 
     fn build(&self, plan: &Plan) -> Result<Vec<Unsigned>, RecoveryError> {
@@ -120,6 +123,11 @@ impl Recovery for SafeRecovery<'_> {
             summary: format!("the Safe's nonce {} on {network}", tx.nonce),
             messages: vec![safe.message(&tx)],
         }])
+    }
+
+    /// A signature covers the amounts and the fee, and a false parameter makes the transaction fail.
+    async fn check_facts(&self, _: &Plan) -> Result<(), RecoveryError> {
+        Ok(())
     }
 
     async fn sign(&self, key: &AccountKey, message: &[u8]) -> Result<Vec<u8>, SignError> {
@@ -186,9 +194,13 @@ impl Recovery for SafeRecovery<'_> {
         }
     }
 
-    async fn balance(&self, plan: &Plan, token: &Token) -> Result<Option<u128>, RecoveryError> {
+    async fn confirmations(&self, _: &Plan) -> Result<Option<u64>, RecoveryError> {
+        Ok(None)
+    }
+
+    async fn remaining(&self, plan: &Plan, scope: Scope<'_>) -> Result<Rest, RecoveryError> {
         let safe = safe_of(&plan.rules)?;
-        held(&*self.connect(safe).await?, safe, token).await
+        search::survey(&*self.connect(safe).await?, safe, scope).await
     }
 }
 
@@ -287,20 +299,6 @@ async fn is_executed(
             "the plan has nonce {nonce}, but the Safe is only at nonce {}. The endpoint may be out of date",
             found.nonce
         ))),
-    }
-}
-
-async fn held(
-    endpoints: &Endpoints,
-    safe: &Safe,
-    token: &Token,
-) -> Result<Option<u128>, RecoveryError> {
-    let token = token
-        .as_ref()
-        .map(|it| it.as_str().parse().map_err(invalid));
-    match balance::of(endpoints, &safe.account, token.transpose()?).await {
-        Err(ChainError::Settings(_)) => Ok(None),
-        units => Ok(Some(units?)),
     }
 }
 

@@ -5,20 +5,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use quorate_chain::ChainError;
 use quorate_chain::recovery::{
-    LeftOut, Plan, Recovery, RecoveryError, Signatures, Unsigned, Wish, check_recipient,
+    Left, Plan, Procedure, Recovery, RecoveryError, Rest, Scope, Signatures, Unsigned, Wish,
+    check_recipient,
 };
 use quorate_chain::rpc::RpcError;
 use quorate_protocol::Rules;
-use quorate_protocol::payment::Token;
+use quorate_protocol::payment::{Address, Token};
 use quorate_protocol::rules::Member;
 use quorate_signer::{AccountKey, SignError};
 use quorate_solana_rules::steps::{self, NONCE_BYTES, Steps};
-use quorate_solana_rules::{Account, Message, Mint, Payment, Pubkey, SYSTEM};
+use quorate_solana_rules::{
+    Account, Message, Mint, Payment, Pubkey, SYSTEM, Stored, TOKEN, TOKEN_2022, WRAPPED_SOL,
+};
+use serde_json::{Value, json};
 
 use crate::account::account_of;
-use crate::node::{Commitment, MOST_UNITS, WOULD_FAIL, key_of, signature_of};
+use crate::node::{Commitment, MOST_UNITS, Node, Rent, key_of, signature_of};
 use crate::settings::{SolanaSettings, random};
 
 /// The most tokens of a plan. Each may need a new account, and a transaction has 64 instructions.
@@ -111,17 +117,26 @@ impl Recovery for NonceRecovery<'_> {
         Ok(())
     }
 
-    fn names_signers(&self) -> bool {
-        true
+    fn procedure(&self) -> Procedure {
+        Procedure {
+            names_signers: true,
+            has_coins: false,
+            keeps_address: false,
+            has_optional_checksum: false,
+            has_memos: true,
+            can_change_id: false,
+            page: "docs/chains/solana.md",
+        }
     }
 
-    async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, LeftOut), RecoveryError> {
+    async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, Rest), RecoveryError> {
+        let (mut plan, rules) = (wish.draft(), wish.scope.rules);
         let Wish {
-            rules,
+            scope,
             to,
-            tokens,
             signers,
             wallet,
+            ..
         } = wish;
         let (wallet, node) = (
             wallet.ok_or(RecoveryError::NoWallet)?,
@@ -150,15 +165,10 @@ impl Recovery for NonceRecovery<'_> {
                     .to_string(),
             ),
         ];
-        let parameters = BTreeMap::from(parameters.map(|(name, it)| (name.to_owned(), it)));
-        let mut plan = Plan {
-            rules: rules.clone(),
-            to: to.clone(),
-            amounts: BTreeMap::new(),
-            parameters,
-        };
+        plan.parameters = BTreeMap::from(parameters.map(|(name, it)| (name.to_owned(), it)));
 
-        let assets = Vec::from_iter([None].into_iter().chain(tokens.iter().cloned().map(Some)));
+        // Only named tokens are moved, because each can cost the wallet the rent of a new account.
+        let assets = Vec::from_iter(scope.wanted());
         let payments = assets.iter().map(|it| {
             Ok(Payment {
                 payee,
@@ -167,20 +177,23 @@ impl Recovery for NonceRecovery<'_> {
             })
         });
         let payments = payments.collect::<Result<Vec<_>, RecoveryError>>()?;
-        let mut left_out = LeftOut::new();
+        let mut rest = node.survey(rent, scope).await?;
         for (token, found) in assets.into_iter().zip(
             node.inspect(account_of(rules)?.address, rent, &payments)
                 .await?,
         ) {
+            let held = rest.take(rules, &token);
             match found {
                 Err(refusal) if token.is_none() => return Err(invalid(refusal.detail)),
-                Err(refusal) => left_out.push((token, refusal.detail)),
+                Err(refusal) => rest.left.push(held.because(refusal.detail)),
                 Ok(it) if it.balance == 0 => {}
                 Ok(it) if it.mint.is_none() && it.balance < rent.0 => {
-                    left_out.push((token, "it is less than a new address can receive".into()))
+                    rest.add(held.because("it is less than a new address can receive"));
                 }
                 Ok(_) if plan.amounts.keys().flatten().count() >= MOST_TOKENS => {
-                    left_out.push((token, format!("a plan moves at most {MOST_TOKENS} tokens")))
+                    rest.add(held.because(format!(
+                        "a plan moves at most {MOST_TOKENS} tokens: write another plan for it"
+                    )));
                 }
                 Ok(it) => {
                     plan.amounts.insert(token, it.balance.into());
@@ -213,7 +226,7 @@ impl Recovery for NonceRecovery<'_> {
             })?;
             plan.parameters.insert("nonce".into(), nonce.to_string());
         }
-        Ok((plan, left_out))
+        Ok((plan, rest))
     }
 
     fn build(&self, plan: &Plan) -> Result<Vec<Unsigned>, RecoveryError> {
@@ -227,6 +240,11 @@ impl Recovery for NonceRecovery<'_> {
             ),
             messages: vec![bytes],
         }])
+    }
+
+    /// A signature covers the amounts and the fee, and a false parameter makes the transaction fail.
+    async fn check_facts(&self, _: &Plan) -> Result<(), RecoveryError> {
+        Ok(())
     }
 
     async fn sign(&self, key: &AccountKey, message: &[u8]) -> Result<Vec<u8>, SignError> {
@@ -297,21 +315,84 @@ impl Recovery for NonceRecovery<'_> {
         }
         match node.finish(&signed).await {
             Ok(signature) => Ok(vec![signature]),
-            Err(RpcError::Refused(WOULD_FAIL, why)) => Err(RecoveryError::WouldFail(why)),
+            Err(why) if why.is_verdict() => Err(RecoveryError::WouldFail(why.into())),
             Err(why) => Err(RecoveryError::NotSent(why.into())),
         }
     }
 
-    async fn balance(&self, plan: &Plan, token: &Token) -> Result<Option<u128>, RecoveryError> {
+    async fn confirmations(&self, _: &Plan) -> Result<Option<u64>, RecoveryError> {
+        Ok(None)
+    }
+
+    async fn remaining(&self, plan: &Plan, scope: Scope<'_>) -> Result<Rest, RecoveryError> {
         let node = self.0.connect(&plan.rules).await?;
-        Ok(Some(
-            node.balance(
-                account_of(&plan.rules)?.address,
-                node.rent().await?,
-                mint_of(token)?,
-            )
-            .await?
-            .into(),
-        ))
+        node.survey(node.rent().await?, scope).await
+    }
+}
+
+impl Node {
+    /// The address, the mint and the balance of each account that an owner has with a token program.
+    async fn token_accounts(
+        &self,
+        owner: Pubkey,
+        program: Pubkey,
+    ) -> Result<Vec<(Pubkey, Pubkey, u64)>, RpcError> {
+        let one = |it: &Value| {
+            let data = STANDARD.decode(it["account"]["data"][0].as_str()?).ok()?;
+            let stored = Stored {
+                data,
+                ..Stored::default()
+            };
+            Some((
+                it["pubkey"].as_str()?.parse().ok()?,
+                stored.key(0)?,
+                stored.number(64)?,
+            ))
+        };
+        let slice = json!({ "offset": 0, "length": 72 });
+        let options =
+            json!({ "encoding": "base64", "commitment": "confirmed", "dataSlice": slice });
+        let params = json!([owner.to_string(), { "programId": program.to_string() }, options]);
+        let read = |it: Value| it["value"].as_array()?.iter().map(one).collect();
+        self.ask("getTokenAccountsByOwner", params, read).await
+    }
+
+    /// Everything that the multisigs hold. Strangers' tokens cost no further request.
+    async fn survey(&self, rent: Rent, scope: Scope<'_>) -> Result<Rest, RecoveryError> {
+        let assets = scope.assets();
+        let search = async |rules: &Arc<Rules>, rest: &mut Rest| {
+            let owner = account_of(rules)?.address;
+            for token in &assets {
+                let units = self.balance(owner, rent, mint_of(token)?).await?;
+                rest.add(Left::new(rules, token.clone(), Some(units.into())));
+            }
+            for program in [TOKEN, TOKEN_2022] {
+                let all = self
+                    .token_accounts(owner, program)
+                    .await
+                    .unwrap_or_else(|why| {
+                        rest.not_searched.push(format!(
+                        "the tokens that {owner} has with the program {program} were not listed \
+                         ({why}). Use another endpoint, or name them with --token"
+    ));
+                        Vec::new()
+                    });
+                for (address, mint, units) in all {
+                    let token =
+                        (mint != WRAPPED_SOL).then(|| Address::canonical(&mint.to_string()));
+                    let left = Left::new(rules, token, Some(units.into()));
+                    if address != owner.token_account(mint, program) {
+                        rest.add(left.because(format!(
+                            "{address} is not an associated token account, so no plan moves it: \
+                             use `spl-token transfer --from` with --multisig-signer"
+                        )));
+                    } else if !assets.contains(&left.token) {
+                        rest.add(left);
+                    }
+                }
+            }
+            Ok(())
+        };
+        scope.survey(search).await
     }
 }

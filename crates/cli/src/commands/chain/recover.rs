@@ -3,21 +3,22 @@
 
 mod args;
 mod file;
+mod rest;
+mod review;
 mod rules;
 mod sources;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_chain::recovery::{Recovery, RecoveryError, Wish};
+use quorate_chain::recovery::{Recovery, RecoveryError, Rest, Scope, Wish};
 use quorate_protocol::Rules;
-use quorate_protocol::payment::Token;
-use quorate_protocol::wire::ChainKind;
-use serde_json::{Value, json};
+use serde_json::json;
 
 pub(super) use self::args::RecoverArgs;
 use self::args::{PlanArgs, SendArgs, SignArgs, Step};
 use self::file::PlanFile;
+use self::review::{amount, amount_json, report, show};
 use self::sources::{Sources, failure};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::Out;
@@ -29,11 +30,6 @@ pub(super) async fn run(args: RecoverArgs, out: Out) -> Outcome {
         Step::Sign(args) => sign(args, out).await,
         Step::Send(args) => send(args, out).await,
     }
-}
-
-/// Whether the account consists of coins, which a recovery has to search for.
-fn has_coins(rules: &Rules) -> bool {
-    rules.chain().kind() == ChainKind::Bitcoin
 }
 
 async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
@@ -48,10 +44,11 @@ async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
     args.cluster
         .set
         .extend(quorate_bitcoin_commands::only_these(&args.coin));
-    let sources = Sources::online(args.cluster, args.rpc_url)?;
+    let sources = Sources::online(args.cluster)?;
     let epochs = sources.epochs(args.rules.as_deref(), out)?;
     let chain = sources.recovery(&epochs[0])?;
-    let has_coins = has_coins(&epochs[0]);
+    let procedure = chain.procedure();
+    let has_coins = procedure.has_coins;
     if !has_coins && !args.coin.is_empty() {
         return Err(Failure::usage("--coin applies only on Bitcoin"));
     }
@@ -60,7 +57,7 @@ async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
     let to = format
         .address(&args.to)
         .map_err(|why| invalid("--to", &args.to, why))?;
-    if epochs[0].exclusion().is_none() && to.as_str() != args.to.trim() {
+    if procedure.has_optional_checksum && to.as_str() != args.to.trim() {
         let message = format!(
             "--to {} has no checksum that would reveal a typing error",
             args.to
@@ -82,7 +79,7 @@ async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
         .filter(|_| tokens.is_empty());
     tokens.extend(Vec::from_iter(moved.filter_map(|it| format.token(it).ok())));
     let tokens = Vec::from_iter(tokens);
-    if rules.exclusion().is_some() && !has_coins && !out.is_json() {
+    if procedure.has_memos && !out.is_json() {
         out.note(match to.as_str() == epochs[0].chain().account {
             true => format!("{to} is the cluster's own account in epoch {}.", epochs[0].epoch()),
             false => format!(
@@ -93,14 +90,14 @@ async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
     }
     if has_coins && args.coin.is_empty() && !out.is_json() {
         out.note(
-            "Searching the account's blocks for coins. That can take hours, which --coin avoids.",
+            "Searching for coins. That takes minutes, or hours without scantxoutset. --coin avoids it.",
         );
     }
     let (signers, given) = (
         &args.signers,
         sources::key("--wallet-key", args.wallet_key, None)?,
     );
-    let wallet = match chain.names_signers() {
+    let wallet = match procedure.names_signers {
         true if signers.is_empty() => {
             let message = format!(
                 "a plan {} must name the {} trustees that will sign it",
@@ -117,37 +114,28 @@ async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
             ));
         }
     };
-    let wish = Wish {
+    let mut not_searched = Vec::new();
+    let known = sources.known_tokens(&epochs, &mut not_searched);
+    let scope = Scope {
         rules,
-        to: &to,
+        epochs: &epochs,
         tokens: &tokens,
+        known: &known,
+    };
+    let wish = Wish {
+        scope,
+        to: &to,
+        new_chain_id: sources.new_chain_id(rules)?,
         signers,
         wallet,
     };
-    let (plan, left_out) = chain.plan(wish).await.map_err(failure)?;
-    for (token, why) in &left_out {
-        out.note(match has_coins {
-            true => format!("warning: the plan does not move everything, because {why}"),
-            false => format!(
-                "warning: the plan leaves out {}, because {why}",
-                asset(token)
-            ),
-        });
-    }
+    let (plan, mut rest) = chain.plan(wish).await.map_err(failure)?;
+    rest.not_searched.extend(not_searched);
+    rest::show(&mut rest, &plan, scope, out);
     if plan.amounts.is_empty() {
-        let account = &rules.chain().account;
-        let message =
-            format!("the account {account} holds none of these assets, or none that can be moved");
-        return Err(Failure::named("NOTHING_TO_RECOVER", message)
-            .ending(Exit::Failed)
-            .hint(match has_coins {
-                true => {
-                    "choose another address with --epoch, or name a confirmed deposit with --coin"
-                }
-                false => {
-                    "name every token with --token, because the command does not search for tokens"
-                }
-            }));
+        let report = json!({"account": rules.chain().account, "epoch": rules.epoch()});
+        out.json_pretty(&rest::added_to(report, &rest, rules));
+        return Err(rest::without_plan(&rest, scope));
     }
     let file = PlanFile::new(&*chain, plan, tokens)?;
     file.write(&args.output)?;
@@ -156,12 +144,7 @@ async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
     out.line(format!(
         "Wrote {path}, which moves no other {kind}. Send it to the trustees, who run `quorate chain recover sign`."
     ));
-    let mut report = report(&file);
-    let left_out = left_out.iter();
-    report["left_out"] = left_out
-        .map(|(token, why)| json!({"token": token_json(token), "why": why}))
-        .collect();
-    out.json_pretty(&report);
+    out.json_pretty(&rest::added_to(report(&file), &rest, rules));
     Ok(())
 }
 
@@ -197,10 +180,17 @@ async fn choose_epoch<'a>(
 }
 
 async fn sign(args: SignArgs, out: Out) -> Outcome {
-    let sources = Sources::offline(args.cluster)?;
+    let sources = Sources::offline(args.cluster.clone())?;
     let mut file = PlanFile::read(&args.file, &sources, out)?;
     let rules = file.plan.rules.clone();
     let chain = sources.recovery(&rules)?;
+    // The endpoints are read only if the plan needs them, because their file may be lost.
+    let mut checked = chain.check_facts(&file.plan).await;
+    if matches!(checked, Err(RecoveryError::Unverified(_))) {
+        let online = Sources::online(args.cluster)?;
+        checked = online.recovery(&rules)?.check_facts(&file.plan).await;
+    }
+    checked.map_err(failure)?;
     show(&file, out);
     out.note(
         "warning: a recovery bypasses all votes, pauses and limits, and a signature cannot be taken \
@@ -233,7 +223,8 @@ async fn sign(args: SignArgs, out: Out) -> Outcome {
 }
 
 async fn send(args: SendArgs, out: Out) -> Outcome {
-    let sources = Sources::online(args.cluster, args.rpc_url)?;
+    let has_config = args.cluster.config.is_some();
+    let sources = Sources::online(args.cluster)?;
     let mut file = PlanFile::read(&args.files[0], &sources, out)?;
     for path in &args.files[1..] {
         let copy = PlanFile::read(path, &sources, out)?;
@@ -266,6 +257,19 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
             "name every signed copy. These trustees can still sign: {others}"
         )));
     }
+    let (procedure, mut not_searched) = (chain.procedure(), Vec::new());
+    let mut epochs = match args.rules.as_deref() {
+        None if !has_config => Vec::new(),
+        None => sources.epochs(None, out).unwrap_or_default(),
+        given => sources.epochs(given, out)?,
+    };
+    if epochs.is_empty() && !procedure.keeps_address {
+        not_searched.push(format!(
+            "the plan names no epoch after {}. To search later addresses, add --rules",
+            rules.epoch()
+        ));
+    }
+    epochs.extend(rules.history().cloned());
     let given = sources::key("--wallet-key", args.wallet_key, args.wallet_password_file)?;
     let wallet = sources.wallet(given, rules).await?;
     let sent = chain
@@ -277,7 +281,7 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
     }
     if sent.is_empty() {
         out.line("The chain has already executed this plan.");
-    } else if has_coins(rules) {
+    } else if procedure.has_coins {
         out.line("The endpoint has accepted these transactions, but they are in no block yet.");
     }
 
@@ -292,26 +296,43 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
 
     // A plan that pays the account itself is meant to leave the money there.
     let empties = file.plan.to.as_str() != rules.chain().account;
-    let (mut remaining, mut is_empty) = (Vec::new(), true);
-    for token in file.assets().into_iter().filter(|_| empties) {
-        let units = chain.balance(&file.plan, &token).await.map_err(failure)?;
-        is_empty &= units == Some(0);
-        out.line(match units {
-            Some(units) => format!("left   {}", amount(rules, &token, units)),
-            None if has_coins(rules) => "left   an unknown amount, because not every block was searched".into(),
-            None => format!("left   an unknown amount of {}, which reports no balance. Check that this address is a token", asset(&token)),
-        });
-        remaining.push(amount_json(&token, units));
+    let (mut remaining, mut is_empty, mut rest) = (Vec::new(), true, Rest::default());
+    if empties {
+        let tokens = Vec::from_iter(file.assets().into_iter().flatten());
+        let known = sources.known_tokens(&epochs, &mut not_searched);
+        let scope = Scope {
+            rules,
+            epochs: &epochs,
+            tokens: &tokens,
+            known: &known,
+        };
+        if procedure.has_coins && !out.is_json() {
+            out.note("Searching for remaining coins, which can take some minutes.");
+        }
+        rest = chain.remaining(&file.plan, scope).await.map_err(failure)?;
+        for token in scope.wanted() {
+            let units = rest.balance(rules, &token);
+            is_empty &= units == Some(0);
+            let apart = if procedure.has_coins {
+                ", apart from dust"
+            } else {
+                ""
+            };
+            out.line(format!("left   {}{apart}", amount(rules, &token, units)));
+            remaining.push(amount_json(&token, units));
+        }
+        rest.not_searched.extend(not_searched);
+        rest::show(&mut rest, &file.plan, scope, out);
+    } else {
+        rest.not_searched
+            .push("nothing was searched, because the plan pays the account itself".into());
     }
-    let page = match rules.exclusion() {
-        Some(_) => format!("docs/chains/{:?}.md", rules.chain().kind()).to_lowercase(),
-        None => "docs/guides/withdraw.md".into(),
-    };
+    let page = procedure.page;
     out.line(format!(
         "Until its block is final, repeat this command to check it. Pending payments can survive a recovery, so \
          read {page} before you refill the account or pay them by other means."
     ));
-    let mut report = report(&file);
+    let mut report = rest::added_to(report(&file), &rest, rules);
     (report["sent"], report["remaining"]) = (sent.into(), remaining.into());
     report["confirmations"] = confirmations.into();
     out.json_pretty(&report);
@@ -324,81 +345,7 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
     )
     .ending(Exit::Failed)
     .hint(
-        "read the lines that begin with `left`. If money remains, write a new plan, which moves \
+        "read the warnings above. If money remains, write a new plan, which moves \
          later deposits and says why an asset cannot be moved",
     ))
-}
-
-/// Prints the review. It repeats no text from the file except validated addresses and names.
-fn show(file: &PlanFile, out: Out) {
-    let (plan, rules) = (&file.plan, &file.plan.rules);
-    out.line(format!(
-        "from   {}, the account of {}",
-        rules.chain().account,
-        rules.cluster_name()
-    ));
-    out.line(format!("to     {}", plan.to));
-    for (token, units) in &plan.amounts {
-        out.line(format!("pays   {}", amount(rules, token, *units)));
-    }
-    let members = Vec::from_iter(rules.members().map(|it| it.node_id.as_str())).join(", ");
-    out.line(format!(
-        "needs  {} of {members} (epoch {})",
-        rules.threshold(),
-        rules.epoch()
-    ));
-    for transaction in &file.transactions {
-        out.line(format!("uses   {}", transaction.summary));
-        out.line(format!("hash   {}", transaction.hash));
-    }
-    if !rules::is_proven(rules) {
-        out.note(format!(
-            "warning: the plan has no proof that epoch {} has begun, so only the chain can confirm its members and its threshold",
-            rules.epoch()
-        ));
-    }
-}
-
-fn asset(token: &Token) -> String {
-    token
-        .as_ref()
-        .map_or("the native asset".into(), |it| format!("the token {it}"))
-}
-
-/// Uses only the symbols and decimals that the rules fix, because a signer can verify no others.
-fn amount(rules: &Rules, token: &Token, units: u128) -> String {
-    let known = quorate_chains::payment_format(Some(rules)).assets();
-    match known.iter().find(|it| it.token == *token) {
-        Some(it) => format!(
-            "{} {}",
-            quorate_invoice::amount::write(units, it.decimals),
-            it.symbol
-        ),
-        None => format!("{units} of the smallest unit of {}", asset(token)),
-    }
-}
-
-fn token_json(token: &Token) -> Value {
-    token.as_ref().map(ToString::to_string).into()
-}
-
-fn amount_json(token: &Token, units: Option<u128>) -> Value {
-    json!({"token": token_json(token), "units": units.map(|it| it.to_string())})
-}
-
-fn report(file: &PlanFile) -> Value {
-    let (plan, rules) = (&file.plan, &file.plan.rules);
-    let amounts = plan
-        .amounts
-        .iter()
-        .map(|(token, units)| amount_json(token, Some(*units)));
-    json!({
-        "account": rules.chain().account,
-        "epoch": rules.epoch(),
-        "to": plan.to.as_str(),
-        "amounts": Value::from_iter(amounts),
-        "hashes": Value::from_iter(file.transactions.iter().map(|it| it.hash.as_str())),
-        "signed_by": Value::from_iter(file.signatures.keys().map(|it| it.as_str())),
-        "missing_signatures": rules.threshold().saturating_sub(file.signatures.len()),
-    })
 }

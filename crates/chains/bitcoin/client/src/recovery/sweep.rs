@@ -1,7 +1,8 @@
 //! Builds the transactions of a recovery, and stores them in a plan as PSBTs.
 //!
 //! A signature covers only the amount of its own input. Without the previous transactions, a planner
-//! could therefore understate other inputs in two plans, and turn the difference into a fee.
+//! could therefore understate other inputs in two plans, and turn the difference into a fee. If such
+//! a transaction is pruned, each signer asks its own endpoint for the amount instead.
 
 use std::collections::BTreeSet;
 
@@ -15,20 +16,31 @@ use quorate_bitcoin_rules::{Account, DUST, MAX_DEPOSITS, btc};
 /// As many inputs as an attempt can have, which nodes relay even with 20 of 20 keys.
 pub(super) const MAX_INPUTS: usize = MAX_DEPOSITS + 1;
 
+/// Where the amount of an input comes from.
+#[derive(Clone, Copy)]
+pub(super) enum Origin<'a> {
+    /// The transaction that has created the coin.
+    Proven(&'a Transaction),
+    /// The planner's statement, in satoshis.
+    Stated(u64),
+}
+
 /// One transaction that moves coins of the account to the recipient.
 pub(super) struct Sweep {
     psbt: Psbt,
     pub(super) pays: u64,
     pub(super) fee: u64,
+    /// The coins whose amounts the plan does not prove.
+    pub(super) stated: Vec<(OutPoint, u64)>,
     /// What a trustee signs for each input.
     pub(super) digests: Vec<[u8; 32]>,
 }
 
 impl Sweep {
-    /// Each coin comes with the transaction that has created it. An error is a human-readable reason.
+    /// An error is a human-readable reason.
     pub(super) fn new(
         account: &Account,
-        coins: &[(OutPoint, &Transaction)],
+        coins: &[(OutPoint, Origin)],
         to: &ScriptBuf,
         pays: u64,
     ) -> Result<Self, String> {
@@ -51,23 +63,33 @@ impl Sweep {
         };
         let mut psbt = Psbt::from_unsigned_tx(tx).map_err(|it| it.to_string())?;
         let (script, mut amounts) = (account.address.script_pubkey(), Vec::new());
-        for (input, &(at, previous)) in psbt.inputs.iter_mut().zip(coins) {
-            let is_own = |it: &&TxOut| {
-                previous.compute_txid() == at.txid
-                    && it.script_pubkey == script
-                    && it.value <= Amount::MAX_MONEY
+        let mut stated = Vec::new();
+        for (input, &(at, origin)) in psbt.inputs.iter_mut().zip(coins) {
+            let output = match origin {
+                Origin::Proven(previous) => {
+                    // Witnesses can be large, and a transaction's id does not cover them.
+                    let kept = input.non_witness_utxo.insert(previous.clone());
+                    kept.input.iter_mut().for_each(|it| it.witness.clear());
+                    let output = previous.output.get(at.vout as usize).cloned();
+                    output.filter(|_| previous.compute_txid() == at.txid)
+                }
+                Origin::Stated(satoshis) => {
+                    stated.push((at, satoshis));
+                    Some(TxOut {
+                        value: Amount::from_sat(satoshis),
+                        script_pubkey: script.clone(),
+                    })
+                }
             };
-            let Some(output) = previous.output.get(at.vout as usize).filter(is_own) else {
+            let is_own = |it: &TxOut| it.script_pubkey == script && it.value <= Amount::MAX_MONEY;
+            let Some(output) = output.filter(is_own) else {
                 return Err(format!(
                     "it does not prove that {at} is a coin of the account"
                 ));
             };
             amounts.push(output.value.to_sat());
-            input.witness_utxo = Some(output.clone());
+            input.witness_utxo = Some(output);
             input.witness_script = Some(account.script.clone());
-            // Witnesses can be large, and a transaction's id does not cover them.
-            let previous = input.non_witness_utxo.insert(previous.clone());
-            previous.input.iter_mut().for_each(|it| it.witness.clear());
         }
         let has: u64 = amounts.iter().sum();
         if !(DUST..has).contains(&pays) {
@@ -81,6 +103,7 @@ impl Sweep {
             psbt,
             pays,
             fee: has - pays,
+            stated,
             digests: digests.ok_or("an input cannot be signed")?,
         })
     }
@@ -100,11 +123,16 @@ impl Sweep {
                 .and_then(|it| Psbt::deserialize(&it).ok())
                 .ok_or("a PSBT cannot be read")?;
             let inputs = psbt.unsigned_tx.input.iter().zip(&psbt.inputs);
-            let coins = inputs
-                .map(|(it, known)| Some((it.previous_output, known.non_witness_utxo.as_ref()?)));
+            let coins = inputs.map(|(it, known)| {
+                let origin = match &known.non_witness_utxo {
+                    Some(previous) => Origin::Proven(previous),
+                    None => Origin::Stated(known.witness_utxo.as_ref()?.value.to_sat()),
+                };
+                Some((it.previous_output, origin))
+            });
             let coins: Vec<_> = coins
                 .collect::<Option<_>>()
-                .ok_or("an input lacks its previous transaction")?;
+                .ok_or("an input lacks its amount")?;
             if let Some((at, _)) = coins.iter().find(|it| !seen.insert(it.0)) {
                 return Err(format!("it spends {at} twice"));
             }
@@ -131,6 +159,15 @@ impl Sweep {
             .chunks(48)
             .map(|it| STANDARD.encode(it) + "\n")
             .collect()
+    }
+
+    /// The fee in satoshis for 1,000 vB.
+    pub(super) fn rate(&self, account: &Account) -> u64 {
+        let size = account.vsize(
+            self.digests.len(),
+            [self.tx().output[0].script_pubkey.len()],
+        );
+        self.fee.saturating_mul(1_000) / size
     }
 
     pub(super) fn tx(&self) -> &Transaction {

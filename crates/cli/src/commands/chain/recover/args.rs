@@ -42,7 +42,7 @@ pub(super) enum Step {
     /// Read the account's balances, and write a plan that moves them. This needs no chain key
     #[command(after_help = EXAMPLES)]
     Plan(PlanArgs),
-    /// Review a plan, and sign it with your chain key. This needs no endpoint
+    /// Review a plan, and sign it with your chain key. Only pruned Bitcoin coins need an endpoint
     #[command(after_help = EXAMPLES)]
     Sign(SignArgs),
     /// Send a plan that t trustees have signed, and report what remains. It is safe to repeat
@@ -50,7 +50,7 @@ pub(super) enum Step {
     Send(SendArgs),
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(super) struct ClusterArgs {
     /// A node's configuration file, which gives the cluster id, the rules, the endpoints and the keys
     #[arg(short, long, value_name = "FILE")]
@@ -59,6 +59,18 @@ pub(super) struct ClusterArgs {
     /// The cluster id from your own records, as 64 hexadecimal digits
     #[arg(long, value_name = "HEX", env = "QUORATE_CLUSTER_ID")]
     pub(super) cluster_id: Option<ClusterId>,
+
+    /// An endpoint of the chain, instead of the configured ones
+    #[arg(long, value_name = "URL")]
+    pub(super) rpc_url: Option<String>,
+
+    /// On Bitcoin, the cookie file of that endpoint
+    #[arg(long, value_name = "FILE")]
+    pub(super) rpc_cookie_path: Option<String>,
+
+    /// On Cosmos, the id that an upgrade has given the chain. Take it from the chain's announcement
+    #[arg(long, value_name = "ID")]
+    pub(super) new_chain_id: Option<String>,
 
     /// Set a configuration key, such as chain.max_fee_gwei=300. Repeat the flag for more keys
     #[arg(long, value_name = "SECTION.KEY=VALUE", value_parser = parse_setting)]
@@ -75,7 +87,7 @@ pub(super) struct PlanArgs {
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
     pub(super) token: Vec<String>,
 
-    /// On Bitcoin, move only this coin, and search no blocks. Repeat the flag for every coin
+    /// On Bitcoin, move only this coin, and search for no others. Repeat the flag for every coin
     #[arg(long, value_name = "TXID:VOUT", value_delimiter = ',', value_parser = parse_coin)]
     pub(super) coin: Vec<OutPoint>,
 
@@ -94,10 +106,6 @@ pub(super) struct PlanArgs {
     /// A rules file [default: the configured file, and those in the node's data directory]
     #[arg(long, value_name = "FILE", required_unless_present = "config")]
     pub(super) rules: Option<PathBuf>,
-
-    /// An endpoint of the chain, instead of the configured ones
-    #[arg(long, value_name = "URL")]
-    pub(super) rpc_url: Option<String>,
 
     /// The file to write, which must not exist
     #[arg(short, long, value_name = "FILE", default_value = "recovery.plan")]
@@ -139,6 +147,10 @@ pub(super) struct SendArgs {
     #[arg(value_name = "FILE", required = true)]
     pub(super) files: Vec<PathBuf>,
 
+    /// A rules file with later epochs, whose addresses are searched too [default: the node's files]
+    #[arg(long, value_name = "FILE")]
+    pub(super) rules: Option<PathBuf>,
+
     /// Any wallet that can pay the fees: a key file, a keystore, or a key's URI
     #[arg(long, value_name = "KEY")]
     pub(super) wallet_key: Option<String>,
@@ -146,10 +158,6 @@ pub(super) struct SendArgs {
     /// A file whose first line is the password of that keystore
     #[arg(long, value_name = "FILE", requires = "wallet_key")]
     pub(super) wallet_password_file: Option<PathBuf>,
-
-    /// An endpoint of the chain, instead of the configured ones
-    #[arg(long, value_name = "URL")]
-    pub(super) rpc_url: Option<String>,
 
     #[command(flatten)]
     pub(super) cluster: ClusterArgs,

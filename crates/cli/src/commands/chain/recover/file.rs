@@ -26,6 +26,8 @@ const NATIVE: &str = "native";
 #[serde(deny_unknown_fields)]
 struct Stored {
     to: String,
+    /// It is only compared with the id that the user names.
+    new_chain_id: Option<String>,
     tokens: Vec<String>,
     rules: String,
     amounts: BTreeMap<String, String>,
@@ -73,6 +75,17 @@ impl PlanFile {
             .plan(&sources.cluster_id)
             .map_err(|why| invalid(&why))?;
         let chain = sources.recovery(&plan.rules)?;
+        let named = sources.new_chain_id(&plan.rules)?;
+        if plan.new_chain_id != named {
+            // The plan's id is not shown, so that nobody copies it.
+            let id = named.as_ref().unwrap_or(&plan.rules.chain().chain_id);
+            let message =
+                format!("{name} is for another chain than {id:?}. Nothing was signed or sent");
+            return Err(Failure::named("WRONG_CHAIN", message).hint(
+                "if a Cosmos chain has announced an upgrade with a new id, every step needs \
+                 --new-chain-id. Take the id from that announcement, and not from the plan or its sender",
+ ));
+        }
         let mut file = Self::new(&*chain, plan, tokens)?;
         for (trustee, signatures) in &stored.signatures {
             match file.verified(&*chain, trustee, signatures) {
@@ -109,6 +122,7 @@ impl PlanFile {
             .map(|(name, all)| (name.to_string(), all.iter().map(|it| encode(it)).collect()));
         let stored = Stored {
             to: self.plan.to.to_string(),
+            new_chain_id: self.plan.new_chain_id.clone(),
             tokens: self.tokens.iter().map(Address::to_string).collect(),
             rules: encode(&self.plan.rules.proof().encode_to_vec()),
             amounts: amounts.collect(),
@@ -158,6 +172,7 @@ impl Stored {
                 .map_err(|why| format!("{:?}: {why}", self.to))?,
             amounts,
             parameters: self.parameters.clone(),
+            new_chain_id: self.new_chain_id.clone(),
         };
         Ok((
             plan,

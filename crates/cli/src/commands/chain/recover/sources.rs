@@ -5,11 +5,12 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_chain::recovery::{Recovery, RecoveryError};
+use quorate_chain::recovery::{NEW_ID_ADVICE, Recovery, RecoveryError};
 use quorate_chain::{ChainError, curve_of};
 use quorate_crypto::EthereumKeyError;
 use quorate_http::Endpoint;
 use quorate_node::config::ChainSection;
+use quorate_protocol::payment::Address;
 use quorate_protocol::{ClusterId, NodeId, Rules};
 use quorate_signer::{AccountKey, KeySource, KeyUri, OpenError};
 
@@ -25,15 +26,19 @@ pub(super) const LATER_RULES: &str = "write a plan with later rules. Each node s
 pub(super) struct Sources {
     pub(super) cluster_id: ClusterId,
     chain: ChainSection,
+    new_chain_id: Option<String>,
 }
 
 impl Sources {
-    pub(super) fn online(mut args: ClusterArgs, url: Option<String>) -> Outcome<Self> {
+    pub(super) fn online(mut args: ClusterArgs) -> Outcome<Self> {
+        let url = args.rpc_url.take();
         if let Some(Err(why)) = url.as_deref().map(str::parse::<Endpoint>) {
             return Err(Failure::named("BAD_ENDPOINT", format!("--rpc-url: {why}")));
         }
         // The cookie is the password of the configured endpoint, so another one must not get it.
         let cookie = "chain.cookie_path";
+        args.set
+            .extend(args.rpc_cookie_path.take().map(|it| (cookie.into(), it)));
         if url.is_some() && args.config.is_some() && args.set.iter().all(|it| it.0 != cookie) {
             args.set.push((cookie.into(), String::new()));
         }
@@ -55,7 +60,11 @@ impl Sources {
             (Some(given), Some(pinned)) if given != pinned => Err(Failure::usage(format!(
                 "--cluster-id or QUORATE_CLUSTER_ID is {given}, but the configuration pins {pinned}"
             ))),
-            (Some(cluster_id), _) | (_, Some(cluster_id)) => Ok(Self { cluster_id, chain }),
+            (Some(cluster_id), _) | (_, Some(cluster_id)) => Ok(Self {
+                cluster_id,
+                chain,
+                new_chain_id: args.new_chain_id,
+            }),
             (None, None) => Err(Failure::usage("the cluster id is missing")
                 .hint("add --config, or --cluster-id with the id from your own records")),
         }
@@ -100,6 +109,51 @@ impl Sources {
             let message = format!("this cluster pays {place}, so it has no account that the trustees' chain keys can empty");
             Failure::named("RECOVERY_UNSUPPORTED", message)
         })
+    }
+
+    /// The id that the user has named, if it differs from that of the rules.
+    pub(super) fn new_chain_id(&self, rules: &Rules) -> Outcome<Option<String>> {
+        if self.new_chain_id.is_some() && !self.recovery(rules)?.procedure().can_change_id {
+            return Err(Failure::usage("--new-chain-id applies only on Cosmos"));
+        }
+        Ok(self
+            .new_chain_id
+            .clone()
+            .filter(|it| *it != rules.chain().chain_id))
+    }
+
+    /// The tokens of all handovers and of the address book. A damaged book is added to `not_searched`.
+    pub(super) fn known_tokens(
+        &self,
+        epochs: &[Arc<Rules>],
+        not_searched: &mut Vec<String>,
+    ) -> Vec<Address> {
+        let setting = |name| self.chain.settings.text(name).map(PathBuf::from);
+        let usual = setting("node.data_dir").map(|it| it.join("address-book.toml"));
+        let path = setting("node.address_book").or(usual.filter(|it| it.exists()));
+        let book = path.and_then(|path| {
+            let book = files::read_text(&path)
+                .ok()
+                .and_then(|it| it.parse::<toml::Table>().ok());
+            if book.is_none() {
+                not_searched.push(format!(
+                    "the address book {} cannot be read. Name its tokens with --token",
+                    path.display()
+                ));
+            }
+            book
+        });
+        let tokens = book
+            .iter()
+            .filter_map(|it| it.get("tokens")?.as_table())
+            .flatten();
+        let listed = tokens.filter_map(|(_, it)| it.get("address")?.as_str());
+        let moved = epochs.iter().flat_map(|it| &it.chain().handover_assets);
+        let format = quorate_chains::payment_format(epochs.first().map(|it| &**it));
+        listed
+            .chain(moved.map(String::as_str))
+            .filter_map(|it| format.token(it).ok())
+            .collect()
     }
 
     /// Opens the chain key, and finds its member.
@@ -190,6 +244,17 @@ pub(super) fn failure(error: RecoveryError) -> Failure {
             "WRONG_CHAIN",
             Exit::Usage,
             "name an endpoint of the cluster's chain with --rpc-url",
+        ),
+        E::OtherId { .. } => ("WRONG_CHAIN", Exit::Usage, NEW_ID_ADVICE),
+        E::Unverified(_) => (
+            "UNVERIFIED_COINS",
+            Exit::Usage,
+            "name an up-to-date endpoint with --rpc-url, and never one that the plan's sender has chosen. Or ask for a new plan from an endpoint that has all blocks",
+        ),
+        E::Untraceable(_) => (
+            "OUTCOME_UNKNOWN",
+            Exit::Failed,
+            "look the plan's hashes up in a block explorer, or repeat the command at an endpoint that has all blocks. A new plan moves whatever remains",
         ),
         E::Chain(_) => return Failure::usage(error),
         E::Invalid(_) => return Failure::named("INVALID_PLAN", error),
