@@ -33,6 +33,7 @@ mod people;
 mod playground;
 mod policy;
 mod policy_changes;
+mod providers;
 mod reconcile;
 mod remote;
 mod requests;

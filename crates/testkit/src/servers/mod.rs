@@ -17,6 +17,7 @@ mod misbehaving;
 mod moto;
 mod ports;
 mod postgres;
+pub mod provider;
 mod proxy;
 mod relay;
 mod router;

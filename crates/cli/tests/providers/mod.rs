@@ -1,0 +1,30 @@
+//! Tests every chain behind hosted providers that have limits and misbehave.
+
+mod bench;
+mod bitcoin;
+mod chain;
+mod cosmos;
+mod ethereum;
+mod pool;
+mod solana;
+mod stage;
+mod suite;
+
+use quorate_testkit::servers::provider::{Plan, Reply};
+
+const UNLIMITED: Plan = Plan {
+    seconds: 1,
+    requests: None,
+    per_method: None,
+    accounts: None,
+    closes_reused: false,
+};
+
+/// A common free plan.
+const TEN_A_SECOND: Plan = Plan {
+    requests: Some(10),
+    ..UNLIMITED
+};
+
+/// An error that no client knows.
+const UNKNOWN: Reply = Reply::Error(200, -31_999, "the moon is in the wrong phase");
