@@ -1,22 +1,21 @@
 //! Defines [`Chain`], the trait that every chain implements, with its errors and health reports.
 
 pub mod history;
+mod traits;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
 use quorate_invoice::Finding;
-use quorate_protocol::payment::{Address, Token, Transfer};
+use quorate_protocol::Rules;
+use quorate_protocol::payment::{Address, Token};
 pub use quorate_protocol::settlement::ChainTransaction;
 use quorate_protocol::wire::Warning;
-use quorate_protocol::{Rules, TxId, Value};
 
-use self::history::History;
+pub use self::traits::{Books, Chain, ContractAccount, Monitor, Parts, Preview};
 
 /// A block.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Block {
     /// Its height; 0 is the genesis.
     pub number: u64,
@@ -243,163 +242,10 @@ pub enum TroubleKind {
     WalletLow,
     /// Something else sends from the wallet.
     WalletShared,
-    /// The trustees have money that no payment will use, such as at an earlier epoch's address.
+    /// The trustees may have money that no payment will use, such as at an earlier epoch's address.
     MoneyLeftBehind,
     /// No endpoint estimates fees, so transactions start at the lowest rate.
     NoFeeEstimate,
-}
-
-/// A chain, through one endpoint. Every handle may be used by many tasks at once.
-#[async_trait]
-pub trait Chain: Send + Sync + 'static {
-    /// Answers an engine's request, which is to look up the transaction at an account and nonce,
-    /// or to deliver one. A lookup needs no key and changes nothing.
-    async fn ask(&self, ask: ChainAsk) -> ChainAnswer;
-
-    /// Runs [`Self::ask`] for each request, in any order. The answers are in the order of the
-    /// requests.
-    async fn ask_all(&self, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
-        futures_util::future::join_all(asks.into_iter().map(|ask| self.ask(ask))).await
-    }
-
-    /// The latest blocks, newest first, at most `limit`.
-    ///
-    /// # Errors
-    /// [`ChainError::Unavailable`].
-    async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError>;
-
-    /// Signs a message of the chain's `Settlement` with this trustee's chain key.
-    /// Signs only if the paying account matches the rules.
-    ///
-    /// # Errors
-    /// [`ChainError::Key`] if there is no key, [`ChainError::Account`] if the account does not
-    /// match, or [`ChainError::Unavailable`] if the account has not been checked yet.
-    async fn approve(&self, _message: &[u8]) -> Result<Vec<u8>, ChainError> {
-        Err(ChainError::Key(
-            "this chain does not support approvals".into(),
-        ))
-    }
-
-    /// Returns the health of the chain and of the connection to it, or `None` for a local file.
-    fn report(&self) -> Option<Report> {
-        None
-    }
-
-    /// The chain's own transaction that carried the account's transaction `tx_hash` in a final
-    /// block, if an endpoint shows it. The block is 0 if observations name none.
-    async fn transaction(&self, _tx_hash: &[u8; 32], _block: u64) -> Option<ChainTransaction> {
-        None
-    }
-
-    /// The transactions of the account that were found since the last call.
-    fn take_transactions(&self) -> Vec<ChainTransaction> {
-        Vec::new()
-    }
-
-    /// A transaction's hash as the chain's own tools write it.
-    fn hash_text(&self, hash: &[u8]) -> String {
-        format!("0x{}", hex::encode(hash))
-    }
-
-    /// What so many payments would cost now, if the account pays its own fees. No endpoint is asked.
-    fn cost(&self, _payments: usize) -> Option<Cost> {
-        None
-    }
-
-    /// The ids of recent transactions that have spent the account's money, and that no
-    /// [`ChainAsk::Plan`] has named.
-    fn unknown_spends(&self) -> Vec<[u8; 32]> {
-        Vec::new()
-    }
-
-    /// Simulates a value, and returns what speaks against it. A local chain finds nothing.
-    ///
-    /// # Errors
-    /// [`ChainError::Unavailable`] when no endpoint simulates it.
-    async fn simulate(&self, _value: &Value) -> Result<Option<Doubt>, ChainError> {
-        Ok(None)
-    }
-
-    /// Simulates a contract call, or a batch with its `calls`. With `tokens`, it also compares the
-    /// account's balances of them, and of the contracts that are called.
-    ///
-    /// # Errors
-    /// [`ChainError::Unavailable`] when no endpoint simulates it.
-    async fn try_calls(
-        &self,
-        _value: &Value,
-        _calls: &[u8],
-        _tokens: Option<&[Address]>,
-    ) -> Result<Trial, ChainError> {
-        Err(ChainError::Settings(
-            "this chain has no contract calls".into(),
-        ))
-    }
-
-    /// Whether an earlier cluster that owned the account has used the payment marker of this id.
-    ///
-    /// # Errors
-    /// [`ChainError::Unavailable`].
-    async fn was_paid_earlier(&self, _marker: &TxId) -> Result<bool, ChainError> {
-        Ok(false)
-    }
-
-    /// Inspects each of these payments. The answer is empty if the chain has nothing to say.
-    ///
-    /// # Errors
-    /// [`ChainError::Unavailable`].
-    async fn inspect(&self, _transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
-        Ok(Vec::new())
-    }
-
-    /// The gas limit with which any wallet can send an approval to the paying account.
-    ///
-    /// # Errors
-    /// [`ChainError::Unavailable`] when it cannot be measured.
-    async fn gas_to_send(&self, _approval: &Delivery) -> Result<u64, ChainError> {
-        Err(ChainError::Settings(
-            "this chain does not support approvals".into(),
-        ))
-    }
-
-    /// Returns the paying account's balance at the latest block, in the smallest unit of
-    /// an asset. A larger balance is returned as `u128::MAX`.
-    ///
-    /// # Errors
-    /// [`ChainError::Unavailable`] if no endpoint answers, or [`ChainError::Settings`] if the
-    /// address is not a token or the chain has no balances.
-    async fn balance(&self, _token: Token) -> Result<u128, ChainError> {
-        Err(ChainError::Settings(
-            "this chain does not have balances".into(),
-        ))
-    }
-
-    /// Returns the time of a final block in milliseconds since the Unix epoch, or 0 if the chain's
-    /// blocks have no time.
-    ///
-    /// # Errors
-    /// [`ChainError::Unavailable`] if no endpoint shows the block.
-    async fn block_time_ms(&self, _number: u64) -> Result<u64, ChainError> {
-        Err(ChainError::Settings(
-            "this chain does not have blocks".into(),
-        ))
-    }
-
-    /// Begins to read the account's past for one statement.
-    ///
-    /// # Errors
-    /// [`ChainError::Unavailable`], or [`ChainError::Settings`] if the chain has no balances.
-    async fn history(&self) -> Result<Box<dyn History>, ChainError> {
-        Err(ChainError::Settings(
-            "this chain does not have balances".into(),
-        ))
-    }
-
-    /// Says who must own the paying account from now on.
-    fn expect_owners(&self, _owners: Ownership) {}
-
-    /// Which kind this is, such as "ledger", "ethereum" or "none".
-    fn kind(&self) -> &'static str;
 }
 
 /// Who must own the paying account.

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk};
-use quorate_protocol::payment::Token;
 
+use crate::api::Parts;
 use crate::api::{Block, Chain, ChainError};
 
 /// Faults of the chain itself, that all its endpoints show. For tests.
@@ -134,12 +134,8 @@ impl<C: Chain> Chain for FaultyChain<C> {
         self.inner.recent_blocks(limit).await
     }
 
-    async fn balance(&self, token: Token) -> Result<u128, ChainError> {
-        self.inner.balance(token).await
-    }
-
-    async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
-        self.inner.block_time_ms(number).await
+    fn parts(&self) -> Parts<'_> {
+        self.inner.parts()
     }
 
     fn kind(&self) -> &'static str {

@@ -3,12 +3,14 @@
 //! A [`ChainProvider`] holds a chain's settings and opens its [`Chain`], which sends decided
 //! payments and observes their outcome. [`contracts`] and [`source`] serve policies and watchers.
 //! [`recovery`] empties the paying account without a node, and [`history`] serves its statements.
+//! Clients share the pool of endpoints in [`rpc`], and the polling in [`polled`].
 
 mod api;
 pub mod contracts;
 #[cfg(feature = "suite")]
 pub mod faults;
 mod none;
+pub mod polled;
 mod poller;
 mod provider;
 pub mod recovery;
@@ -19,12 +21,12 @@ pub mod source;
 pub mod suite;
 
 pub use api::{
-    Block, BlockTransaction, Chain, ChainError, ChainTransaction, Change, Cost, Doubt, Inspection,
-    Ownership, Report, Trial, Trouble, TroubleKind, Wallet, history,
+    Block, BlockTransaction, Books, Chain, ChainError, ChainTransaction, Change, ContractAccount,
+    Cost, Doubt, Inspection, Monitor, Ownership, Parts, Preview, Report, Trial, Trouble,
+    TroubleKind, Wallet, history,
 };
 pub use none::NoChain;
-pub use poller::Poller;
-pub use provider::{ChainClient, ChainProvider, Finding, KeySources, Setup, check_keys, curve_of};
+pub use provider::*;
 pub use remote::{GasWallet, Remote};
 
 /// Locks a mutex, even if a thread has panicked while it held the lock.

@@ -1,12 +1,9 @@
 //! Stands in for the chain of a cluster that has none.
 
-use std::sync::Arc;
-
 use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk};
 
-use crate::api::{Block, Chain, ChainError};
-use crate::provider::{ChainProvider, KeySources, Setup};
+use crate::api::{Block, Chain, ChainError, Parts};
 
 /// The chain of a cluster whose product is the decision certificate. An engine never asks it.
 #[derive(Clone, Copy, Debug)]
@@ -22,21 +19,11 @@ impl Chain for NoChain {
         Ok(Vec::new())
     }
 
+    fn parts(&self) -> Parts<'_> {
+        Parts::NONE
+    }
+
     fn kind(&self) -> &'static str {
         "none"
-    }
-}
-
-impl ChainProvider for NoChain {
-    fn open(&self, _: Setup<'_>) -> Result<Arc<dyn Chain>, ChainError> {
-        Ok(Arc::new(Self))
-    }
-
-    fn rehearse(&self, _: bool) -> Result<(), ChainError> {
-        Ok(())
-    }
-
-    fn keys(&self) -> KeySources<'_> {
-        KeySources::default()
     }
 }

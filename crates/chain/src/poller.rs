@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use quorate_protocol::Rules;
 use quorate_protocol::attempt::{Task, Work};
 use tokio::sync::watch;
@@ -26,8 +27,16 @@ const LEAST: Duration = Duration::from_millis(200);
 const FOLLOWING: Duration = Duration::from_secs(1);
 const STARTING: Duration = Duration::from_secs(9);
 
+/// How far a poll has come.
+pub(crate) enum Progress {
+    Failed,
+    /// More is due at once.
+    Partial,
+    Complete,
+}
+
 /// Runs a chain's poll until it is dropped.
-pub struct Poller {
+pub(crate) struct Poller {
     /// The work, and a number that grows whenever a poll is wanted.
     demand: watch::Sender<(Arc<Work>, u64)>,
     /// That number and the rules' epoch for the last poll that has ended.
@@ -51,11 +60,12 @@ fn gist(work: &Work) -> impl PartialEq {
 }
 
 impl Poller {
-    /// Starts to call `poll`, which returns whether it has succeeded. This needs a tokio runtime.
-    pub fn start<F: Future<Output = bool> + Send>(
+    /// Starts to call `poll`. Without ballots, a poll also waits for `spare_turn`.
+    pub(crate) fn start<F: Future<Output = Progress> + Send, S: Future<Output = ()> + Send>(
         rules: &Arc<Rules>,
         poll_ms: Option<u64>,
         poll: impl Fn(Arc<Work>) -> F + Send + 'static,
+        spare_turn: impl Fn() -> S + Send + 'static,
     ) -> Self {
         let (demand, mut demands) = watch::channel((Arc::new(Work::unknown(rules.clone())), 1));
         let (report, done) = watch::channel((0, 0));
@@ -69,13 +79,22 @@ impl Poller {
                 }
                 let polled = poll(work.clone());
                 let pause = match polled.await {
-                    true if work.items.is_empty() => busy * IDLE,
-                    true if changed.elapsed().as_secs() < 60 => busy,
+                    Progress::Partial => LEAST,
+                    Progress::Complete if work.items.is_empty() => busy * IDLE,
+                    Progress::Complete if changed.elapsed().as_secs() < 60 => busy,
                     _ => busy * STUCK,
                 };
                 report.send_replace((version, work.rules.epoch()));
                 sleep(LEAST).await;
-                let _ = timeout(pause.saturating_sub(LEAST), demands.changed()).await;
+                let spare = work.items.is_empty().then(&spare_turn);
+                let rested = async {
+                    sleep(pause.saturating_sub(LEAST)).await;
+                    OptionFuture::from(spare).await
+                };
+                tokio::select! {
+                    _ = rested => {}
+                    _ = demands.changed() => {}
+                }
             }
         };
         Self {
@@ -86,17 +105,17 @@ impl Poller {
     }
 
     /// The latest work.
-    pub fn work(&self) -> Arc<Work> {
+    pub(crate) fn work(&self) -> Arc<Work> {
         self.demand.borrow().0.clone()
     }
 
     /// Asks for a poll.
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.demand.send_modify(|it| it.1 += 1);
     }
 
     /// Follows later rules, before the engine has asked for a plan under them.
-    pub fn expect(&self, rules: &Arc<Rules>) {
+    pub(crate) fn expect(&self, rules: &Arc<Rules>) {
         if rules.epoch() > self.work().rules.epoch() {
             let work = Arc::new(Work::unknown(rules.clone()));
             self.demand.send_modify(|it| *it = (work, it.1 + 1));
@@ -104,7 +123,7 @@ impl Poller {
     }
 
     /// Takes new work. If that needs a poll, it waits a moment for it.
-    pub async fn follow(&self, work: Arc<Work>) {
+    pub(crate) async fn follow(&self, work: Arc<Work>) {
         let is_new = self.demand.send_if_modified(|it| {
             let is_new = gist(&it.0) != gist(&work);
             *it = (work, it.1 + u64::from(is_new));
@@ -117,7 +136,7 @@ impl Poller {
     }
 
     /// Waits until a poll under the latest rules has ended, and returns the work.
-    pub async fn started(&self) -> Arc<Work> {
+    pub(crate) async fn started(&self) -> Arc<Work> {
         let (epoch, mut done) = (self.work().rules.epoch(), self.done.clone());
         let _ = timeout(STARTING, done.wait_for(|it| it.1 >= epoch)).await;
         self.work()

@@ -10,6 +10,9 @@ use quorate_settings::{ConfigError, Key, Kind, Settings, de, lists};
 use quorate_signer::{KeySource, ONLY_KECCAK};
 use serde::{Deserialize, Deserializer};
 
+use crate::api::ChainError;
+use crate::rpc::{Dialect, NODE_PATIENCE, Pool};
+
 const KEYS: &[Key] = &[
     Key::text("keys.chain_key_path"),
     Key::text("keys.chain_key_uri"),
@@ -22,6 +25,7 @@ const KEYS: &[Key] = &[
     Key::text("chain.endpoints_path"),
     Key::text("chain.ca_path"),
     Key::text("chain.explorer_url"),
+    Key::new("chain.max_requests_per_day", Kind::Number(1_000, u64::MAX)),
 ];
 
 /// How a node reaches a chain, and where its chain key is.
@@ -38,6 +42,8 @@ pub struct Remote {
     /// The block explorer that responses link to, without a trailing slash.
     #[serde(default, deserialize_with = "explorer")]
     pub explorer_url: Option<String>,
+    /// The most requests that a node sends in any 24 hours.
+    pub max_requests_per_day: Option<u64>,
     /// All settings, for the values that only the rules make readable.
     #[serde(skip)]
     settings: Settings,
@@ -121,6 +127,21 @@ impl Remote {
             }
         }
         Ok(read)
+    }
+
+    /// The endpoints of a network for a command.
+    pub fn pool(&self, dialect: Dialect, network: &str) -> Result<Pool, ChainError> {
+        Ok(Pool::new(dialect, &self.endpoints, self.ca_path.as_deref())?.of_network(network))
+    }
+
+    /// Gives a pool the budget and the patience of a node, unless it serves a command.
+    pub fn for_node(&self, pool: Pool, is_command: bool) -> Pool {
+        match is_command {
+            true => pool,
+            false => pool
+                .with_budget(self.max_requests_per_day)
+                .with_patience(NODE_PATIENCE),
+        }
     }
 
     /// Reads the ceilings on fees, in the native asset of these rules. The defaults are in

@@ -1,267 +1,412 @@
-//! Makes JSON-RPC calls to the first of several endpoints that serves the right network and keeps
-//! up with the others. Errors name only an endpoint's host, because its URL may hold a key.
+//! The JSON-RPC client of all chains: a pool of the endpoints of one network.
+//!
+//! | an endpoint | then |
+//! |-|-|
+//! | closes the connection, or says "not now" | the request is repeated |
+//! | is unreachable or slow | the next one is asked, and this one comes last for a while |
+//! | has a rate limit | the next one is asked; if there is none, the request waits, and later ones are paced |
+//! | refuses the request, or lacks the block | the next one is asked |
+//! | serves another network | its answers are never used |
+//!
+//! Every request must be harmless when it is repeated. Errors name only an endpoint's host, because
+//! its URL may hold a key.
+
+mod reply;
+mod server;
+mod throttle;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use http::HeaderMap;
 use quorate_http::{Endpoint, Http};
-use serde_json::{Value, json};
+use serde_json::Value;
+use tokio::sync::Semaphore;
 
-use crate::api::ChainError;
+pub use self::reply::{Class, Meaning, RpcError, mentions};
+use self::server::Member;
+pub use self::server::{REPEATS_MS, Server};
+use self::throttle::Budget;
 use crate::api::history::Kept;
+use crate::api::{ChainError, Trouble, TroubleKind};
 use crate::locked;
-use crate::remote::Remote;
 
-/// How long a call may take. The engine waits for 10 s.
-const ANSWER: Duration = Duration::from_secs(8);
+/// How long a command waits for an endpoint that answers nothing but a rate limit.
+const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The largest answer. A Cosmos block has at most 21 MB by default, and is sent in Base64.
-const MOST_BYTES: usize = 32 << 20;
+/// The same for a node, and for an endpoint that has answered before. It is more than a minute,
+/// because some limits count by the minute.
+pub const NODE_PATIENCE: Duration = Duration::from_secs(75);
 
-/// How long a failed endpoint is not asked while another works, so that it delays few calls.
-const REST: Duration = Duration::from_secs(30);
+/// An endpoint is not left out for a rate limit that ends within this time.
+const BRIEF: Duration = Duration::from_secs(2);
 
-/// Why a call has no result.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RpcError {
-    /// No usable answer came. It may work later.
-    #[error("{0}")]
-    Unreachable(String),
-    /// The endpoint has answered with this code and this description.
-    #[error("{1}")]
-    Refused(i64, String),
-    /// The endpoint serves another network.
-    #[error("endpoint {endpoint} serves the network {found:?}, but the rules require {expected:?}")]
-    OtherNetwork {
-        /// Its host.
-        endpoint: String,
-        /// Its network.
-        found: String,
-        /// The network of the rules.
-        expected: String,
-    },
+/// The most requests that are open at once.
+const AT_ONCE: usize = 8;
+
+/// What a pool must know about a chain.
+#[derive(Clone, Copy)]
+pub struct Dialect {
+    /// The method and the parameters whose result names the network.
+    pub identify: fn() -> (&'static str, Value),
+    /// Reads the network's name from that result.
+    pub network_in: fn(&Value) -> Option<String>,
+    /// Recognises the code and the message of an error. Providers' usual errors need no entry.
+    pub classify: fn(i64, &str) -> Option<Class>,
+    /// What to do about an HTTP status.
+    pub advice: &'static [(u16, &'static str)],
+    /// How long a method may take. The engine waits for 10 s.
+    pub time: fn(&str) -> Duration,
+    /// The most bytes in an answer.
+    pub bytes: usize,
 }
 
-impl From<RpcError> for ChainError {
-    fn from(error: RpcError) -> Self {
-        match error {
-            RpcError::OtherNetwork {
-                found, expected, ..
-            } => Self::OtherChain { found, expected },
-            other => Self::Unavailable(other.to_string()),
+/// The endpoints of one network, in the order of preference.
+pub struct Pool {
+    dialect: Dialect,
+    http: Http,
+    members: Vec<Member>,
+    network: Option<String>,
+    cookie: Option<PathBuf>,
+    turns: Semaphore,
+    patience: Duration,
+    budget: Option<Mutex<Budget>>,
+    requests: Mutex<BTreeMap<String, u64>>,
+    /// The greatest height since all endpoints last answered.
+    highest: Mutex<u64>,
+    /// The two endpoints that last disagreed, and what they showed.
+    dispute: Mutex<Option<([usize; 2], Trouble)>>,
+}
+
+impl Pool {
+    /// Prepares the client without contacting an endpoint. It trusts the CA certificates in a file,
+    /// or those of the system.
+    pub fn new(dialect: Dialect, all: &[Endpoint], ca: Option<&Path>) -> Result<Self, ChainError> {
+        if all.is_empty() {
+            let why = "no endpoint is given: set chain.endpoints or chain.endpoints_path";
+            return Err(ChainError::Settings(why.into()));
         }
-    }
-}
-
-impl From<RpcError> for String {
-    fn from(error: RpcError) -> Self {
-        error.to_string()
-    }
-}
-
-/// One endpoint.
-pub struct Server {
-    endpoint: Endpoint,
-    http: Arc<Http>,
-    /// Until when it has asked not to be called.
-    limited: Mutex<Instant>,
-    requests: Mutex<BTreeMap<&'static str, u64>>,
-    /// What [`Endpoints::choose`] last found, and when.
-    standing: Mutex<Option<(Result<(), RpcError>, Instant)>>,
-}
-
-impl Server {
-    /// An error that names this endpoint.
-    pub fn unreachable(&self, why: impl std::fmt::Display) -> RpcError {
-        RpcError::Unreachable(format!("endpoint {}: {why}", self.endpoint))
-    }
-
-    /// A text from this endpoint, without secrets and without control characters.
-    pub fn quoted(&self, text: &str) -> String {
-        self.endpoint.hide(text, 300)
-    }
-
-    /// Fails unless the network that this endpoint has named is the expected one.
-    pub fn check_network(&self, found: &str, expected: &str) -> Result<(), RpcError> {
-        (found == expected)
-            .then_some(())
-            .ok_or_else(|| RpcError::OtherNetwork {
-                endpoint: self.endpoint.to_string(),
-                found: self.quoted(found),
-                expected: expected.into(),
-            })
-    }
-
-    /// Whether it has passed its latest check.
-    pub fn is_usable(&self) -> bool {
-        matches!(*locked(&self.standing), Some((Ok(()), _)))
-    }
-
-    /// Calls a method, and converts its result with `read`.
-    pub async fn call<T>(
-        &self,
-        method: &'static str,
-        params: Value,
-        read: impl FnOnce(Value) -> Option<T>,
-    ) -> Result<T, RpcError> {
-        let limited =
-            || self.unreachable("its rate limit is reached: raise that limit, or chain.poll_ms");
-        if Instant::now() < *locked(&self.limited) {
-            return Err(limited());
-        }
-        *locked(&self.requests).entry(method).or_default() += 1;
-        let body = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
-        let posted = self
-            .http
-            .post_with(&self.endpoint, HeaderMap::new(), body.to_string());
-        let answer = posted.await.map_err(|why| self.unreachable(why))?;
-        let mut reply: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        let error = &reply["error"];
-        match (answer.status.as_u16(), error["message"].as_str()) {
-            (429, _) => {
-                *locked(&self.limited) =
-                    Instant::now() + answer.retry_after.unwrap_or(ANSWER).min(REST);
-                Err(limited())
-            }
-            // CometBFT sends its errors with the HTTP status 500, and has their cause in `data`.
-            (..=500, Some(message)) => {
-                let why = self.quoted(error["data"].as_str().unwrap_or(message));
-                let why = format!("endpoint {} refuses {method}: {why}", self.endpoint);
-                Err(RpcError::Refused(error["code"].as_i64().unwrap_or(0), why))
-            }
-            (200, None) => {
-                let result = reply.get_mut("result").map(Value::take).and_then(read);
-                result
-                    .ok_or_else(|| self.unreachable(format!("its answer to {method} is not valid")))
-            }
-            _ => Err(self.unreachable(format!(
-                "it answered HTTP {} without a JSON-RPC result",
-                answer.status
-            ))),
-        }
-    }
-}
-
-/// The endpoints of one network. None is used before it has passed [`Self::choose`].
-pub struct Endpoints(Vec<Server>);
-
-/// Joins the errors of several endpoints.
-fn combined(mut errors: Vec<RpcError>) -> RpcError {
-    match errors.len() {
-        0 => RpcError::Unreachable("no endpoint has answered yet".into()),
-        1 => errors.remove(0),
-        _ => RpcError::Unreachable(Vec::from_iter(errors.into_iter().map(String::from)).join("; ")),
-    }
-}
-
-impl Endpoints {
-    /// Prepares the client without contacting an endpoint.
-    pub fn new(remote: &Remote) -> Result<Self, ChainError> {
-        if remote.endpoints.is_empty() {
-            return Err(ChainError::Settings(
-                "no endpoint is given: set chain.endpoints".into(),
-            ));
-        }
-        let http = Http::trusting(remote.ca_path.as_deref(), "chain.ca_path", ANSWER);
-        let http = Arc::new(
-            http.map_err(ChainError::Settings)?
-                .with_limits(MOST_BYTES, ANSWER),
-        );
-        let server = |it: &Endpoint| Server {
-            endpoint: it.clone(),
-            http: http.clone(),
-            limited: Instant::now().into(),
+        let http = Http::trusting(ca, "chain.ca_path or --rpc-ca-path", PATIENCE);
+        Ok(Self {
+            dialect,
+            http: http.map_err(ChainError::Settings)?,
+            members: all.iter().cloned().map(Member::new).collect(),
+            network: None,
+            cookie: None,
+            turns: Semaphore::new(AT_ONCE),
+            patience: PATIENCE,
+            budget: None,
             requests: Mutex::default(),
-            standing: Mutex::default(),
-        };
-        Ok(Self(remote.endpoints.iter().map(server).collect()))
+            highest: Mutex::default(),
+            dispute: Mutex::default(),
+        })
     }
 
-    /// Asks every endpoint for its height with `probe`, which must also check its network. Those that
-    /// fail or are more than `lag` behind are left out. Returns the answer of the first other one.
-    pub async fn choose<'a, T, F: Future<Output = Result<(u64, T), RpcError>>>(
-        &'a self,
-        lag: u64,
-        probe: impl Fn(&'a Server) -> F,
-    ) -> Result<(u64, T), RpcError> {
-        let none_works = self.usable().next().is_none();
-        let rests = |it: &Server| matches!(&*locked(&it.standing), Some((Err(_), at)) if at.elapsed() < REST);
-        let asked = Vec::from_iter(self.0.iter().filter(|it| none_works || !rests(it)));
-        let probes = Vec::from_iter(asked.iter().copied().map(&probe));
-        let answers = join_all(probes).await;
-        let best = answers.iter().flatten().fold(0, |best, it| it.0.max(best));
-        let mut chosen = None;
-        for (server, answer) in asked.into_iter().zip(answers) {
-            let standing = match answer {
-                Ok((height, _)) if height.saturating_add(lag) < best => Err(server.unreachable(
-                    format!("it is at block {height}, but another endpoint is at {best}"),
-                )),
-                answer => answer.map(|it| _ = chosen.get_or_insert(it)),
-            };
-            *locked(&server.standing) = Some((standing, Instant::now()));
+    /// Uses only the endpoints that serve this network. Any network passes if the name is empty.
+    #[must_use]
+    pub fn of_network(self, name: &str) -> Self {
+        let network = (!name.is_empty()).then(|| name.to_owned());
+        Self { network, ..self }
+    }
+
+    /// Reads `user:password` from a file for each request. Only the first endpoint gets it, because
+    /// the others may belong to somebody else.
+    #[must_use]
+    pub fn with_cookie(self, cookie: Option<PathBuf>) -> Self {
+        Self { cookie, ..self }
+    }
+
+    /// Waits this long for an endpoint that answers nothing but a rate limit.
+    #[must_use]
+    pub fn with_patience(self, patience: Duration) -> Self {
+        Self { patience, ..self }
+    }
+
+    /// Sends one request at a time, which bounds the memory for large answers.
+    #[must_use]
+    pub fn one_at_a_time(self) -> Self {
+        let turns = Semaphore::new(1);
+        Self { turns, ..self }
+    }
+
+    /// Delays requests so that no more than this many are sent in any 24 hours.
+    #[must_use]
+    pub fn with_budget(self, per_day: Option<u64>) -> Self {
+        let budget = per_day.map(|per_day| Mutex::new(Budget::new(per_day)));
+        Self { budget, ..self }
+    }
+
+    /// An endpoint by its index.
+    pub fn server(&self, index: usize) -> Server<'_> {
+        Server::new(self, index)
+    }
+
+    /// All endpoints.
+    pub fn servers(&self) -> impl ExactSizeIterator<Item = Server<'_>> {
+        (0..self.members.len()).map(|index| self.server(index))
+    }
+
+    /// The endpoints that are not left out. Those that have just failed come last.
+    fn usable(&self) -> Vec<Server<'_>> {
+        let mut all = Vec::from_iter(self.servers().filter(|it| it.left_out().is_none()));
+        all.sort_by_cached_key(|it| it.is_last());
+        all
+    }
+
+    /// Fails if an endpoint serves another network. It waits for no rate limit, and an unavailable
+    /// endpoint is checked before its first use.
+    pub async fn check_network(&self) -> Result<(), RpcError> {
+        let checks = Vec::from_iter(self.servers().map(|it| it.hasty().verify()));
+        for checked in join_all(checks).await {
+            match checked {
+                Err(error @ RpcError::OtherNetwork { .. }) => return Err(error),
+                Err(why) => {
+                    tracing::warn!(%why, "chain.endpoint_away: the endpoint is unavailable and will be retried");
+                }
+                Ok(()) => {}
+            }
         }
-        chosen.ok_or_else(|| combined(self.left_out()))
+        Ok(())
     }
 
-    /// The endpoints that have passed their latest check, in the order of preference.
-    pub fn usable(&self) -> impl Iterator<Item = &Server> {
-        self.0.iter().filter(|it| it.is_usable())
-    }
-
-    /// Why some endpoints are not used.
-    pub fn left_out(&self) -> Vec<RpcError> {
-        let failure = |it: &Server| locked(&it.standing).clone()?.0.err();
-        self.0.iter().filter_map(failure).collect()
-    }
-
-    /// Asks one usable endpoint after another until one has an answer.
-    pub async fn first<'a, T, F: Future<Output = Result<T, RpcError>>>(
+    /// Asks one endpoint after another, and waits for a rate limit only if no other one answers.
+    pub async fn in_order<'a, T, F: Future<Output = Result<T, RpcError>>>(
         &'a self,
-        ask: impl Fn(&'a Server) -> F,
-    ) -> Result<T, RpcError> {
-        let mut errors = Vec::new();
-        for server in Vec::from_iter(self.usable()) {
+        ask: impl Fn(Server<'a>) -> F,
+    ) -> Result<T, Vec<RpcError>> {
+        let (all, mut errors, mut limited) = (self.usable(), Vec::new(), Vec::new());
+        let is_alone = all.len() == 1;
+        if all.is_empty() {
+            return Err(self.left_out());
+        }
+        for server in all {
+            match ask(if is_alone { server } else { server.hasty() }).await {
+                Ok(answer) => return Ok(answer),
+                Err(RpcError::Unavailable(_)) if !is_alone && server.paused_until().is_some() => {
+                    limited.push(server);
+                }
+                Err(error) => errors.push(error),
+            }
+        }
+        limited.retain(|_| !errors.iter().any(RpcError::is_verdict));
+        limited.sort_by_cached_key(|it| it.paused_until());
+        for server in limited {
             match ask(server).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => errors.push(error),
             }
         }
-        Err(combined(if errors.is_empty() {
-            self.left_out()
-        } else {
-            errors
-        }))
+        Err(errors)
     }
 
-    /// Like [`Self::first`], for a fact that endpoints drop after some time. It counts as dropped
-    /// only if every usable endpoint refuses.
-    pub async fn kept<'a, T, F: Future<Output = Result<T, RpcError>>>(
+    /// The answer of the first endpoint that has one.
+    pub async fn first<'a, T, F: Future<Output = Result<T, RpcError>>>(
         &'a self,
-        ask: impl Fn(&'a Server) -> F,
+        ask: impl Fn(Server<'a>) -> F,
+    ) -> Result<T, RpcError> {
+        self.in_order(ask).await.map_err(RpcError::combined)
+    }
+
+    /// Like [`Self::first`], for a fact that the caller can report as missing. It is missing only if
+    /// every endpoint refuses it, and none says "not now".
+    pub async fn shown<'a, T, F: Future<Output = Result<T, RpcError>>>(
+        &'a self,
+        ask: impl Fn(Server<'a>) -> F,
     ) -> Result<Kept<T>, RpcError> {
-        let mut errors = Vec::new();
-        for server in Vec::from_iter(self.usable()) {
-            match ask(server).await {
-                Ok(answer) => return Ok(Ok(answer)),
-                Err(error) => errors.push(error),
+        let mut all = match self.in_order(ask).await {
+            Ok(fact) => return Ok(Ok(fact)),
+            Err(all) => all,
+        };
+        // An endpoint that is left out for the moment may have it.
+        let away = self
+            .left_out()
+            .into_iter()
+            .filter(|it| matches!(it, RpcError::Unavailable(_)) && !all.contains(it));
+        all.extend(Vec::from_iter(away));
+        match &all[..] {
+            _ if all.iter().all(|it| it.meaning().is_some()) && !self.usable().is_empty() => {
+                Ok(Err(RpcError::joined(&all)))
+            }
+            [only] => Err(only.clone()),
+            _ => Err(RpcError::Unavailable(RpcError::joined(&all))),
+        }
+    }
+
+    /// Asks all endpoints at once, and returns the answers in their order. While one of them works,
+    /// it neither asks one that has just failed, nor waits for a rate limit.
+    pub async fn each<'a, T, F: Future<Output = Result<T, RpcError>>>(
+        &'a self,
+        ask: impl Fn(Server<'a>) -> F,
+    ) -> Vec<Result<T, RpcError>> {
+        let (ask, none_works) = (&ask, self.usable().iter().all(|it| it.failure().is_some()));
+        let asked = self.servers().map(|server| async move {
+            match server.failure().filter(|_| !none_works) {
+                Some(why) => Err(why),
+                None if self.members.len() == 1 => ask(server).await,
+                None => ask(server.hasty()).await,
+            }
+        });
+        let mut answers = join_all(Vec::from_iter(asked)).await;
+        let limited = self.servers().filter(|it| it.paused_until().is_some());
+        if let Some(server) = limited.min_by_key(|it| it.paused_until())
+            && answers.len() > 1
+            && answers.iter().all(Result::is_err)
+        {
+            answers[server.index()] = ask(server).await;
+        }
+        answers
+    }
+
+    /// Sends something to every endpoint, and succeeds if one of them takes it.
+    pub async fn any<'a, F: Future<Output = Result<(), RpcError>>>(
+        &'a self,
+        send: impl Fn(Server<'a>) -> F,
+    ) -> Result<(), RpcError> {
+        let errors: Option<_> = self.each(send).await.into_iter().map(Result::err).collect();
+        errors.map(RpcError::combined).map_or(Ok(()), Err)
+    }
+
+    /// Asks every endpoint for its height. Those that fail or are more than `lag` behind are left out
+    /// until they pass. Returns the others' answers in the order of preference, and never none.
+    pub async fn choose<'a, T, F: Future<Output = Result<(u64, T), RpcError>>>(
+        &'a self,
+        lag: u64,
+        probe: impl Fn(Server<'a>) -> F,
+    ) -> Result<Vec<(u64, T)>, RpcError> {
+        let (mut answers, mut passed) = (self.each(&probe).await, Vec::new());
+        for server in self.usable() {
+            let is_brief = server
+                .paused_until()
+                .is_some_and(|it| it < Instant::now() + BRIEF);
+            if is_brief
+                && answers[server.index()].is_err()
+                && let Ok(answer) = tokio::time::timeout(2 * BRIEF, probe(server)).await
+            {
+                answers[server.index()] = answer;
             }
         }
-        match errors.iter().all(|it| matches!(it, RpcError::Refused(..))) {
-            _ if errors.is_empty() => Err(combined(self.left_out())),
-            true => Ok(Err(combined(errors).into())),
-            false => Err(combined(errors)),
+        let best = answers.iter().flatten().fold(0, |best, it| it.0.max(best));
+        let mut highest = locked(&self.highest);
+        *highest = if answers.iter().all(Result::is_ok) {
+            best
+        } else {
+            best.max(*highest)
+        };
+        for (server, answer) in self.servers().zip(answers) {
+            // While the others lag, an endpoint that has failed is asked again in the next poll.
+            if answer.is_err() && best.saturating_add(lag) < *highest {
+                server.put_last(None);
+            }
+            server.leave_out(match answer {
+                Ok((height, _)) if height.saturating_add(lag) < best => Some(server.unavailable(
+                    format!("it is at block {height}, but another endpoint is at {best}"),
+                )),
+                answer => answer.map(|it| passed.push((server.is_last(), it))).err(),
+            });
+        }
+        passed.sort_by_key(|it| it.0);
+        match passed.is_empty() {
+            true => Err(RpcError::combined(self.left_out())),
+            false => Ok(passed.into_iter().map(|it| it.1).collect()),
         }
     }
 
-    /// How often each method was called.
-    pub fn requests(&self) -> BTreeMap<String, u64> {
-        let mut all = BTreeMap::new();
-        for (method, count) in self.0.iter().flat_map(|it| locked(&it.requests).clone()) {
-            *all.entry(method.into()).or_default() += count;
+    /// Asks several endpoints for the hash of a final block, and fails unless they [`Self::agree`].
+    pub async fn compare<'a, T: PartialEq, F: Future<Output = Result<T, RpcError>>>(
+        &'a self,
+        height: u64,
+        hash: impl Fn(Server<'a>) -> F,
+    ) -> Result<(), Trouble> {
+        let all = Some(self.usable())
+            .filter(|it| it.len() > 1)
+            .unwrap_or_default();
+        let hashes = join_all(Vec::from_iter(all.iter().map(|it| hash(it.hasty())))).await;
+        self.agree(
+            height,
+            all.into_iter()
+                .zip(hashes)
+                .filter_map(|(by, it)| Some((by, it.ok()?))),
+        )
+    }
+
+    /// Fails if two endpoints show different hashes for a final block. It then fails until those two
+    /// agree, because the one that falls silent may be the honest one.
+    pub fn agree<'a, T: PartialEq>(
+        &self,
+        height: u64,
+        hashes: impl IntoIterator<Item = (Server<'a>, T)>,
+    ) -> Result<(), Trouble> {
+        let (all, mut dispute) = (Vec::from_iter(hashes), locked(&self.dispute));
+        dispute.take_if(|(both, _)| {
+            both.iter()
+                .all(|at| all.iter().any(|it| it.0.index() == *at))
+        });
+        if let Some((one, hash)) = all.first()
+            && let Some((other, _)) = all.iter().find(|it| it.1 != *hash)
+        {
+            let why = format!(
+                "{one} and {other} show different blocks at height {height}, and both report their \
+                 block as final: compare them with a block explorer, and remove the wrong endpoint"
+            );
+            *dispute = Some((
+                [one.index(), other.index()],
+                Trouble::new(TroubleKind::EndpointsDisagree, why),
+            ));
         }
-        all
+        dispute.clone().map_or(Ok(()), |it| Err(it.1))
+    }
+
+    /// Waits until the budget has room for a request that is less urgent than a payment.
+    pub async fn spare_turn(&self) {
+        let wait = || Some(locked(self.budget.as_ref()?).until_spare(Instant::now()));
+        while let Some(wait) = wait().filter(|it| !it.is_zero()) {
+            tokio::time::sleep(wait).await;
+        }
+    }
+
+    /// How many requests were sent so far, by method.
+    pub fn requests(&self) -> BTreeMap<String, u64> {
+        locked(&self.requests).clone()
+    }
+
+    /// Why [`Self::choose`] has left some endpoints out.
+    pub fn left_out(&self) -> Vec<RpcError> {
+        self.servers().filter_map(Server::left_out).collect()
+    }
+
+    /// The rate limits that have delayed requests lately, and what to do about each.
+    pub fn limits(&self) -> Vec<String> {
+        let limits = self.servers().filter_map(|server| {
+            Some(format!(
+                "{server} limits this node's requests: {}. Payments are slower while this lasts. Add \
+                 another endpoint, or move to a larger plan",
+                server.complaint()?
+            ))
+        });
+        let budget = self.budget.as_ref().map(locked);
+        let budget = budget.filter(|it| it.is_used_up(Instant::now())).map(|it| {
+            format!(
+                "chain.max_requests_per_day ({}) is used up, so requests wait and payments are \
+                 slower. Raise it if your provider's plan allows more",
+                it.per_day
+            )
+        });
+        limits.chain(budget).collect()
+    }
+
+    /// The rate limits, and the endpoints that are left out while another one works.
+    pub fn troubles(&self) -> Vec<Trouble> {
+        let left_out = self
+            .left_out()
+            .into_iter()
+            .filter(|_| !self.usable().is_empty());
+        let left_out = left_out.map(|why| Trouble::new(TroubleKind::EndpointLeftOut, why));
+        let limits = self.limits().into_iter();
+        limits
+            .map(|why| Trouble::new(TroubleKind::RateLimited, why))
+            .chain(left_out)
+            .collect()
     }
 }

@@ -477,6 +477,10 @@ impl Chain for Shared {
         self.0.recent_blocks(limit).await
     }
 
+    fn parts(&self) -> crate::api::Parts<'_> {
+        self.0.parts()
+    }
+
     fn kind(&self) -> &'static str {
         self.0.kind()
     }

@@ -251,7 +251,6 @@ impl NetworkArgs {
             ("--confirmations", self.confirmations.is_some()),
             ("--first-block", self.first_block.is_some()),
             ("--fee-asset", self.fee_asset.is_some()),
-            ("--rpc-cookie-path", self.files.rpc_cookie_path.is_some()),
         ])
     }
 
@@ -266,6 +265,11 @@ impl NetworkArgs {
     ) -> Outcome<ChainTarget> {
         let (chain, profile, mut target) = (place.0, place.0.profile(), place.draft());
         self.check(chain)?;
+        if self.files.rpc_cookie_path.is_some() && !chain.takes("--rpc-cookie-path") {
+            out.note(
+                "warning: --rpc-cookie-path is ignored, because this chain has no cookie file",
+            );
+        }
         let most = chain.rules().map_or(n, ChainRules::most_members);
         if profile.is_some() && n > most {
             let why = format!("an account on {chain} can have at most {most} trustees, not {n}");

@@ -1,4 +1,4 @@
-//! Sends JSON over HTTP/1.1 to Ethereum nodes, signers and webhooks. Like the rest of Quorate, it
+//! Sends JSON over HTTP/1.1 to endpoints, signers and webhooks. Like the rest of Quorate, it
 //! supports only TLS 1.3.
 
 use std::error::Error;
@@ -29,14 +29,18 @@ const AGENT: &str = concat!("quorate/", env!("CARGO_PKG_VERSION"));
 /// The most bytes in an answer: a block with many transactions has some 100,000.
 const MOST: usize = 8 << 20;
 
+/// An idle connection is closed before the server closes it, which `bitcoind` does after 30 s.
+const IDLE: Duration = Duration::from_secs(25);
+
 /// An HTTP client that verifies the TLS certificates of servers. It follows no redirects.
 #[derive(Debug)]
 pub struct Http {
     client: Client<HttpsConnector<Routes>, Full<Bytes>>,
+    /// It opens a new connection for each request.
+    unpooled: Client<HttpsConnector<Routes>, Full<Bytes>>,
     /// The setting that names the CA certificates, for error messages.
     setting: &'static str,
     patience: Duration,
-    most: usize,
 }
 
 /// The PEM files with which a client authenticates itself in the TLS handshake.
@@ -114,26 +118,41 @@ impl Http {
             .wrap_connector(Routes::new(|name| std::env::var(name).ok()));
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
-            .build(connector);
+            .pool_idle_timeout(IDLE)
+            .build(connector.clone());
         Ok(Self {
             client,
             setting,
             patience,
-            most: MOST,
+            unpooled: Client::builder(TokioExecutor::new())
+                .pool_max_idle_per_host(0)
+                .build(connector),
         })
     }
 
-    /// Accepts answers of up to `most` bytes that take up to `patience`.
-    #[must_use]
-    pub fn with_limits(mut self, most: usize, patience: Duration) -> Self {
-        (self.most, self.patience) = (most, patience);
-        self
+    /// Like [`Self::post_with`], for a request that is harmless when it arrives twice. A server may close
+    /// an idle connection at any moment, so the request is then repeated once on a new one. `limits` are
+    /// the most bytes of the answer, and its time.
+    pub async fn post_repeatable(
+        &self,
+        to: &Endpoint,
+        mut headers: HeaderMap,
+        json: String,
+        limits: (usize, Duration),
+    ) -> Result<Answer, String> {
+        headers.extend(to.headers().clone());
+        self.exchange(
+            request(Method::POST, headers, to.uri(), json)?,
+            limits,
+            true,
+        )
+        .await
     }
 
     /// Posts JSON with an endpoint's credentials. An error never repeats the URL, because
     /// its path may hold a key.
     pub async fn post(&self, to: &Endpoint, url: &Uri, json: String) -> Result<Answer, String> {
-        self.ask(Method::POST, to.headers().clone(), url, json)
+        self.send(request(Method::POST, to.headers().clone(), url, json)?)
             .await
     }
 
@@ -148,30 +167,19 @@ impl Http {
         json: String,
     ) -> Result<Answer, String> {
         headers.extend(to.headers().clone());
-        self.ask(Method::POST, headers, to.uri(), json).await
+        self.send(request(Method::POST, headers, to.uri(), json)?)
+            .await
     }
 
     /// Gets what is at a URL, in the same way.
     pub async fn get(&self, from: &Endpoint, url: &Uri) -> Result<Answer, String> {
-        self.ask(Method::GET, from.headers().clone(), url, String::new())
-            .await
-    }
-
-    async fn ask(
-        &self,
-        method: Method,
-        headers: HeaderMap,
-        url: &Uri,
-        json: String,
-    ) -> Result<Answer, String> {
-        let mut request = Request::builder()
-            .method(method)
-            .uri(url)
-            .header(CONTENT_TYPE, "application/json")
-            .body(Bytes::from(json))
-            .map_err(|error| error.to_string())?;
-        request.headers_mut().extend(headers);
-        self.send(request).await
+        self.send(request(
+            Method::GET,
+            from.headers().clone(),
+            url,
+            String::new(),
+        )?)
+        .await
     }
 
     /// Sends any request.
@@ -179,6 +187,15 @@ impl Http {
     /// # Errors
     /// A description of why no answer came. It never repeats the URL.
     pub async fn send(&self, request: Request<Bytes>) -> Result<Answer, String> {
+        self.exchange(request, (MOST, self.patience), false).await
+    }
+
+    async fn exchange(
+        &self,
+        request: Request<Bytes>,
+        (most, patience): (usize, Duration),
+        repeats: bool,
+    ) -> Result<Answer, String> {
         let mut request = request.map(Full::new);
         request
             .headers_mut()
@@ -186,9 +203,14 @@ impl Http {
             .or_insert(HeaderValue::from_static(AGENT));
         let words = |error: &(dyn Error + 'static)| words(error, self.setting);
         let answered = async {
-            let response = self.client.request(request).await.map_err(|e| words(&e))?;
-            let (head, body) = response.into_parts();
-            let body = Limited::new(body, self.most).collect().await;
+            let response = match self.client.request(request.clone()).await {
+                Err(error) if repeats && !error.is_connect() => {
+                    self.unpooled.request(request).await
+                }
+                response => response,
+            };
+            let (head, body) = response.map_err(|e| words(&e))?.into_parts();
+            let body = Limited::new(body, most).collect().await;
             let seconds = head.headers.get(RETRY_AFTER).and_then(|v| v.to_str().ok());
             Ok(Answer {
                 status: head.status,
@@ -199,9 +221,25 @@ impl Http {
                 headers: head.headers,
             })
         };
-        let late = |_| Err(format!("no answer within {} s", self.patience.as_secs()));
-        timeout(self.patience, answered).await.unwrap_or_else(late)
+        let late = |_| Err(format!("no answer within {} s", patience.as_secs()));
+        timeout(patience, answered).await.unwrap_or_else(late)
     }
+}
+
+fn request(
+    method: Method,
+    headers: HeaderMap,
+    url: &Uri,
+    json: String,
+) -> Result<Request<Bytes>, String> {
+    let mut request = Request::builder()
+        .method(method)
+        .uri(url)
+        .header(CONTENT_TYPE, "application/json")
+        .body(Bytes::from(json))
+        .map_err(|error| error.to_string())?;
+    request.headers_mut().extend(headers);
+    Ok(request)
 }
 
 /// What went wrong, down to its cause.

@@ -7,12 +7,16 @@ use std::time::Duration;
 
 use crate::common::scrape::{Samples, get};
 use crate::common::*;
-use quorate_chain::{Block, Chain, ChainError, Report, Trouble, TroubleKind, Wallet};
+use quorate_chain::{
+    Block, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Monitor, Ownership, Parts,
+    Report, Trial, Trouble, TroubleKind, Wallet,
+};
 use quorate_crypto::EthereumKey;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Sighting};
 use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_node::{Cause, NodeHandle};
+use quorate_protocol::payment::Address;
 use quorate_protocol::wire::{
     self, BallotState, ChainOutcome, GiveUpRequest, GiveUpResponse, InfoRequest, StatusRequest,
     SubmitRequest, submit_request,
@@ -62,6 +66,21 @@ impl Chain for Played {
         panic!("it is followed, not read")
     }
 
+    fn parts(&self) -> Parts<'_> {
+        Parts {
+            monitor: Some(self),
+            contract: Some(self),
+            ..Parts::NONE
+        }
+    }
+
+    fn kind(&self) -> &'static str {
+        "played"
+    }
+}
+
+#[tonic::async_trait]
+impl ContractAccount for Played {
     async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
         match &self.world.lock().unwrap().withheld {
             Some(why) => Err(ChainError::Key(why.clone())),
@@ -69,13 +88,46 @@ impl Chain for Played {
         }
     }
 
-    fn report(&self) -> Option<Report> {
-        Some(self.world.lock().unwrap().report.clone())
+    async fn try_calls(
+        &self,
+        _: &quorate_protocol::Value,
+        _: &[u8],
+        _: Option<&[Address]>,
+    ) -> Result<Trial, ChainError> {
+        Ok(Trial::default())
     }
 
-    fn kind(&self) -> &'static str {
-        "played"
+    async fn was_paid_earlier(&self, _: &quorate_protocol::TxId) -> Result<bool, ChainError> {
+        Ok(false)
     }
+
+    async fn gas_to_send(&self, _: &Delivery) -> Result<u64, ChainError> {
+        unreachable!("no test sends by hand")
+    }
+}
+
+impl Monitor for Played {
+    fn report(&self) -> Report {
+        self.world.lock().unwrap().report.clone()
+    }
+
+    fn take_transactions(&self) -> Vec<ChainTransaction> {
+        Vec::new()
+    }
+
+    fn hash_text(&self, hash: &[u8]) -> String {
+        format!("0x{}", hex::encode(hash))
+    }
+
+    fn cost(&self, _: usize) -> Option<Cost> {
+        None
+    }
+
+    fn unknown_spends(&self) -> Vec<[u8; 32]> {
+        Vec::new()
+    }
+
+    fn expect_owners(&self, _: Ownership) {}
 }
 
 async fn start(cluster: &mut Cluster, world: &Arc<Mutex<World>>) -> Vec<NodeHandle> {

@@ -76,6 +76,7 @@ pub fn summary_cells(it: &AssetSummary) -> [String; 8] {
     let result = match &*it.unexplained {
         _ if it.reconciled => "agrees with the chain",
         "" | "0" => "incomplete",
+        _ if it.incomplete => "incomplete",
         _ => "differs from the chain",
     };
     let cells: [&str; 8] = [

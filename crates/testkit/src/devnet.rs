@@ -75,8 +75,16 @@ impl Devnet {
         }
     }
 
-    /// Calls a method.
+    /// Calls a method. After one of `tools/solana/controls.mjs`, it waits until the effect is final.
     pub fn ask(self, method: &str, params: Value) -> Result<Value> {
+        let result = self.call(method, params)?;
+        if method.starts_with("test_") {
+            until(|| self.call("test_checkFinal", json!([])))?;
+        }
+        Ok(result)
+    }
+
+    fn call(self, method: &str, params: Value) -> Result<Value> {
         let request = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
         let mut response: Value =
             serde_json::from_str(&http::post(self.port(), "/", "", &request.to_string())?.1)?;

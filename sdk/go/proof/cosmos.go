@@ -15,7 +15,7 @@ const aminoBeforeThreshold, aminoBeforeKey = "\x22\xc1\xf7\xe2\x08", "\x12\x26\x
 
 var (
 	cosmosChainIDForm = regexp.MustCompile(`^[\w.-]{1,50}$`)
-	cosmosPrefixForm  = regexp.MustCompile(`^[a-z]{1,20}$`)
+	cosmosPrefixForm  = regexp.MustCompile(`^[a-z0-9:@_-]{1,20}$`)
 	cosmosSymbolForm  = regexp.MustCompile(`^[A-Za-z]{1,12}$`)
 	cosmosAmountForm  = regexp.MustCompile(`^[1-9][0-9]{0,37}$`)
 	cosmosMemoForm    = regexp.MustCompile(`^([!-~]([ -~]{0,254}[!-~])?)?$`)

@@ -7,7 +7,7 @@ use quorate_protocol::payment::{Address, Token};
 
 use super::ChainError;
 
-/// A fact about the past, or the reason why no endpoint has it any more. Asking again does not
+/// A fact about the past, or the reason why no endpoint shows it. Asking again does not
 /// help, whereas it may help after a [`ChainError`].
 pub type Kept<T> = Result<T, String>;
 
@@ -58,7 +58,8 @@ pub trait History: Send + Sync {
     /// The last final block.
     async fn last_final(&mut self) -> Result<u64, ChainError>;
 
-    /// The time of a block after block 0, in milliseconds since the Unix epoch.
+    /// The time of a block after block 0, in milliseconds since the Unix epoch. A block whose time is
+    /// missing counts as old, and a period whose end rests on that is incomplete.
     async fn time_ms(&mut self, block: u64) -> Result<Kept<u64>, ChainError>;
 
     /// The balance after a block. A larger balance than the type holds is `u128::MAX`.
@@ -67,20 +68,16 @@ pub trait History: Send + Sync {
     /// The movements of these assets in the first of these blocks, as many as fit into one step.
     async fn movements(
         &mut self,
-        _tokens: &[Token],
+        tokens: &[Token],
         blocks: RangeInclusive<u64>,
-    ) -> Result<Stretch, ChainError> {
-        Ok(Stretch::empty(*blocks.end()))
-    }
+    ) -> Result<Stretch, ChainError>;
 
     /// Whether [`Self::movements`] lists deposits.
     fn lists_deposits(&self) -> bool;
 
     /// A sentence that says who pays the fees, unless the account does.
-    fn fee_note(&self) -> Option<&'static str> {
-        None
-    }
+    fn fee_note(&self) -> Option<&'static str>;
 
     /// Waits until the budget of requests has room that payments do not need.
-    async fn spare_turn(&mut self) {}
+    async fn spare_turn(&mut self);
 }

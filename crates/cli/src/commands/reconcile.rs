@@ -2,6 +2,7 @@
 //! audit record and the chain. It restores what the store has lost, or moves the node to the
 //! store's branch after a fork, so that the node can sign again after `STORE_ROLLBACK`.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -126,11 +127,19 @@ fn tell_record(done: &Reconciliation, out: Out) {
 /// Prints how the chain compares with the reservations in the replicated log.
 pub(crate) fn tell_chain(reserved: &[Reserved], unexplained: Option<&String>, out: Out) {
     let count = reserved.len();
-    let odd: Vec<_> = reserved.iter().filter(|r| !r.fits).collect();
+    let odd: Vec<_> = reserved
+        .iter()
+        .filter(|r| !r.fits && r.is_compared)
+        .collect();
+    let skipped: Vec<_> = reserved.iter().filter(|r| !r.is_compared).collect();
     out.line(format!(
         "chain   {count} reservations, of which {} match the replicated log",
-        count - odd.len()
+        count - odd.len() - skipped.len()
     ));
+    for why in BTreeSet::from_iter(skipped.iter().map(|it| &it.shows)) {
+        let count = skipped.iter().filter(|it| it.shows == *why).count();
+        out.line(format!("        {count} of them: {why}"));
+    }
     for Reserved {
         tx_id,
         state,
@@ -172,7 +181,11 @@ fn verdict(done: &Reconciliation, options: Options, out: Out) -> Outcome {
     }
     let odd = !done.audit_findings.is_empty()
         || done.unexplained.is_some()
-        || done.reserved.iter().any(|reserved| !reserved.fits);
+        || done.reserved.iter().any(|it| !it.fits && it.is_compared);
+    if !odd && done.reserved.iter().any(|it| !it.fits) {
+        let why = "some payments could not be compared with the chain (see the lines above)";
+        return Err(Failure::failed(why).hint("repeat the command when the endpoint answers"));
+    }
     if odd {
         return Err(Failure::failed(
             "the audit store or the chain does not match the replicated log (see the lines above)",
@@ -247,6 +260,7 @@ fn reserved_json(reserved: &[Reserved]) -> Value {
             "nonce": reserved.nonce,
             "chain": reserved.shows,
             "fits": reserved.fits,
+            "compared": reserved.is_compared,
         })
     });
     reserved.collect()

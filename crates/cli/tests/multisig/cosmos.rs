@@ -357,7 +357,7 @@ fn an_endpoint_without_results_ends_no_payment() {
         &["ABCI responses"],
     );
     club.order("a", &format!("a --pay {payee} --amount 1ATOM"));
-    alice.until("status a", "archive endpoint");
+    alice.until("status a", "full history");
     club.until_state("a", "SUBMITTED");
     assert_eq!(node.chain.balance(&payee).ok(), Some(1_000_000));
 

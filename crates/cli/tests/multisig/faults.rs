@@ -126,11 +126,14 @@ fn check_statement(net: &Net<'_>, who: &Trustee, invoices: u32) {
             (funded, funded - paid - left, invoices + 1)
         }
         Devnet::Solana(_) => {
-            let rent = net
-                .chain
-                .ask("getMinimumBalanceForRentExemption", json!([355]));
-            let rent = rent.expect("the rent").as_u64().expect("a number");
-            (funded - u128::from(rent), 0, 0)
+            // Gas wallets have paid the rent of two accounts of wrapped SOL, and of the second multisig.
+            let rents = [165, 165, 355].map(|bytes| {
+                let rent = net
+                    .chain
+                    .ask("getMinimumBalanceForRentExemption", json!([bytes]));
+                u128::from(rent.expect("the rent").as_u64().expect("a number"))
+            });
+            (funded + rents.iter().sum::<u128>(), 0, 0)
         }
     };
     let totals = [0, deposits, paid, fees, 0, deposits - paid - fees];

@@ -4,6 +4,8 @@ mod bench;
 mod cosmos;
 mod faults;
 mod handover;
+mod history;
+mod recover;
 mod setup;
 mod solana;
 

@@ -147,6 +147,11 @@ fn settings() -> Vec<Case> {
             "aborted 1",
             on("1", "a", "abc", "a", 0).abort(),
         ),
+        case(
+            "a prefix with digits and signs",
+            "aborted 1",
+            on("1", "1a:@_-", "abc", "a", 0).abort(),
+        ),
         paying(&highest, ("the highest settings", true, value)),
         bad("no network", |it| it.cosmos = None),
         bad("no chain id", |it| it.chain_id.clear()),
@@ -157,8 +162,8 @@ fn settings() -> Vec<Case> {
         bad("a prefix of 21 letters", |it| {
             network_of(it).prefix = "a".repeat(21)
         }),
-        bad("a prefix with a digit", |it| {
-            network_of(it).prefix.push('2')
+        bad("a prefix with a point", |it| {
+            network_of(it).prefix.push('.')
         }),
         bad("a prefix in upper case", |it| {
             network_of(it).prefix.make_ascii_uppercase()

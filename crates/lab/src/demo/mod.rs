@@ -137,10 +137,10 @@ async fn show(number: u8, title: &'static str, theatre: &Theatre) -> Report {
     let mut report = Report::new(number, title);
     let shown = match number {
         1 => honest::four_equal_votes(&mut report, theatre).await,
-        2 => liars::double_vote(&mut report, theatre).await,
-        3 => liars::dissent(&mut report, theatre).await,
-        4 => liars::forged_vote(&mut report, theatre).await,
-        5 => liars::silence(&mut report, theatre).await,
+        2 => Box::pin(liars::double_vote(&mut report, theatre)).await,
+        3 => Box::pin(liars::dissent(&mut report, theatre)).await,
+        4 => Box::pin(liars::forged_vote(&mut report, theatre)).await,
+        5 => Box::pin(liars::silence(&mut report, theatre)).await,
         6 => crash::after_sending(&mut report, theatre).await,
         7 => honest::second_value(&mut report, theatre).await,
         8 => approvals::declined_and_paid(&mut report, theatre).await,

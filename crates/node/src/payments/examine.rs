@@ -170,7 +170,10 @@ async fn simulate(
         });
     }
     let marker = item.marker();
-    if *marker == item.tx_id && chain.was_paid_earlier(marker).await? {
+    if *marker == item.tx_id
+        && let Some(account) = chain.parts().contract
+        && account.was_paid_earlier(marker).await?
+    {
         let why = format!(
             "this Safe has already paid the id {marker}, before this cluster adopted it, so the \
              payment would fail. If it is the same invoice, leave it out. Otherwise choose another id"

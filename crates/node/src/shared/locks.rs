@@ -70,7 +70,7 @@ impl<C> SharedFile<C> {
 /// The engine's answer to an approval or a vote while the claims are locked.
 pub(crate) fn claims_locked() -> Reject {
     let why = "another process has locked claims.db in accounts.claims_dir. Try again. If this \
-               lasts, ask your operator to end that process";
+               lasts, ask your operator to find out which process keeps the lock";
     Reject::Unavailable {
         reason: "IDS_UNCHECKED",
         why: why.into(),

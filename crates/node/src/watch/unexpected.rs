@@ -155,7 +155,11 @@ impl Watch {
 
     /// Reports the transactions that have spent the account's money and are not attempts.
     async fn look_at_spends(&mut self, told: &mut BTreeSet<Vec<u8>>) -> Result<(), Gone> {
-        let spends = self.chain.unknown_spends();
+        let spends = self
+            .chain
+            .parts()
+            .monitor
+            .map_or(Vec::new(), |it| it.unknown_spends());
         told.retain(|hash| spends.iter().any(|it| it[..] == **hash));
         for id in spends {
             if told.contains(&id[..])
@@ -300,6 +304,10 @@ mod tests {
             limits.push(limit);
             let numbers = (0..=*head).rev().take(limit);
             Ok(numbers.map(block).collect())
+        }
+
+        fn parts(&self) -> quorate_chain::Parts<'_> {
+            quorate_chain::Parts::NONE
         }
 
         fn kind(&self) -> &'static str {

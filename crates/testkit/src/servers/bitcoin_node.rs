@@ -1,6 +1,6 @@
 //! Runs a real Bitcoin node for tests: `bitcoind` if one is installed, and otherwise btcd.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::Path;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
@@ -39,8 +39,7 @@ impl Bitcoin {
             ),
         };
         let ground = Ground::new("bitcoin", &[], LAST_WORDS).expect("a directory for the node");
-        let path = ground.path().join("log");
-        let log = File::create(&path).expect("a log file");
+        let log = File::create(ground.path().join("log")).expect("a log file");
         let mut command = ground.command(Path::new("sh"));
         command.args(["-c", &format!(r#"echo $$ >pid && exec "$0" {flags} 2>&1"#)]);
         let mut child = command.arg(binary).stdout(log).spawn().expect("sh starts");
@@ -48,8 +47,7 @@ impl Bitcoin {
         while node.height().is_err() {
             assert!(
                 matches!(child.try_wait(), Ok(None)) && begun.elapsed() < PATIENCE,
-                "the Bitcoin node does not answer:\n{}",
-                fs::read_to_string(&path).unwrap_or_default()
+                "the Bitcoin node does not answer"
             );
             std::thread::sleep(Duration::from_millis(10));
         }

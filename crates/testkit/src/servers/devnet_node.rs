@@ -1,6 +1,6 @@
 //! Runs the private chains of `tools/cosmos` and `tools/solana` for tests.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::Path;
 use std::process::Child;
 
@@ -47,12 +47,7 @@ impl DevnetNode {
             child,
             _ground: ground,
         };
-        if let Err(why) = chain.target() {
-            panic!(
-                "the node does not answer ({why}):\n{}",
-                fs::read_to_string(path).unwrap_or_default()
-            );
-        }
+        chain.target().expect("the node answers");
         node
     }
 }

@@ -87,6 +87,21 @@ impl Ground {
     }
 }
 
+impl Drop for Ground {
+    /// Prints the end of the file `log` if the test has failed, before the watch removes it.
+    fn drop(&mut self) {
+        let path = self.path.join("log");
+        if std::thread::panicking()
+            && let Ok(bytes) = fs::read(&path)
+        {
+            let log = String::from_utf8_lossy(&bytes);
+            let lines = Vec::from_iter(log.lines());
+            let last = lines[lines.len().saturating_sub(20)..].join("\n");
+            println!("{}:\n{last}", path.display());
+        }
+    }
+}
+
 /// Apart from the terminal: Ctrl-C ends the test, and then the watch acts.
 fn in_background(command: &mut Command, at: &Path) {
     command.current_dir(at).process_group(0);

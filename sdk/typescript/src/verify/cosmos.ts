@@ -23,7 +23,7 @@ export class Cosmos extends Multisig {
     check(chain.encoding === wire.PayloadEncoding.COSMOS_PAYMENT, "the encoding is not valid");
     check(/^[\w.-]{1,50}$/.test(chain.chainId), "chain_id is not valid");
     check(network, "the network is missing");
-    check(/^[a-z]{1,20}$/.test(network.prefix), "the prefix is not valid");
+    check(/^[a-z0-9:@_-]{1,20}$/.test(network.prefix), "the prefix is not valid");
     check(/^[A-Za-z]{1,12}$/.test(network.symbol), "the symbol is not valid");
     within("decimals", network.decimals, 0, 18);
     within("the number of assets", assets.length, 0, 32);

@@ -10,15 +10,15 @@ use bitcoin::hashes::Hash as _;
 use bitcoin::{BlockHash, Transaction};
 use futures_util::future::try_join_all;
 use quorate_bitcoin_rules::{MAX_DEPOSITS, Outcome, Payments, Planner, Terms, digests, id_of};
-use quorate_chain::history::History;
+use quorate_chain::history::{History, Kept};
 use quorate_chain::{
-    Block, Chain, ChainError, ChainTransaction, Cost, Doubt, Ownership, Report, Setup, Trouble,
-    TroubleKind,
+    Block, Books, Chain, ChainError, ChainTransaction, Cost, Doubt, Inspection, Monitor, Ownership,
+    Parts, Preview, Report, Setup, Trouble, TroubleKind,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Sighting};
 use quorate_protocol::Value;
-use quorate_protocol::attempt::{Attempt, AttemptId, Ceilings, Plan, Work};
-use quorate_protocol::payment::Token;
+use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Plan, Work};
+use quorate_protocol::payment::{Token, Transfer};
 use quorate_protocol::wire::ChainOutcome;
 use quorate_signer::AccountKey;
 use tokio::sync::watch;
@@ -54,7 +54,7 @@ pub(crate) struct Bitcoin {
     signatures: Mutex<BTreeMap<[u8; 32], [u8; 64]>>,
     /// Why no endpoint has accepted the attempts that should be sent.
     refusals: Mutex<BTreeMap<AttemptId, String>>,
-    /// The heights of the transactions that [`Chain::take_transactions`] has yet to return.
+    /// The heights of the transactions that [`Monitor::take_transactions`] has yet to return.
     found: Mutex<BTreeMap<AttemptId, u64>>,
     /// The height and the time of the final block that was last asked for. Many payments share it.
     block_time: Mutex<Option<(u64, u64)>>,
@@ -155,11 +155,25 @@ impl Bitcoin {
         });
         let now = self.settled().await?;
         let terms = Terms {
-            rate: now.rate(),
+            rate: now.estimate(),
             gather_ms: self.settings.gather_ms,
             ceilings: self.ceilings,
         };
-        let plan = locked(&self.planner).plan(&work, &now.seen.scan.view, terms);
+        let mut plan = locked(&self.planner).plan(&work, &now.seen.scan.view, terms);
+        if let Some(why) = now.late_estimate() {
+            (plan.propose, plan.sign) = Default::default();
+            for wait in plan
+                .waits
+                .iter_mut()
+                .filter(|it| it.cause == Cause::Signatures)
+            {
+                (wait.cause, wait.detail) = (Cause::Unavailable, why.clone());
+            }
+        }
+        for wait in plan.waits.iter_mut().filter(|it| it.cause == Cause::Funds) {
+            wait.detail
+                .extend(now.seen.gap.iter().map(|it| format!(". But {it}")));
+        }
         locked(&self.refusals).retain(|id, _| plan.send.contains(id));
         Ok(plan)
     }
@@ -195,7 +209,7 @@ impl Bitcoin {
             .compute_txid();
         match self.rpc.send(bytes).await {
             Ok(()) => locked(&self.refusals).remove(&id_of(txid)),
-            Err(RpcError::Refused(why)) => {
+            Err(why @ RpcError::Refused { .. }) => {
                 let why = format!(
                     "transaction {txid} was not accepted ({why}). It is sent again after each \
                      block and may still be mined, so do not pay it in another way"
@@ -209,7 +223,8 @@ impl Bitcoin {
         Ok(())
     }
 
-    async fn look(&self, nonce: u64, is_concluded: bool) -> Result<Sighting, String> {
+    async fn look(&self, nonce: u64, concluded: Option<u64>) -> Result<Sighting, String> {
+        let is_concluded = concluded.is_some();
         let Standing { demand, seen } = self.settled().await?;
         let outcome = demand
             .work
@@ -219,6 +234,14 @@ impl Bitcoin {
             Outcome::Cancelled(id, mined) => (ChainOutcome::Cancelled, Some((id, mined))),
             Outcome::Taken => (ChainOutcome::NonceTaken, None),
             Outcome::Unused(final_block) => return Ok(Sighting::Unused { final_block }),
+            // No block is final before block 1, so this contradicts no result.
+            Outcome::Unknown
+                if self.is_command
+                    && !seen.scan.view.is_complete
+                    && concluded.is_some_and(|it| it < seen.scan.from) =>
+            {
+                return Ok(Sighting::Unused { final_block: 0 });
+            }
             Outcome::Unknown => {
                 return Err(format!(
                     "the known attempts and the blocks from {} on do not show what became of \
@@ -255,7 +278,7 @@ impl Chain for Bitcoin {
                 .await
                 .map(|()| ChainAnswer::Delivered),
             ChainAsk::Look { reservation, hint } => self
-                .look(reservation.nonce, hint.concluded.is_some())
+                .look(reservation.nonce, hint.concluded)
                 .await
                 .map(ChainAnswer::Seen),
         };
@@ -274,7 +297,22 @@ impl Chain for Bitcoin {
         Ok(latest.into_iter().take(limit).collect())
     }
 
-    fn report(&self) -> Option<Report> {
+    fn parts(&self) -> Parts<'_> {
+        Parts {
+            monitor: Some(self),
+            preview: Some(self),
+            books: Some(self),
+            contract: None,
+        }
+    }
+
+    fn kind(&self) -> &'static str {
+        "bitcoin"
+    }
+}
+
+impl Monitor for Bitcoin {
+    fn report(&self) -> Report {
         let now = self.standing();
         let (mut troubles, latest_block) = (now.troubles(), now.seen.scan.view.height);
         troubles.extend(
@@ -282,16 +320,9 @@ impl Chain for Bitcoin {
                 .values()
                 .map(|why| Trouble::new(TroubleKind::Refused, why)),
         );
-        if now.seen.unsure.is_none() {
-            troubles.extend(
-                self.rpc
-                    .left_out()
-                    .iter()
-                    .map(|why| Trouble::new(TroubleKind::EndpointLeftOut, why)),
-            );
-        }
+        troubles.extend(self.rpc.pool.troubles());
         troubles.sort_by_key(|it| it.kind);
-        Some(Report {
+        Report {
             latest_block,
             latest_seconds: now.seen.latest.map_or(0, |it| it.time.into()),
             final_block: final_height(now.rules(), latest_block),
@@ -300,13 +331,9 @@ impl Chain for Bitcoin {
             block_seconds: BLOCK_SECONDS,
             finality_seconds: BLOCK_SECONDS * f64::from(now.rules().chain().confirmations),
             troubles,
-            requests: self.rpc.requests(),
+            requests: self.rpc.pool.requests(),
             ..Report::default()
-        })
-    }
-
-    async fn transaction(&self, tx_hash: &[u8; 32], block: u64) -> Option<ChainTransaction> {
-        Some(ChainTransaction::direct(*tx_hash, block))
+        }
     }
 
     fn take_transactions(&self) -> Vec<ChainTransaction> {
@@ -328,6 +355,17 @@ impl Chain for Bitcoin {
         self.standing().unknown_spends()
     }
 
+    fn expect_owners(&self, owners: Ownership) {
+        self.demand(|it| std::mem::replace(&mut it.owners, owners) != it.owners);
+    }
+}
+
+#[async_trait]
+impl Preview for Bitcoin {
+    async fn inspect(&self, _: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
+        Ok(Vec::new())
+    }
+
     async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
         let now = self.settled().await.map_err(ChainError::Unavailable)?;
         let payment = Payments::on(&now.rules().chain().chain_id).map(|it| it.output(value));
@@ -336,7 +374,10 @@ impl Chain for Bitcoin {
             .map_err(ChainError::Settings)?
             .and_then(|it| now.doubt(&it)))
     }
+}
 
+#[async_trait]
+impl Books for Bitcoin {
     async fn balance(&self, token: Token) -> Result<u128, ChainError> {
         if token.is_some() {
             return Err(ChainError::Settings("Bitcoin has no tokens".into()));
@@ -345,26 +386,26 @@ impl Chain for Bitcoin {
         Ok(now.balance().into())
     }
 
-    async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
+    async fn transaction(
+        &self,
+        hash: &[u8; 32],
+        block: u64,
+    ) -> Result<Kept<ChainTransaction>, ChainError> {
+        Ok(Ok(ChainTransaction::direct(*hash, block)))
+    }
+
+    async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {
         if let Some((_, time_ms)) = locked(&self.block_time).filter(|it| it.0 == number) {
-            return Ok(time_ms);
+            return Ok(Ok(time_ms));
         }
         let header = self.rpc.header(self.rpc.hash_at(number).await?).await?;
         let time_ms = u64::from(header.time) * 1_000;
         *locked(&self.block_time) = Some((number, time_ms));
-        Ok(time_ms)
+        Ok(Ok(time_ms))
     }
 
     async fn history(&self) -> Result<Box<dyn History>, ChainError> {
         let now = self.settled().await.map_err(ChainError::Unavailable)?;
         Ok(Box::new(Past::new(self.rpc.clone(), &now)))
-    }
-
-    fn expect_owners(&self, owners: Ownership) {
-        self.demand(|it| std::mem::replace(&mut it.owners, owners) != it.owners);
-    }
-
-    fn kind(&self) -> &'static str {
-        "bitcoin"
     }
 }

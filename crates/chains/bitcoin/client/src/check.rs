@@ -4,14 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_bitcoin_rules::{Account, Coin, DUST, LEAST_RATE, btc, root_of};
+use quorate_chain::history::Kept;
 use quorate_chain::{ChainError, Finding, Setup};
 use quorate_protocol::Rules;
+use tokio::time::timeout;
 
 use crate::follower::{final_height, scan_once};
+use crate::gap::remedy;
 use crate::rpc::{Rpc, RpcError, Tip, Unspent};
 use crate::scan::script_of;
 use crate::settings::BitcoinSettings;
-use crate::standing::{NO_ESTIMATE, fee, no_root, stale};
+use crate::standing::{fee, no_estimate, no_root, stale};
 
 /// How long a check searches for the account's money. A running node knows the balance anyway.
 const SCAN: Duration = Duration::from_secs(15);
@@ -69,8 +72,14 @@ pub(crate) async fn check_chain(
     let rpc = settings.rpc(setup.rules)?;
     let mut all = Vec::new();
     if let Err(error) = check_endpoints(settings, &rpc, setup.rules, &mut all).await {
-        all.push(Finding::new("endpoints", Err(error.to_string())));
+        all.push(Finding::new("endpoints", Err(error.advised())));
     }
+    all.extend(
+        rpc.pool
+            .limits()
+            .into_iter()
+            .map(|it| Finding::warning("rate limit", it)),
+    );
     all.push(Finding::of_chain_key(&settings.remote, &setup).await);
     Ok(all)
 }
@@ -82,8 +91,9 @@ async fn check_endpoints(
     all: &mut Vec<Finding>,
 ) -> Result<(), RpcError> {
     let tip = rpc.tip().await?;
-    let left_out = rpc.left_out().into_iter().map(|it| it.to_string());
-    let wrong = left_out.chain(rpc.disagreement(final_height(rules, tip.height)).await);
+    let left_out = rpc.pool.left_out().into_iter().map(String::from);
+    let differs = rpc.compare(final_height(rules, tip.height)).await.err();
+    let wrong = left_out.chain(differs.map(|it| it.detail));
     all.extend(wrong.map(|why| Finding::new("endpoints", Err(why))));
     all.push(Finding::new("network", Ok(rules.chain().chain_id.clone())));
     let (latest, ()) = rpc.fold_block(tip.hash, (), |(), _| ()).await?;
@@ -92,7 +102,7 @@ async fn check_endpoints(
         stale(rules, &latest).map_or(Ok(format!("block {}", tip.height)), Err),
     ));
     all.push(history(settings.first_block(rules), tip));
-    all.extend(coins(settings, rpc, rules).await?);
+    all.extend(coins(settings, rpc, rules, tip).await?);
     all.extend(
         fees(settings, rules, settings.rate(rpc).await?)
             .into_iter()
@@ -104,8 +114,8 @@ async fn check_endpoints(
 fn history(first: u64, Tip { oldest, height, .. }: Tip) -> Finding {
     let why = if oldest > first {
         format!(
-            "the blocks {first} to {} are pruned, so a node that has not read them misses their \
-             deposits: add an archive endpoint, or list those deposits in chain.coins",
+            "the blocks {first} to {} are pruned, so a statement cannot list their deposits and \
+             fees: add an archive endpoint if you need those",
             oldest - 1
         )
     } else if first > height + 1 {
@@ -123,13 +133,16 @@ async fn coins(
     settings: &BitcoinSettings,
     rpc: &Rpc,
     rules: &Arc<Rules>,
+    tip: Tip,
 ) -> Result<Vec<Finding>, RpcError> {
-    let scanned = tokio::time::timeout(SCAN, scan_once(settings, rules))
-        .await
-        .ok();
+    let is_whole = tip.oldest.max(settings.first_block(rules)) <= rules.chain().first_block.max(1);
+    let scanned = match is_whole {
+        true => timeout(SCAN, scan_once(settings, rules)).await.ok(),
+        false => None,
+    };
     let view = scanned
         .transpose()
-        .map_err(|it| RpcError::Unreachable(it.to_string()))?;
+        .map_err(|it| RpcError::Unavailable(it.to_string()))?;
     // Later epochs inherit a root, which pays the account of the epoch that has named it.
     let named = rules
         .history()
@@ -160,24 +173,37 @@ async fn coins(
     };
     let script = script_of(rules);
     let is_own = |it: &Coin| it.spent.is_none() && Some(&it.script) == script.as_ref();
-    let is_empty = root_of(rules).is_some()
-        && view
-            .as_ref()
-            .is_some_and(|it| it.is_complete && !it.coins.values().any(is_own));
-    let money = view.map_or(
-        "counting it takes too long here: see `quorate info`".into(),
-        |view| {
-            let own = view.coins.into_values().filter(is_own);
-            format!(
-                "{} at {}",
-                btc(own.map(|it| it.satoshis).fold(0, u64::saturating_add)),
-                rules.chain().account
-            )
+    let slow = "counting it takes too long here: see `quorate info`";
+    let amounts = match view.filter(|it| it.is_complete) {
+        Some(view) => Ok(Vec::from_iter(
+            view.coins
+                .into_values()
+                .filter(is_own)
+                .map(|it| it.satoshis),
+        )),
+        None if is_whole => Err(slow.to_owned()),
+        None => match timeout(SCAN, rpc.coins(script.as_slice())).await {
+            Ok(Ok(Ok(all))) => Ok(Vec::from_iter(
+                all.into_iter().map(|it| it.1).filter(|it| *it >= DUST),
+            )),
+            Ok(Ok(Err(why))) => {
+                let from = tip.oldest.max(settings.first_block(rules));
+                Err(format!(
+                    "the blocks before {from} are not read, and {why}. {}",
+                    remedy(from)
+                ))
+            }
+            Ok(Err(why)) => Err(why.to_string()),
+            Err(_) => Err(slow.to_owned()),
         },
-    );
-    let money = match is_empty {
-        true => Finding::warning("money", format!("{money}, so nothing can be paid")),
-        false => Finding::new("money", Ok(money)),
+    };
+    let has = |satoshis| format!("{} at {}", btc(satoshis), rules.chain().account);
+    let money = match amounts.map(|all| all.into_iter().fold(0, u64::saturating_add)) {
+        Ok(0) if root_of(rules).is_some() => {
+            Finding::warning("money", format!("{}, so nothing can be paid", has(0)))
+        }
+        Ok(satoshis) => Finding::new("money", Ok(has(satoshis))),
+        Err(why) => Finding::warning("money", format!("not known, because {why}")),
     };
     let mut all = vec![root, money];
     for at in &settings.coins {
@@ -191,8 +217,8 @@ async fn coins(
     Ok(all)
 }
 
-fn fees(settings: &BitcoinSettings, rules: &Rules, known: Option<u64>) -> Option<[Finding; 2]> {
-    let rate = known.unwrap_or(0).max(LEAST_RATE);
+fn fees(settings: &BitcoinSettings, rules: &Rules, known: Kept<u64>) -> Option<[Finding; 2]> {
+    let rate = known.clone().unwrap_or(0).max(LEAST_RATE);
     let from = |source| {
         Finding::new(
             "fee rate",
@@ -201,11 +227,8 @@ fn fees(settings: &BitcoinSettings, rules: &Rules, known: Option<u64>) -> Option
     };
     let estimate = match (settings.fee_rate, known) {
         (Some(_), _) => from("from chain.fee_rate"),
-        (_, Some(_)) => from("from the endpoint's estimate"),
-        _ if rules.chain().chain_id == "bitcoin" => {
-            Finding::warning("fee rate", NO_ESTIMATE.into())
-        }
-        _ => from("because no endpoint has an estimate"),
+        (_, Ok(_)) => from("from the endpoint's estimate"),
+        (_, Err(why)) => Finding::warning("fee rate", no_estimate(&why)),
     };
     let one = fee(Account::of(rules)?, 1, 0, rate);
     let ceilings = settings.ceilings(rules).ok()?;

@@ -13,6 +13,7 @@ use quorate_protocol::attempt::Work;
 use quorate_protocol::{Rules, RulesDigest};
 use tokio::sync::watch;
 
+use crate::gap::Gap;
 use crate::rpc::{LAG, Rpc, RpcError, Tip};
 use crate::scan::{Named, Scan};
 use crate::settings::BitcoinSettings;
@@ -26,6 +27,9 @@ const TRIES: usize = 5;
 
 /// Between blocks, only one of so many polls asks for the fee rate.
 const POLLS_PER_ESTIMATE: u64 = 12;
+
+/// An estimate is used for so many blocks while the endpoints do not answer that question.
+const ESTIMATE_BLOCKS: u64 = 3;
 
 /// What the node has told the follower.
 #[derive(Clone)]
@@ -41,8 +45,9 @@ pub(crate) struct Demand {
 pub(crate) struct Seen {
     pub(crate) scan: Arc<Scan>,
     pub(crate) latest: Option<Header>,
-    /// The fee rate in satoshis for 1,000 vB.
-    pub(crate) rate: Option<u64>,
+    pub(crate) rate: Option<Rate>,
+    /// Which blocks this node has not read, and why their deposits are not known yet.
+    pub(crate) gap: Option<String>,
     /// The rules of the last work whose coins were looked up. Under any other rules, the root may
     /// only seem to be missing.
     pub(crate) checked: Option<RulesDigest>,
@@ -52,13 +57,15 @@ pub(crate) struct Seen {
     pub(crate) version: u64,
 }
 
-impl From<RpcError> for Trouble {
-    fn from(error: RpcError) -> Self {
-        match error {
-            RpcError::Refused(why) => Trouble::new(TroubleKind::Refused, why),
-            other => Trouble::new(TroubleKind::Away, other),
-        }
-    }
+/// What is known about the fee rate.
+#[derive(Clone)]
+pub(crate) enum Rate {
+    /// The satoshis for 1,000 vB, and the height at which that was read.
+    Known(u64, u64),
+    /// The endpoints have answered that they have no estimate.
+    Absent(String),
+    /// They have not answered, so they may have one.
+    Late(String),
 }
 
 /// The height of the last final block.
@@ -93,6 +100,7 @@ pub(crate) struct Follower {
     /// Coins that were looked up in vain. If they are mined later, the scan finds them.
     absent: BTreeSet<OutPoint>,
     polls: u64,
+    gap: Gap,
 }
 
 impl Follower {
@@ -107,10 +115,13 @@ impl Follower {
             })
         };
         let scan = dir.map(read).transpose()?.unwrap_or_default();
-        let rpc = Arc::new(settings.rpc(rules)?);
-        rpc.check_network().await?;
+        let pool = settings
+            .remote
+            .for_node(settings.rpc(rules)?.pool, dir.is_none());
+        pool.check_network().await?;
         Ok(Self {
-            rpc,
+            rpc: Arc::new(Rpc { pool }),
+            gap: Gap::default(),
             seen: watch::Sender::default(),
             settings: settings.clone(),
             dir: dir.map(Path::to_owned),
@@ -139,7 +150,16 @@ impl Follower {
                 .poll_ms
                 .unwrap_or(if is_local { 200 } else { 5_000 });
             let pause = Duration::from_millis(pause_ms) * if is_busy || is_local { 1 } else { 6 };
-            let _ = tokio::time::timeout(pause, demands.changed()).await;
+            let rested = async {
+                tokio::time::sleep(pause).await;
+                if !is_busy {
+                    self.rpc.pool.spare_turn().await;
+                }
+            };
+            tokio::select! {
+                () = rested => {}
+                _ = demands.changed() => {}
+            }
         }
     }
 
@@ -178,8 +198,14 @@ impl Follower {
             if self.scan.view.height != height {
                 self.absent.clear();
             }
+            let first = self.settings.first_block(&owners.rules);
+            // A command searches by itself, if it needs to.
+            let gap = self
+                .dir
+                .as_ref()
+                .and_then(|_| self.gap.close(&self.rpc, &mut self.scan, first));
             if self.read_blocks(tip, &named).await? && self.look_up(tip, &named).await? {
-                return self.publish(demand, tip, before).await;
+                return self.publish(demand, tip, Seen { gap, ..before }).await;
             }
         }
         let why = "the endpoint's latest block changes between calls: check that its servers agree";
@@ -187,9 +213,7 @@ impl Follower {
     }
 
     async fn undo_replaced_blocks(&mut self, rules: &Rules, tip: Tip) -> Result<(), Trouble> {
-        if let Some(why) = self.rpc.disagreement(final_height(rules, tip.height)).await {
-            return Err(Trouble::new(TroubleKind::EndpointsDisagree, why));
-        }
+        self.rpc.compare(final_height(rules, tip.height)).await?;
         if let Some(Mined { height, hash }) = self.scan.last_final
             && self.rpc.hash_at(height).await? != hash
         {
@@ -304,14 +328,20 @@ impl Follower {
     async fn publish(&mut self, demand: &Demand, tip: Tip, mut seen: Seen) -> Result<(), Trouble> {
         let is_new = seen.scan.tip() != Some(tip.hash);
         self.polls += 1;
-        if is_new || seen.version != demand.version || self.polls.is_multiple_of(POLLS_PER_ESTIMATE)
-        {
-            // The payments can still be observed, and a missing estimate is reported.
-            seen.rate = self
-                .settings
-                .rate(&self.rpc)
-                .await
-                .unwrap_or(seen.rate.filter(|_| !is_new));
+        let is_due =
+            seen.version != demand.version || self.polls.is_multiple_of(POLLS_PER_ESTIMATE);
+        if is_new || is_due || matches!(seen.rate, Some(Rate::Late(_))) {
+            seen.rate = Some(match (self.settings.rate(&self.rpc).await, seen.rate) {
+                (Ok(Ok(rate)), _) => Rate::Known(rate, tip.height),
+                (answer, Some(known @ Rate::Known(_, at)))
+                    if tip.height <= at + ESTIMATE_BLOCKS
+                        && (answer.is_err() || !self.rpc.pool.left_out().is_empty()) =>
+                {
+                    known
+                }
+                (Ok(Err(why)), _) => Rate::Absent(why),
+                (Err(why), _) => Rate::Late(why.to_string()),
+            });
         }
         if is_new {
             seen.latest = Some(self.rpc.header(tip.hash).await?);

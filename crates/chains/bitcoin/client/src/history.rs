@@ -104,6 +104,7 @@ impl Past {
             self.next = end + 1;
             return Ok(Stretch::empty(end));
         };
+        self.spare_turn().await;
         let hash = self.rpc.hash_at(height).await?;
         let read = move |(coins, found): &mut (Coins, Vec<Movement>), tx| {
             found.extend(coins.read(&tx, height));
@@ -112,12 +113,12 @@ impl Past {
         let mut stretch = Stretch::empty(height);
         match self.rpc.fold_block(hash, state, read).await {
             Ok((_, state)) => (self.coins, stretch.movements) = state,
-            Err(RpcError::Refused(why)) => {
+            Err(RpcError::Refused { message: why, .. }) => {
                 let oldest = self.rpc.tip().await?.oldest;
                 stretch.last = oldest.saturating_sub(1).clamp(height, end);
                 stretch.missing = Some(format!(
                     "The deposits and fees in the blocks {height} to {} are not listed, because no \
-                     endpoint has these blocks ({why}).",
+                     endpoint shows these blocks ({why}).",
                     stretch.last
                 ));
                 // A coin that was spent in those blocks does no harm, as no balance is given now.
@@ -158,6 +159,14 @@ impl History for Past {
         blocks: RangeInclusive<u64>,
     ) -> Result<Stretch, ChainError> {
         self.step(*blocks.end()).await
+    }
+
+    fn fee_note(&self) -> Option<&'static str> {
+        None
+    }
+
+    async fn spare_turn(&mut self) {
+        self.rpc.pool.spare_turn().await;
     }
 
     fn lists_deposits(&self) -> bool {

@@ -7,7 +7,7 @@
 //! | `settings`, `provider` | read the configuration, and open the chain with it |
 //! | `rpc` | talk to Bitcoin Core, btcd or a hosted provider |
 //! | `scan`, `store` | hold what the blocks say about the account, in memory and in a file |
-//! | `follower` | keep that at the endpoint's latest block |
+//! | `follower`, `gap` | keep that at the endpoint's latest block, and find the coins of pruned blocks |
 //! | `chain`, `standing` | answer the engine, and report the balance and the problems |
 //! | `history` | find earlier balances, deposits and fees for a statement |
 //! | `check` | test what a payment needs |
@@ -20,6 +20,7 @@
 mod chain;
 mod check;
 mod follower;
+mod gap;
 mod history;
 mod provider;
 mod recovery;

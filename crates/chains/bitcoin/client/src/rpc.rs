@@ -1,70 +1,97 @@
 //! Reads the chain through the first endpoint that works, and sends through all of them.
 
-mod server;
-
-use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::block::Header;
 use bitcoin::consensus::Decodable as _;
 use bitcoin::consensus::encode::deserialize_hex;
+use bitcoin::constants::genesis_block;
 use bitcoin::merkle_tree::calculate_root;
-use bitcoin::{BlockHash, OutPoint, ScriptBuf, Transaction, VarInt};
-use futures_util::future::join_all;
+use bitcoin::{BlockHash, Network, OutPoint, ScriptBuf, Transaction, VarInt};
 use quorate_bitcoin_rules::network_of;
-use quorate_chain::ChainError;
-use quorate_http::{Endpoint, Http};
+use quorate_chain::history::Kept;
+pub use quorate_chain::rpc::RpcError;
+use quorate_chain::rpc::{Class, Dialect, Meaning, Pool, Server, mentions};
+use quorate_chain::{ChainError, Trouble};
+use quorate_http::Endpoint;
 use serde_json::{Value, json};
 
-use self::server::Server;
-use crate::locked;
+const NETWORKS: [Network; 5] = [
+    Network::Bitcoin,
+    Network::Testnet,
+    Network::Testnet4,
+    Network::Signet,
+    Network::Regtest,
+];
 
-/// The largest block has 4 MB, and is sent as hexadecimal text.
-const BLOCK_BYTES: usize = 9_000_000;
-const BLOCK_ANSWER: Duration = Duration::from_secs(120);
+/// Bitcoin Core's error while it starts, and that for a transaction that is in a block already.
+const WARMING_UP: i64 = -28;
+const ALREADY_MINED: i64 = -27;
 
-/// How long a failed endpoint is not asked while another works, so that it delays few calls.
-const REST: Duration = Duration::from_secs(30);
+/// JSON-RPC's own code.
+const NO_SUCH_METHOD: i64 = -32_601;
+
+/// btcd has one code for duplicates and for invalid transactions, so the message decides.
+const DUPLICATE_WORDS: &[&str] = &[
+    "already have",
+    "already exists",
+    "txn-already-",
+    "txn-same-nonwitness-data",
+];
+
+/// Words of a server that lacks a block so far, or that is busy with another search.
+const LAG_WORDS: &[&str] = &[
+    "out of range",
+    "block not found",
+    "not fully downloaded",
+    "already in progress",
+];
+
+const ADVICE: &[(u16, &str)] = &[
+    (
+        401,
+        "Check the user and the password in its URL, or the cookie file (chain.cookie_path, or \
+         --rpc-cookie-path for a command)",
+    ),
+    (
+        503,
+        "If this is your own node, its work queue may be full: raise -rpcworkqueue",
+    ),
+];
+
+const DIALECT: Dialect = Dialect {
+    identify: || ("getblockhash", json!([0])),
+    network_in: |it| {
+        let hash = hash_in(it)?;
+        let known = NETWORKS
+            .iter()
+            .find(|it| genesis_block(**it).block_hash() == hash);
+        Some(known.map_or("unknown".into(), Network::to_string))
+    },
+    classify: |code, message| match code {
+        // These are the codes for a transaction that the mempool does not take.
+        ALREADY_MINED..=-25 => Some(Class::Refusal(Meaning::Verdict)),
+        _ if code == WARMING_UP || mentions(message, LAG_WORDS) => Some(Class::NotNow),
+        _ => mentions(message, &["pruned"]).then_some(Class::Refusal(Meaning::Gone)),
+    },
+    advice: ADVICE,
+    time: |method| {
+        Duration::from_secs(match method {
+            "getblock" => 120,
+            "scantxoutset" => 1_800,
+            _ => 8,
+        })
+    },
+    // The largest block has 4 MB, and is sent as hexadecimal text.
+    bytes: 9_000_000,
+};
 
 /// An endpoint may be so many blocks behind without being reported.
 pub(crate) const LAG: u64 = 1;
 
 /// Fees are estimated for a confirmation within so many blocks.
 const TARGET_BLOCKS: u64 = 3;
-
-/// Why a call has no result. The text names only the endpoint's host.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RpcError {
-    /// No endpoint gave a usable answer. It may work later.
-    #[error("{0}")]
-    Unreachable(String),
-    /// An endpoint has answered with an error.
-    #[error("{0}")]
-    Refused(String),
-    /// An endpoint has another genesis block.
-    #[error("endpoint {endpoint} serves the network {found:?}, but the rules require {expected:?}")]
-    OtherNetwork {
-        /// Its host.
-        endpoint: String,
-        /// Its network.
-        found: String,
-        /// The network of the rules.
-        expected: String,
-    },
-}
-
-impl From<RpcError> for ChainError {
-    fn from(error: RpcError) -> Self {
-        match error {
-            RpcError::OtherNetwork {
-                found, expected, ..
-            } => Self::OtherChain { found, expected },
-            other => Self::Unavailable(other.to_string()),
-        }
-    }
-}
 
 /// The latest block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +121,7 @@ pub struct Unspent {
 
 /// The endpoints of one network. No endpoint is used before it has shown the right genesis block.
 pub struct Rpc {
-    servers: Vec<Server>,
+    pub(crate) pool: Pool,
 }
 
 fn hash_in(value: &Value) -> Option<BlockHash> {
@@ -108,17 +135,7 @@ fn satoshis(value: &Value) -> Option<u64> {
     Some((btc * 1e8).round() as u64)
 }
 
-/// Combines the errors of several endpoints. It is a refusal if any of them has refused.
-fn combined(errors: Vec<RpcError>) -> RpcError {
-    let all = Vec::from_iter(errors.iter().map(RpcError::to_string)).join("; ");
-    match &errors[..] {
-        [only] => only.clone(),
-        _ if errors.iter().any(|it| matches!(it, RpcError::Refused(_))) => RpcError::Refused(all),
-        _ => RpcError::Unreachable(all),
-    }
-}
-
-async fn tip_of(server: &Server) -> Result<Tip, RpcError> {
+async fn tip_of(server: Server<'_>) -> Result<(u64, Tip), RpcError> {
     let read = |it: Value| {
         let tip = Tip {
             height: u32::try_from(it["blocks"].as_u64()?).ok()?.into(),
@@ -127,13 +144,19 @@ async fn tip_of(server: &Server) -> Result<Tip, RpcError> {
         };
         Some((tip, it["initialblockdownload"] == true))
     };
-    match server.call("getblockchaininfo", &json!([]), read).await? {
-        (tip, false) if tip.height > 0 => Ok(tip),
-        (Tip { height, .. }, _) => Err(server.unreachable(format!(
+    match server.call("getblockchaininfo", json!([]), read).await? {
+        (tip, false) if tip.height > 0 => Ok((tip.height, tip)),
+        (Tip { height, .. }, _) => Err(server.unavailable(format!(
             "it is at block {height} of its initial block download: wait, or on regtest mine a \
              block"
         ))),
     }
+}
+
+async fn hash_at(server: Server<'_>, height: u64) -> Result<BlockHash, RpcError> {
+    server
+        .call("getblockhash", json!([height]), |it| hash_in(&it))
+        .await
 }
 
 /// Decodes one transaction at a time, because a decoded block takes many times its size.
@@ -154,148 +177,48 @@ fn decode(text: Value, hash: BlockHash, mut each: impl FnMut(Transaction)) -> Op
 }
 
 impl Rpc {
-    /// Prepares the client without contacting an endpoint. Only the first endpoint gets the cookie,
-    /// because the others may belong to somebody else.
+    /// Prepares the client without contacting an endpoint.
     pub fn new(
         endpoints: &[Endpoint],
         ca: Option<&Path>,
-        mut cookie: Option<&Path>,
+        cookie: Option<&Path>,
         chain_id: &str,
     ) -> Result<Self, ChainError> {
         let unknown = || ChainError::Settings(format!("{chain_id:?} is not a Bitcoin network"));
         let network = network_of(chain_id).ok_or_else(unknown)?;
-        if endpoints.is_empty() {
-            return Err(ChainError::Settings(
-                "no endpoint is given: set chain.endpoints".into(),
-            ));
-        }
-        let http =
-            Http::trusting(ca, "chain.ca_path", BLOCK_ANSWER).map_err(ChainError::Settings)?;
-        let http = Arc::new(http.with_limits(BLOCK_BYTES, BLOCK_ANSWER));
-        let server = |it: &Endpoint| {
-            Server::new(
-                it.clone(),
-                http.clone(),
-                cookie.take().map(Path::to_owned),
-                network,
-            )
-        };
+        let pool = Pool::new(DIALECT, endpoints, ca)?.of_network(&network.to_string());
         Ok(Self {
-            servers: endpoints.iter().map(server).collect(),
+            pool: pool.with_cookie(cookie.map(Path::to_owned)),
         })
-    }
-
-    /// The endpoints without a failure within this time, or all of them if none works.
-    fn usable(&self, within: Duration) -> Vec<&Server> {
-        let none_works = self.left_out().len() == self.servers.len();
-        let is_usable = |it: &&Server| {
-            none_works
-                || locked(&it.failure)
-                    .as_ref()
-                    .is_none_or(|(_, at)| at.elapsed() >= within)
-        };
-        self.servers.iter().filter(is_usable).collect()
-    }
-
-    /// Why some endpoints are not used.
-    pub(crate) fn left_out(&self) -> Vec<RpcError> {
-        self.servers
-            .iter()
-            .filter_map(|it| Some(locked(&it.failure).clone()?.0))
-            .collect()
-    }
-
-    /// How often each method was called.
-    pub(crate) fn requests(&self) -> BTreeMap<String, u64> {
-        let mut all = BTreeMap::new();
-        for (method, count) in self
-            .servers
-            .iter()
-            .flat_map(|it| locked(&it.requests).clone())
-        {
-            *all.entry(method.into()).or_default() += count;
-        }
-        all
-    }
-
-    /// Fails if an endpoint answers now and serves another network.
-    pub(crate) async fn check_network(&self) -> Result<(), RpcError> {
-        let all = join_all(self.servers.iter().map(Server::verify_network)).await;
-        all.into_iter()
-            .find(|it| matches!(it, Err(RpcError::OtherNetwork { .. })))
-            .unwrap_or(Ok(()))
     }
 
     async fn call<T>(
         &self,
-        method: &'static str,
+        method: &str,
         params: Value,
         read: impl Fn(Value) -> Option<T>,
-    ) -> Result<(T, &Server), RpcError> {
-        let mut errors = Vec::new();
-        for server in self.usable(Duration::MAX) {
-            match server.call(method, &params, &read).await {
-                Ok(result) => return Ok((result, server)),
-                Err(error) => errors.push(error),
-            }
-        }
-        Err(combined(errors))
+    ) -> Result<T, RpcError> {
+        self.pool
+            .first(|it| it.call(method, params.clone(), &read))
+            .await
     }
 
     /// The latest block of the first endpoint that keeps up with the others. Further calls prefer
     /// that endpoint.
     pub async fn tip(&self) -> Result<Tip, RpcError> {
-        let servers = self.usable(REST);
-        let answers = join_all(servers.iter().map(|it| tip_of(it))).await;
-        let best = answers
-            .iter()
-            .flatten()
-            .fold(0, |best, it| it.height.max(best));
-        let mut chosen = None;
-        for (server, answer) in servers.into_iter().zip(answers) {
-            match answer {
-                Ok(tip) if tip.height + LAG >= best => {
-                    *locked(&server.failure) = None;
-                    let chosen = chosen.get_or_insert(tip);
-                    chosen.oldest = chosen.oldest.min(tip.oldest);
-                }
-                Ok(Tip { height, .. }) => server.leave_out(&server.unreachable(format!(
-                    "it is at block {height}, but another endpoint is at {best}"
-                ))),
-                Err(error) => server.leave_out(&error),
-            }
-        }
-        chosen.ok_or_else(|| combined(self.left_out()))
+        let all = self.pool.choose(LAG, tip_of).await?;
+        let oldest = all.iter().map(|it| it.1.oldest).min().unwrap_or(0);
+        Ok(Tip { oldest, ..all[0].1 })
     }
 
-    /// Names two endpoints that show different blocks at a height, if there are any.
-    pub(crate) async fn disagreement(&self, height: u64) -> Option<String> {
-        let servers = Some(self.usable(Duration::MAX)).filter(|it| it.len() > 1)?;
-        let (params, mut first) = (json!([height]), None);
-        for server in servers {
-            if let Ok(hash) = server
-                .call("getblockhash", &params, |it| hash_in(&it))
-                .await
-            {
-                let (one, expected) = *first.get_or_insert((&server.endpoint, hash));
-                if hash != expected {
-                    return Some(format!(
-                        "the endpoints {one} and {} show different final blocks at height {height}: \
-                         compare them with a block explorer, and remove the wrong one",
-                        server.endpoint
-                    ));
-                }
-            }
-        }
-        None
+    /// Fails if two endpoints show different blocks at a height.
+    pub(crate) async fn compare(&self, height: u64) -> Result<(), Trouble> {
+        self.pool.compare(height, |it| hash_at(it, height)).await
     }
 
     /// The hash of the best chain's block at a height.
     pub async fn hash_at(&self, height: u64) -> Result<BlockHash, RpcError> {
-        Ok(self
-            .call("getblockhash", json!([height]), |it| hash_in(&it))
-            .await?
-            .0)
+        self.pool.first(|it| hash_at(it, height)).await
     }
 
     /// A block's header, which pruned endpoints keep too.
@@ -305,10 +228,8 @@ impl Rpc {
                 .ok()
                 .filter(|it| it.block_hash() == hash)
         };
-        Ok(self
-            .call("getblockheader", json!([hash.to_string(), false]), read)
-            .await?
-            .0)
+        self.call("getblockheader", json!([hash.to_string(), false]), read)
+            .await
     }
 
     /// Passes each transaction of a block to `each`, on a thread that may block. It returns the
@@ -319,15 +240,27 @@ impl Rpc {
         mut state: S,
         mut each: impl FnMut(&mut S, Transaction) + Send + 'static,
     ) -> Result<(Header, S), RpcError> {
-        let (text, server) = self
-            .call("getblock", json!([hash.to_string(), 0]), Some)
-            .await?;
+        let params = &json!([hash.to_string(), 0]);
+        let asked = self
+            .pool
+            .shown(|it| async move { Ok((it.ask("getblock", params).await?, it)) });
+        let (text, server) = asked.await?.map_err(|message| RpcError::Refused {
+            meaning: if mentions(&message, &["pruned"]) {
+                Meaning::Gone
+            } else {
+                Meaning::NotUnderstood
+            },
+            what: "no endpoint shows the block".into(),
+            code: 0,
+            message,
+            data: None,
+        })?;
         let fold = move || Some((decode(text, hash, |tx| each(&mut state, tx))?, state));
         let folded = tokio::task::spawn_blocking(fold).await.ok().flatten();
-        let damaged = || server.unreachable(format!("its copy of block {hash} is damaged"));
+        let damaged = || server.unavailable(format!("its copy of block {hash} is damaged"));
         folded
             .ok_or_else(damaged)
-            .inspect_err(|why| server.leave_out(why))
+            .inspect_err(|why| server.put_last(Some(why.clone())))
     }
 
     /// Looks a coin up, ignoring the mempool. `None` means that it is spent or in no block.
@@ -346,42 +279,84 @@ impl Rpc {
         if coin.vout > 1_000_000 {
             return Ok(None);
         }
-        Ok(self
-            .call(
-                "gettxout",
-                json!([coin.txid.to_string(), coin.vout, false]),
-                read,
-            )
-            .await?
-            .0)
+        self.call(
+            "gettxout",
+            json!([coin.txid.to_string(), coin.vout, false]),
+            read,
+        )
+        .await
     }
 
-    /// The fee rate in satoshis for 1,000 vB. btcd has no estimate, and a new Bitcoin Core has none yet.
-    pub async fn estimate(&self) -> Result<Option<u64>, RpcError> {
-        let (params, mut result) = (json!([TARGET_BLOCKS]), Ok(None));
-        for server in self.usable(Duration::MAX) {
-            match server
-                .call("estimatesmartfee", &params, |it| {
-                    Some(satoshis(&it["feerate"]))
-                })
-                .await
-            {
-                Ok(None) | Err(RpcError::Refused(_)) => result = Ok(None),
-                Ok(rate) => return Ok(rate),
-                Err(error) => result = Err(error),
-            }
+    /// The unspent coins of these scripts with their amounts, largest first. A pruned Bitcoin Core knows
+    /// them too, but searches for minutes. btcd and most providers refuse.
+    pub async fn coins(
+        &self,
+        scripts: &[ScriptBuf],
+    ) -> Result<Kept<Vec<(OutPoint, u64)>>, RpcError> {
+        let coin = |it: &Value| {
+            let at = OutPoint::new(
+                it["txid"].as_str()?.parse().ok()?,
+                it["vout"].as_u64()?.try_into().ok()?,
+            );
+            Some((at, satoshis(&it["amount"])?))
+        };
+        let read = |it: Value| {
+            let all = it["unspents"]
+                .as_array()
+                .filter(|_| it["success"] == true)?;
+            let mut all = all.iter().map(coin).collect::<Option<Vec<_>>>()?;
+            all.sort_unstable_by_key(|it| std::cmp::Reverse(it.1));
+            Some(all)
+        };
+        let wanted = Vec::from_iter(scripts.iter().map(|it| format!("raw({it:x})")));
+        self.pool
+            .shown(|it| it.call("scantxoutset", json!(["start", wanted]), read))
+            .await
+    }
+
+    /// The fee rate in satoshis for 1,000 vB, or why none of the working endpoints has one. That lifts a
+    /// limit on fees, so an error counts only if it says so.
+    pub async fn estimate(&self) -> Result<Kept<u64>, RpcError> {
+        let asked = self.pool.in_order(|it| async move {
+            let read = |it: Value| it.is_object().then(|| satoshis(&it["feerate"]));
+            let rate = it
+                .call("estimatesmartfee", json!([TARGET_BLOCKS]), read)
+                .await?;
+            rate.ok_or_else(|| it.refusal(Meaning::Gone, "it has too little data"))
+        });
+        let has_none = |it: &RpcError| {
+            it.is_gone()
+                || it.mentions(&["estimation disabled"])
+                || matches!(
+                    it,
+                    RpcError::Refused {
+                        code: NO_SUCH_METHOD,
+                        ..
+                    }
+                )
+        };
+        match asked.await {
+            Ok(rate) => Ok(Ok(rate)),
+            Err(all) => match all.iter().find(|it| !has_none(it)) {
+                Some(error) => Err(error.clone()),
+                None => Ok(Err(RpcError::combined(all).to_string())),
+            },
         }
-        result
     }
 
     /// Sends a transaction to every endpoint. It succeeds if any accepts it or has it already.
     pub async fn send(&self, transaction: &[u8]) -> Result<(), RpcError> {
-        let params = json!([hex::encode(transaction)]);
-        let sent = self
-            .servers
-            .iter()
-            .map(|it| it.call("sendrawtransaction", &params, Some));
-        let errors: Option<_> = join_all(sent).await.into_iter().map(Result::err).collect();
-        errors.map(combined).map_or(Ok(()), Err)
+        let params = &json!([hex::encode(transaction)]);
+        let sent = self.pool.any(|it| async move {
+            match it.ask::<Value>("sendrawtransaction", params).await {
+                Err(RpcError::Refused {
+                    code: ALREADY_MINED,
+                    ..
+                }) => Ok(()),
+                Err(why) if why.mentions(DUPLICATE_WORDS) => Ok(()),
+                answer => answer.map(drop),
+            }
+        });
+        sent.await
     }
 }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use bitcoin::OutPoint;
+use quorate_chain::history::Kept;
 use quorate_chain::{ChainError, Remote};
 use quorate_protocol::Rules;
 use quorate_protocol::attempt::Ceilings;
@@ -12,7 +13,7 @@ use serde::{Deserialize, Deserializer};
 
 use crate::rpc::{Rpc, RpcError};
 
-pub(crate) const KEYS: &[Key] = &Remote::keys_with::<19>(&[
+pub(crate) const KEYS: &[Key] = &Remote::keys_with::<20>(&[
     Key::text("chain.cookie_path"),
     Key::text("chain.max_fee"),
     Key::text("chain.max_daily_fees"),
@@ -28,7 +29,7 @@ pub(crate) const KEYS: &[Key] = &Remote::keys_with::<19>(&[
 pub(crate) struct BitcoinSettings {
     #[serde(skip)]
     pub(crate) remote: Remote,
-    cookie_path: Option<PathBuf>,
+    pub(crate) cookie_path: Option<PathBuf>,
     /// The operator's own rate, in sat/vB.
     pub(crate) fee_rate: Option<u64>,
     pub(crate) gather_ms: u64,
@@ -57,9 +58,9 @@ impl BitcoinSettings {
     }
 
     /// The operator's rate, or else the estimate, in satoshis for 1,000 vB.
-    pub(crate) async fn rate(&self, rpc: &Rpc) -> Result<Option<u64>, RpcError> {
+    pub(crate) async fn rate(&self, rpc: &Rpc) -> Result<Kept<u64>, RpcError> {
         match self.fee_rate {
-            Some(rate) => Ok(Some(rate * 1_000)),
+            Some(rate) => Ok(Ok(rate * 1_000)),
             None => rpc.estimate().await,
         }
     }

@@ -14,7 +14,7 @@ use quorate_invoice::Finding;
 use quorate_protocol::Rules;
 use quorate_protocol::attempt::AttemptId;
 
-use crate::follower::{Demand, Seen};
+use crate::follower::{Demand, Rate, Seen};
 use crate::scan::{MOST_COINS, NOTABLE, script_of, scripts_of};
 
 /// A block's time can be an hour behind, and a gap of two hours occurs every few years.
@@ -23,8 +23,14 @@ const STALE_HOURS: u64 = 3;
 /// The replicated log forgets an attempt after a day, so only half a day is compared with it.
 const COMPARED_BLOCKS: u64 = 72;
 
-pub(crate) const NO_ESTIMATE: &str = "no endpoint estimates fees, so transactions start at \
-     2 sat/vB and may wait for a long time: use Bitcoin Core, or set chain.fee_rate";
+pub(crate) fn no_estimate(why: &str) -> String {
+    format!(
+        "no endpoint estimates fees ({why}), so this node proposes 2 sat/vB, and signs any fee \
+         within its ceilings. Set chain.fee_rate, or add an endpoint that has an estimate. Bitcoin \
+         Core has one only after it has relayed transactions for some blocks, and never with \
+         -blocksonly"
+    )
+}
 
 pub(crate) fn no_root(rules: &Rules) -> String {
     format!(
@@ -68,8 +74,27 @@ impl Standing {
             .map_or(&self.demand.owners.rules, |it| &it.rules)
     }
 
-    pub(crate) fn rate(&self) -> u64 {
-        self.seen.rate.unwrap_or(0).max(LEAST_RATE)
+    pub(crate) fn estimate(&self) -> Option<u64> {
+        match self.seen.rate {
+            Some(Rate::Known(rate, _)) => Some(rate),
+            _ => None,
+        }
+    }
+
+    /// The rate that this node would propose.
+    fn rate(&self) -> u64 {
+        self.estimate().unwrap_or(0).max(LEAST_RATE)
+    }
+
+    /// Why this node neither proposes nor signs. An outage must not lift its limit on the fee rate.
+    pub(crate) fn late_estimate(&self) -> Option<String> {
+        let Some(Rate::Late(why)) = &self.seen.rate else {
+            return None;
+        };
+        Some(format!(
+            "this node signs no transaction until an endpoint answers estimatesmartfee \
+             ({why}). If that lasts, add another endpoint, or set chain.fee_rate"
+        ))
     }
 
     pub(crate) fn trail(&self) -> Option<Trail> {
@@ -152,6 +177,8 @@ impl Standing {
                 }
             };
             (Finding::OwnAddress, why.into())
+        } else if let Some(gap) = self.seen.gap.clone().filter(|_| needs > has) {
+            (Finding::BalanceUnknown, gap)
         } else if needs > has {
             let (needs, has) = (btc(needs), btc(has));
             let why = format!(
@@ -214,7 +241,7 @@ impl Standing {
                  once payments have used the others, set chain.scan_from to {height}"
             )
         });
-        old.chain(dropped).collect()
+        old.chain(dropped).chain(self.seen.gap.clone()).collect()
     }
 
     /// Why this node cannot answer yet.
@@ -228,8 +255,18 @@ impl Standing {
     pub(crate) fn troubles(&self) -> Vec<Trouble> {
         let (seen, rules) = (&self.seen, self.rules());
         let is_unread = seen.checked.is_none() && seen.unsure.is_none();
-        let lacks_rate =
-            seen.latest.is_some() && seen.rate.is_none() && rules.chain().chain_id == "bitcoin";
+        // A private test chain seldom has an estimate, which matters only while it pays.
+        let is_paying = self
+            .demand
+            .work
+            .as_ref()
+            .is_some_and(|it| !it.items.is_empty());
+        let lacks_rate = match &seen.rate {
+            Some(Rate::Absent(why)) if is_paying || rules.chain().chain_id != "regtest" => {
+                Some(no_estimate(why))
+            }
+            _ => self.late_estimate(),
+        };
         let all = [
             (TroubleKind::AccountWrong, self.blocked()),
             (TroubleKind::Away, is_unread.then(|| self.unread().into())),
@@ -237,10 +274,7 @@ impl Standing {
                 TroubleKind::Stale,
                 seen.latest.and_then(|it| stale(rules, &it)),
             ),
-            (
-                TroubleKind::NoFeeEstimate,
-                lacks_rate.then(|| NO_ESTIMATE.into()),
-            ),
+            (TroubleKind::NoFeeEstimate, lacks_rate),
         ];
         let all = all
             .into_iter()

@@ -34,8 +34,9 @@ const GRACE_MS: u64 = 60_000;
 /// A trustee's settings, and the current fee rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
-    /// The endpoint's estimate, or the operator's own rate.
-    pub rate: u64,
+    /// The endpoint's estimate, or the operator's own rate. Without either, a node proposes
+    /// [`LEAST_RATE`], and only its ceilings limit the fees that it signs.
+    pub rate: Option<u64>,
     /// How long a payment waits for others to share its transaction.
     pub gather_ms: u64,
     /// The limits on fees.
@@ -156,7 +157,7 @@ impl Planner {
             confirmations,
             nonce: trail.nonce,
             anchor: (trail.coin, anchor.satoshis),
-            rate: terms.rate.clamp(LEAST_RATE, HIGHEST_RATE),
+            rate: terms.rate.unwrap_or(0).clamp(LEAST_RATE, HIGHEST_RATE),
             replaces: best.and_then(|it| Some((it.built.fee, vsize(it)?))),
         };
         if let Some((best, (fee, size))) = best.zip(next.replaces)
@@ -177,7 +178,7 @@ impl Planner {
                 rival.signatures.len(),
                 account.threshold,
             );
-            let verdict = next.check(rival);
+            let verdict = next.check(rival, terms.rate.is_some());
             plan.sign.extend(verdict.is_ok().then_some(rival.built.id));
             if count >= most {
                 (most, status) = (
@@ -347,12 +348,19 @@ impl Next<'_> {
     }
 
     /// Says why this node does not sign another member's choice of parameters.
-    fn check(&self, attempt: &Attempt) -> Result<(), &'static str> {
+    fn check(&self, attempt: &Attempt, has_estimate: bool) -> Result<(), &'static str> {
         let require = |holds: bool, otherwise| holds.then_some(()).ok_or(otherwise);
         let (Parameters { inputs, fee }, size) = Parameters::read(&attempt.draft)
             .zip(vsize(attempt))
             .ok_or("it cannot be read")?;
-        let (low, high) = (self.rate / 2, self.rate * 2);
+        let offered = fee
+            .saturating_mul(1_000)
+            .div_ceil(size)
+            .clamp(self.rate, HIGHEST_RATE);
+        let (low, high) = (
+            self.rate / 2,
+            2 * if has_estimate { self.rate } else { offered },
+        );
         require(fee >= self.fee(size, low), "its fee is too low")?;
         require(
             fee <= self.fee(size, high),

@@ -27,7 +27,7 @@ fn a_fee_bump_shares_an_input_with_the_original() {
     rig.pay(1_000);
     let first = rig.send();
     let better = rig.deposit(BTC);
-    rig.terms.rate *= 3;
+    rig.terms.rate = Some(30_000);
     assert_eq!(rig.propose(draft(0..1, &[better], 9_000)), None);
     assert_eq!(unsigned(&rig.send()).input[0], unsigned(&first).input[0]);
     let mined = rig.mine(&unsigned(&first));
@@ -69,7 +69,7 @@ fn new_signers_cannot_pay_what_the_old_ones_have_signed() {
 #[test]
 fn fees_rise_up_to_the_ceiling_although_the_estimate_stays_too_low() {
     let mut rig = Rig::new(BTC);
-    (rig.terms.rate, rig.terms.ceilings.max_fee) = (0, 1_500);
+    (rig.terms.rate, rig.terms.ceilings.max_fee) = (Some(0), 1_500);
     rig.pay(1_000);
     let mut last = 0;
     for _ in 0..4 {

@@ -68,7 +68,7 @@ impl Rig {
                 ..View::default()
             },
             terms: Terms {
-                rate: 10_000,
+                rate: Some(10_000),
                 gather_ms: 0,
                 ceilings,
             },

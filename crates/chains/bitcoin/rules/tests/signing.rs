@@ -91,12 +91,26 @@ proptest! {
             rig.deposit(*satoshis);
         }
         payments.into_iter().for_each(|it| rig.pay(it));
-        rig.terms.rate = rate;
+        rig.terms.rate = Some(rate);
         let mut plan = rig.plan();
-        rig.terms.rate = rate * percent / 100;
+        rig.terms.rate = Some(rate * percent / 100);
         match plan.propose.pop() {
             Some(draft) => prop_assert!(rig.would_sign(draft), "{:?}", rig.plan().waits),
             None => prop_assert_eq!(plan.waits[0].cause, Cause::Funds),
         }
+    }
+}
+
+#[test]
+fn a_node_without_an_estimate_proposes_the_least_and_signs_the_rate_of_the_others() {
+    for (own, signs) in [(Some(2_000), false), (None, true)] {
+        let mut rig = Rig::new(BTC);
+        rig.pay(10_000);
+        let [least, proposed, dear] = [Some(2_000), own, Some(200_000)].map(|rate| {
+            rig.terms.rate = rate;
+            rig.plan().propose.remove(0)
+        });
+        rig.terms.rate = own;
+        assert_eq!((proposed, rig.would_sign(dear)), (least, signs));
     }
 }

@@ -1,134 +1,94 @@
 //! Answers the engine and the node from what the follower has seen.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_chain::rpc::RpcError;
+use quorate_chain::history::{History, Kept};
+use quorate_chain::polled::Follower;
+use quorate_chain::rpc::{Pool, RpcError};
 use quorate_chain::{
-    Block, Chain, ChainError, ChainTransaction, Cost, Doubt, Inspection, Ownership, Poller, Report,
-    Setup, Trouble, TroubleKind, locked,
+    ChainError, ChainTransaction, Cost, Doubt, Inspection, Report, Trouble, TroubleKind, locked,
 };
-use quorate_cosmos_rules::{
-    Payments, Terms, account_trouble, fee_for, is_cancellation, next_nonce, sequence_of, tag_of,
-};
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
+use quorate_cosmos_rules::{Payments, Terms, account_trouble, fee_for, next_nonce};
+use quorate_engine::{Delivery, LookHint, Sighting};
 use quorate_invoice::Finding;
-use quorate_protocol::Value;
-use quorate_protocol::attempt::{Cause, Plan, Task, Work};
+use quorate_protocol::attempt::{Attempt, Cause, Plan, Waiting, Work};
 use quorate_protocol::payment::{Token, Transfer};
-use quorate_protocol::wire::{ChainOutcome, Reservation};
-use quorate_signer::AccountKey;
+use quorate_protocol::wire::Reservation;
+use quorate_protocol::{Rules, Value};
+use quorate_signer::{AccountKey, SignError};
 
-use crate::check::{payment, stale};
-use crate::follower::{Follower, Outgoing, USUAL_GAS};
+use crate::check::payment;
+pub(crate) use crate::follower::Cosmos;
+use crate::follower::{Outgoing, USUAL_GAS};
 use crate::history::Past;
-use crate::results::{self, Found, Used};
-use crate::settings::CosmosSettings;
-
-/// How many results are remembered.
-const REMEMBERED: usize = 4_096;
-
-/// The pause before a search that has failed is repeated.
-const SEARCH_AGAIN: Duration = Duration::from_secs(10);
+use crate::node::time_at;
 
 /// A node that is a little behind the log can see a sequence before its reservation.
 const CATCHING_UP: Duration = Duration::from_secs(5);
 
-/// What was read from blocks.
-#[derive(Default)]
-struct History {
-    /// By account and sequence.
-    used: BTreeMap<(String, u64), Used>,
-    /// The blocks of ended ballots that were read, or that no endpoint has.
-    read: BTreeSet<(u64, String)>,
-    /// The last search that has failed: its nonce, when, and why.
-    missing: Option<(u64, Instant, String)>,
-    /// What [`Chain::take_transactions`] has yet to return.
-    unrecorded: BTreeMap<[u8; 32], u64>,
-    /// The unknown transactions that have used waiting nonces.
-    foreign: BTreeMap<u64, [u8; 32]>,
-}
+#[async_trait]
+impl Follower for Cosmos {
+    const KIND: &'static str = "cosmos";
 
-impl History {
-    fn add(&mut self, account: &str, found: Found) {
-        if self.used.len() >= REMEMBERED {
-            let mut heights = Vec::from_iter(self.used.values().map(|it| it.height));
-            let middle = *heights.select_nth_unstable(REMEMBERED / 2).1;
-            self.used.retain(|_, it| it.height > middle);
-        }
-        self.used.extend(
-            found
-                .into_iter()
-                .map(|(sequence, it)| ((account.into(), sequence), it)),
-        );
-    }
-}
-
-/// The chain, as one node reads it and pays on it.
-pub(crate) struct Cosmos {
-    follower: Arc<Follower>,
-    poller: Poller,
-    key: Option<AccountKey>,
-    is_command: bool,
-    history: Mutex<History>,
-    /// One search runs at a time, because it finds the neighbours of its sequence too.
-    searching: tokio::sync::Mutex<()>,
-    /// The height and the time of the block that was last asked for. Many payments share it.
-    block_time: Mutex<Option<(u64, u64)>>,
-}
-
-impl Cosmos {
-    pub(crate) async fn open(
-        settings: &CosmosSettings,
-        setup: Setup<'_>,
-    ) -> Result<Self, ChainError> {
-        let follower = Arc::new(Follower::new(settings, setup.rules)?);
-        if let Err(error @ RpcError::OtherNetwork { .. }) = follower.node.tip().await {
-            return Err(error.into());
-        }
-        let shared = follower.clone();
-        Ok(Self {
-            poller: Poller::start(setup.rules, settings.poll_ms, move |work| {
-                shared.clone().poll(work)
-            }),
-            follower,
-            key: setup.approver,
-            is_command: setup.data_dir.is_none(),
-            history: Mutex::default(),
-            searching: Default::default(),
-            block_time: Mutex::default(),
-        })
+    fn pool(&self) -> &Pool {
+        &self.node.endpoints
     }
 
-    /// The latest work, if the view is of its account and may be relied on.
-    async fn settled(&self) -> Result<Arc<Work>, String> {
-        let work = self.poller.started().await;
-        let state = locked(&self.follower.state);
-        match &state.failure {
-            Some(why) => Err(why.to_string()),
-            None if state.rules != Some(work.rules.digest()) => {
-                Err("the account has not been read yet".into())
-            }
-            None => stale(state.tip).map_or(Ok(work), Err),
-        }
+    async fn look(
+        self: &Arc<Self>,
+        work: &Work,
+        reservation: Reservation,
+        hint: LookHint,
+    ) -> Result<Sighting, String> {
+        self.outcome(work, reservation, hint).await
     }
 
-    async fn plan(&self, work: Arc<Work>) -> Result<Plan, String> {
-        self.poller.follow(work).await;
-        let work = self.settled().await?;
-        let state = &mut *locked(&self.follower.state);
+    fn history(&self, rules: &Arc<Rules>) -> Box<dyn History> {
+        Box::new(Past::new(self.node.clone(), rules))
+    }
+
+    async fn read(&self, work: &Work, compares: bool) -> Result<(u64, u64), Trouble> {
+        let tip = self.node.tip().await?;
+        if compares {
+            self.node.compare(tip).await?;
+        }
+        self.read_account(work, tip).await?;
+        Ok((locked(&self.state).view.height, tip.time_ms / 1_000))
+    }
+
+    async fn act(&self, work: &Work) -> bool {
+        self.send(work).await | self.prepare(work).await
+    }
+
+    async fn sign(key: &AccountKey, attempt: &Attempt) -> Result<Vec<u8>, SignError> {
+        Ok(key.sign_digest(&attempt.built.id).await?.into())
+    }
+
+    fn plan(&self, work: &Work) -> Plan {
+        let state = &mut *locked(&self.state);
+        state.expire(work);
         let terms = Terms {
             price: state.price,
-            ..self.follower.terms
+            ..self.terms
         };
-        let mut plan = state.planner.plan(&work, &state.view, terms);
+        let mut plan = state.planner.plan(work, &state.view, terms);
         state
             .outbox
             .retain(|_, it| plan.send.contains(&it.attempt.built.id));
         // The follower repeats deliveries itself, so the engine seldom needs to.
         plan.height /= 10;
+        if let Some((nonce, why)) = state.unsimulated.clone() {
+            let wait = Waiting {
+                nonces: nonce..u64::MAX,
+                cause: Cause::Unavailable,
+                detail: why,
+            };
+            // The last wait is the general one.
+            plan.waits.insert(plan.waits.len().saturating_sub(1), wait);
+        }
         let history = &mut *locked(&self.history);
         history
             .foreign
@@ -141,18 +101,22 @@ impl Cosmos {
             plan.wait(*nonce..nonce + 1, Cause::Unavailable, why.clone());
             plan.waits.extend(later);
         }
-        Ok(plan)
+        plan
     }
 
-    fn deliver(&self, Delivery { nonce, call, .. }: Delivery) -> Result<(), String> {
-        if locked(&self.follower.state)
+    async fn deliver(
+        &self,
+        work: &Work,
+        Delivery { nonce, call, .. }: Delivery,
+    ) -> Result<bool, String> {
+        if locked(&self.state)
             .outbox
             .get(&nonce)
             .is_some_and(|it| *it.raw == *call)
         {
-            return Ok(());
+            return Ok(false);
         }
-        let work = self.poller.work();
+
         let mut rivals = work
             .attempts
             .iter()
@@ -166,7 +130,7 @@ impl Cosmos {
                 == Some(&call)
         });
         let attempt = attempt.ok_or("the attempt is no longer planned")?.clone();
-        locked(&self.follower.state).outbox.insert(
+        locked(&self.state).outbox.insert(
             nonce,
             Outgoing {
                 attempt,
@@ -174,292 +138,37 @@ impl Cosmos {
                 held: None,
             },
         );
-        self.poller.wake();
-        Ok(())
+        Ok(true)
     }
 
-    /// Finds what has used a sequence of the current account.
-    async fn search(&self, account: &str, nonce: u64, sequence: u64) -> Result<Used, String> {
-        let known = || {
-            locked(&self.history)
-                .used
-                .get(&(account.into(), sequence))
-                .copied()
-        };
-        if let Some(used) = known() {
-            return Ok(used);
-        }
-        let _turn = self.searching.lock().await;
-        if let Some(used) = known() {
-            return Ok(used);
-        }
-        if let Some((_, _, why)) = locked(&self.history)
-            .missing
-            .as_ref()
-            .filter(|it| it.0 == nonce && it.1.elapsed() < SEARCH_AGAIN)
-        {
-            return Err(why.clone());
-        }
-        let heights = {
-            let state = locked(&self.follower.state);
-            let before = state.marks.iter().rfind(|it| it.1 <= sequence);
-            let after = state.marks.iter().find(|it| it.1 > sequence);
-            (
-                before.map_or(1, |it| it.0 + 1),
-                after.map_or(state.view.height, |it| it.0),
-            )
-        };
-        let found = self
-            .follower
-            .node
-            .endpoints
-            .first(|server| results::find(server, account, sequence, heights))
-            .await;
-        let history = &mut *locked(&self.history);
-        let used = found.and_then(|found| {
-            let used = found.get(&sequence).copied();
-            history.add(account, found);
-            used.ok_or_else(|| RpcError::Unreachable("it was not found".into()))
-        });
-        used.map_err(|why| {
-            let why = format!(
-                "sequence {sequence} is used, but no endpoint shows by which transaction ({why}): add an \
-                 archive endpoint that keeps block results"
-            );
-            history.missing = Some((nonce, Instant::now(), why.clone()));
-            why
-        })
-    }
-
-    /// Reads the block in which t members have observed a result, once.
-    async fn confirm(
-        &self,
-        account: &str,
-        height: u64,
-        is_it: impl Fn(u64, &Used) -> bool,
-    ) -> Result<Option<Used>, String> {
-        let _turn = self.searching.lock().await;
-        let find = |history: &History| {
-            let mut own = history
-                .used
-                .range((account.to_owned(), 0)..=(account.to_owned(), u64::MAX));
-            own.rfind(|(key, it)| it.height == height && is_it(key.1, it))
-                .map(|(_, it)| *it)
-        };
-        let is_known = {
-            let history = locked(&self.history);
-            find(&history).is_some() || history.read.contains(&(height, account.into()))
-        };
-        if !is_known {
-            let found = self.follower.node.endpoints.first(|server| async move {
-                match results::in_block(server, account, height).await {
-                    Err(RpcError::Refused(..)) => Ok(Found::new()),
-                    other => other,
-                }
-            });
-            let (found, history) = (found.await?, &mut *locked(&self.history));
-            history.add(account, found);
-            if history.read.len() >= REMEMBERED {
-                history.read.pop_first();
-            }
-            history.read.insert((height, account.into()));
-        }
-        Ok(find(&locked(&self.history)))
-    }
-
-    async fn look(&self, reservation: Reservation, hint: LookHint) -> Result<Sighting, String> {
-        let (
-            Reservation {
-                account,
-                nonce,
-                payload,
-            },
-            work,
-        ) = (reservation, self.settled().await?);
-        if work.next_nonce == u64::MAX || nonce >= work.next_nonce {
-            return Err("the nonce is newer than the last plan".into());
-        }
-        let (height, next) = {
-            let view = &locked(&self.follower.state).view;
-            (view.height, view.sequence)
-        };
-        let is_given_up = work
-            .items
-            .get(&nonce)
-            .is_some_and(|it| it.task == Task::Cancel);
-        let (tags, sequence) = (
-            [false, true].map(|it| tag_of(&payload, it)),
-            sequence_of(&work, nonce),
-        );
-        let known = sequence.and_then(|it| {
-            locked(&self.history)
-                .used
-                .get(&(account.clone(), it))
-                .copied()
-        });
-        let used = match (sequence, hint.concluded) {
-            // Otherwise a mistyped start would block every payment and change of rules for ever.
-            (Some(_), None)
-                if next_nonce(&work, next).is_none()
-                    && is_given_up
-                    && !work.attempts.iter().any(|it| it.pays(nonce)) =>
-            {
-                return Ok(Sighting::Final {
-                    outcome: ChainOutcome::NonceTaken,
-                    tx_hash: Vec::new(),
-                    block_number: 0,
-                    block_hash: Vec::new(),
-                });
-            }
-            (Some(sequence), _) if sequence >= next => {
-                return Ok(Sighting::Unused {
-                    final_block: height,
-                });
-            }
-            _ if known.is_some() => known,
-            (Some(sequence), None) => Some(self.search(&account, nonce, sequence).await?),
-            (_, Some(height @ 1..)) => {
-                self.confirm(&account, height, |at, it| {
-                    Some(at) == sequence || tags.contains(&it.tag)
-                })
-                .await?
-            }
-            _ => None,
-        };
-        // No block is final before block 1, so this contradicts no result.
-        let Some(used) = used else {
-            return Ok(Sighting::Unused { final_block: 0 });
-        };
-        let outcome = match () {
-            () if !tags.contains(&used.tag) => ChainOutcome::NonceTaken,
-            () if is_cancellation(used.tag) => ChainOutcome::Cancelled,
-            () if used.has_succeeded => ChainOutcome::Confirmed,
-            () => ChainOutcome::Reverted,
-        };
-        if hint.concluded.is_none() {
-            locked(&self.history)
-                .unrecorded
-                .insert(used.hash, used.height);
-            if outcome == ChainOutcome::NonceTaken {
-                locked(&self.history).foreign.insert(nonce, used.hash);
-                let state = &mut *locked(&self.follower.state);
-                state.view.foreign.get_or_insert(nonce);
-                state.wrong_since.get_or_insert_with(Instant::now);
-                // That transaction may have paid this ballot, so only operators may end it.
-                if !is_given_up {
-                    return Err("an unknown transaction has used the sequence".into());
-                }
-            }
-        }
-        // A block is final at once, so its height identifies it.
-        Ok(Sighting::Final {
-            outcome,
-            tx_hash: used.hash.into(),
-            block_number: used.height,
-            block_hash: Vec::new(),
-        })
-    }
-}
-
-#[async_trait]
-impl Chain for Cosmos {
-    async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
-        let answer = match (ask, &self.key) {
-            (ChainAsk::Plan(work), _) => self.plan(work).await.map(ChainAnswer::Planned),
-            (ChainAsk::Sign(_), None) => {
-                Err("this node has no chain key: set keys.chain_key_path".into())
-            }
-            (ChainAsk::Sign(attempt), Some(key)) => {
-                match key.sign_digest(&attempt.built.id).await {
-                    Ok(signature) => Ok(ChainAnswer::Signed(signature.into())),
-                    Err(why) => Err(format!("the chain key does not sign: {why}")),
-                }
-            }
-            (ChainAsk::Deliver(it), _) => self.deliver(it).map(|()| ChainAnswer::Delivered),
-            (ChainAsk::Look { reservation, hint }, _) => {
-                self.look(reservation, hint).await.map(ChainAnswer::Seen)
-            }
-        };
-        answer.unwrap_or_else(ChainAnswer::Unavailable)
-    }
-
-    /// The latest block, with nothing but its height.
-    async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {
-        self.settled().await.map_err(ChainError::Unavailable)?;
-        let number = locked(&self.follower.state).view.height;
-        let block = Block {
-            number,
-            hash: Vec::new(),
-            parent: Vec::new(),
-            transactions: Vec::new(),
-        };
-        Ok([block].into_iter().take(limit).collect())
-    }
-
-    fn report(&self) -> Option<Report> {
-        let (work, endpoints) = (self.poller.work(), &self.follower.node.endpoints);
-        let state = locked(&self.follower.state);
-        let is_read = state.rules == Some(work.rules.digest());
+    fn report(&self, work: &Work) -> Report {
+        let state = locked(&self.state);
         let is_lasting = self.is_command
             || state
                 .wrong_since
                 .is_some_and(|it| it.elapsed() >= CATCHING_UP);
-        let left_out = endpoints
-            .left_out()
-            .into_iter()
-            .filter(|_| state.failure.is_none());
-        let found = [
-            (
-                TroubleKind::AccountWrong,
-                Vec::from_iter(
-                    account_trouble(&work, &state.view).filter(|_| is_read && is_lasting),
-                ),
-            ),
-            (
-                TroubleKind::Away,
-                Vec::from_iter(state.failure.clone().map(String::from)),
-            ),
-            (
-                TroubleKind::Stale,
-                Vec::from_iter(stale(state.tip).filter(|_| is_read && state.failure.is_none())),
-            ),
-            (
-                TroubleKind::Refused,
-                Vec::from_iter(state.refusal.clone().filter(|_| !state.outbox.is_empty())),
-            ),
-            (
-                TroubleKind::EndpointLeftOut,
-                Vec::from_iter(left_out.map(String::from)),
-            ),
-            (TroubleKind::MoneyLeftBehind, state.left_behind.clone()),
-        ];
-        let troubles = found
-            .into_iter()
-            .flat_map(|(kind, all)| all.into_iter().map(move |it| Trouble::new(kind, it)));
+        let wrong = account_trouble(work, &state.view).filter(|_| is_lasting);
+        let refusal = state.refusal.as_ref().filter(|_| !state.outbox.is_empty());
+        let troubles = (state
+            .left_behind
+            .iter()
+            .map(|it| Trouble::new(TroubleKind::MoneyLeftBehind, it)))
+        .chain(wrong.map(|it| Trouble::new(TroubleKind::AccountWrong, it)))
+        .chain(refusal.map(|it| Trouble::new(TroubleKind::Refused, it)));
+        let next_nonce =
+            next_nonce(work, state.view.sequence).filter(|_| work.next_nonce < u64::MAX);
         let native = Payments::of(work.rules.chain()).network.denom;
-        Some(Report {
-            latest_block: state.view.height,
-            latest_seconds: state.tip.time_ms / 1_000,
-            final_block: state.view.height,
-            next_nonce: next_nonce(&work, state.view.sequence)
-                .filter(|_| is_read && work.next_nonce < u64::MAX)
-                .unwrap_or(0),
-            balance: state
-                .view
-                .balances
-                .get(&native)
-                .copied()
-                .filter(|_| is_read),
+        Report {
+            next_nonce: next_nonce.unwrap_or(0),
+            balance: state.view.balances.get(&native).copied(),
             block_seconds: state.block_seconds,
             troubles: troubles.collect(),
-            requests: endpoints.requests(),
             ..Report::default()
-        })
+        }
     }
 
-    async fn transaction(&self, tx_hash: &[u8; 32], block: u64) -> Option<ChainTransaction> {
-        Some(ChainTransaction::direct(*tx_hash, block))
-    }
+    /// The next account is read only when its rules are in force.
+    fn expect(&self, _: &Rules) {}
 
     fn take_transactions(&self) -> Vec<ChainTransaction> {
         let found = std::mem::take(&mut locked(&self.history).unrecorded);
@@ -469,13 +178,13 @@ impl Chain for Cosmos {
             .collect()
     }
 
-    fn hash_text(&self, hash: &[u8]) -> String {
+    fn hash_text(hash: &[u8]) -> String {
         hex::encode_upper(hash)
     }
 
     fn cost(&self, payments: usize) -> Option<Cost> {
-        let state = locked(&self.follower.state);
-        let padding = (state.view.byte_gas << 20) * u64::from(self.follower.terms.pads_all);
+        let state = locked(&self.state);
+        let padding = (state.view.byte_gas << 20) * u64::from(self.terms.pads_all);
         let fee = u128::from(fee_for(USUAL_GAS + padding, state.price)) * payments as u128;
         state.rules.map(|_| Cost { fee, reserve: 0 })
     }
@@ -484,16 +193,11 @@ impl Chain for Cosmos {
         locked(&self.history).foreign.values().copied().collect()
     }
 
-    async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
-        let rules = &self.settled().await.map_err(ChainError::Unavailable)?.rules;
+    async fn simulate(&self, rules: &Rules, value: &Value) -> Result<Option<Doubt>, ChainError> {
         let transfer = Payments::of(rules.chain())
             .transfer(value)
             .map_err(ChainError::Settings)?;
-        let simulated = self
-            .follower
-            .node
-            .simulate(rules, payment(rules, &transfer))
-            .await?;
+        let simulated = self.node.simulate(rules, payment(rules, &transfer)).await?;
         Ok(simulated.err().map(|why| {
             Doubt::new(
                 Finding::WouldFail,
@@ -502,14 +206,17 @@ impl Chain for Cosmos {
         }))
     }
 
-    async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
-        let work = self.settled().await.map_err(ChainError::Unavailable)?;
-        let (format, mut frozen) = (Payments::of(work.rules.chain()), BTreeSet::new());
+    async fn inspect(
+        &self,
+        rules: &Rules,
+        transfers: &[Transfer],
+    ) -> Result<Vec<Inspection>, ChainError> {
+        let (format, mut frozen) = (Payments::of(rules.chain()), BTreeSet::new());
         for denom in BTreeSet::from_iter(transfers.iter().map(|it| format.denom(it.token.as_ref())))
         {
-            frozen.extend(self.follower.node.is_frozen(denom).await?.then_some(denom));
+            frozen.extend(self.node.is_frozen(denom).await?.then_some(denom));
         }
-        let state = locked(&self.follower.state);
+        let state = locked(&self.state);
         let inspect = |Transfer { payee, token, .. }: &Transfer| {
             let denom = format.denom(token.as_ref());
             let doubt = if state.modules.contains(payee.as_str()) {
@@ -535,35 +242,23 @@ impl Chain for Cosmos {
         Ok(transfers.iter().map(inspect).collect())
     }
 
-    async fn balance(&self, token: Token) -> Result<u128, ChainError> {
-        let work = self.settled().await.map_err(ChainError::Unavailable)?;
-        let (chain, format) = (work.rules.chain(), Payments::of(work.rules.chain()));
+    async fn balance(&self, rules: &Rules, token: Token) -> Result<u128, ChainError> {
+        let (account, format) = (&rules.chain().account, Payments::of(rules.chain()));
         Ok(self
-            .follower
             .node
-            .balance(&chain.account, format.denom(token.as_ref()), 0)
+            .balance(account, format.denom(token.as_ref()), 0)
             .await?)
     }
 
-    async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
-        if let Some((_, time_ms)) = locked(&self.block_time).filter(|it| it.0 == number) {
-            return Ok(time_ms);
-        }
-        let time_ms = self.follower.node.block_time_ms(number).await?;
-        *locked(&self.block_time) = Some((number, time_ms));
-        Ok(time_ms)
+    async fn transaction(
+        &self,
+        hash: &[u8; 32],
+        block: u64,
+    ) -> Result<Kept<ChainTransaction>, RpcError> {
+        Ok(Ok(ChainTransaction::direct(*hash, block)))
     }
 
-    async fn history(&self) -> Result<Box<dyn quorate_chain::history::History>, ChainError> {
-        let work = self.settled().await.map_err(ChainError::Unavailable)?;
-        Ok(Box::new(Past::new(self.follower.clone(), &work.rules)))
-    }
-
-    fn expect_owners(&self, owners: Ownership) {
-        self.poller.expect(&owners.rules);
-    }
-
-    fn kind(&self) -> &'static str {
-        "cosmos"
+    async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, RpcError> {
+        self.pool().shown(|it| time_at(it, number)).await
     }
 }

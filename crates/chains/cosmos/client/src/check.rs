@@ -1,35 +1,16 @@
 //! Tests what a payment needs, for `quorate chain check`, and tests the start of proposed rules.
 
-use std::time::{Duration, SystemTime};
-
+use quorate_chain::polled::stale;
 use quorate_chain::{ChainError, Finding};
 use quorate_cosmos_rules::{Payments, Transaction, coin, fee_for, tag_of};
 use quorate_protocol::Rules;
 use quorate_protocol::multisig::start_number;
 use quorate_protocol::payment::{Address, Transfer};
-use quorate_protocol::words::duration;
 
 use crate::follower::USUAL_GAS;
-use crate::node::{Node, Tip};
+use crate::node::Node;
 use crate::results::in_block;
 use crate::settings::CosmosSettings;
-
-/// Blocks come every few seconds, and an idle node looks once a minute.
-const STALE: Duration = Duration::from_secs(300);
-
-/// Says so if the latest block is too old.
-pub(crate) fn stale(tip: Tip) -> Option<String> {
-    let age = (SystemTime::UNIX_EPOCH + Duration::from_millis(tip.time_ms))
-        .elapsed()
-        .ok();
-    age.filter(|it| *it > STALE).map(|age| {
-        format!(
-            "the latest block, {}, is {} old: check whether the chain has halted, or use another endpoint",
-            tip.height,
-            duration(age.as_millis() as u64)
-        )
-    })
-}
 
 /// A payment for a simulation.
 pub(crate) fn payment(rules: &Rules, it: &Transfer) -> Transaction {
@@ -69,7 +50,7 @@ pub(crate) async fn check_start(
     let (node, chain) = (settings.connect(rules).await?, rules.chain());
     let (account, mut is) = (&chain.account, check_sequence(&node, rules).await?.is);
     let format = Payments::of(chain);
-    let (price, params) = (settings.price(&node, rules).await.0, node.params().await?);
+    let (price, params) = (settings.price(&node, rules).await?.0, node.params().await?);
     for denom in &chain.handover_assets {
         let old = rules.previous().map_or(rules, |it| it);
         let (has, fee) = (
@@ -122,10 +103,16 @@ pub(crate) async fn check_chain(
             .into_iter()
             .map(|why| Finding::new("endpoints", Err(why.into()))),
     );
+    all.extend(
+        node.compare(tip)
+            .await
+            .err()
+            .map(|it| Finding::new("endpoints", Err(it.detail))),
+    );
     all.push(Finding::new("network", Ok(chain.chain_id.clone())));
     all.push(Finding::new(
         "latest block",
-        stale(tip).map_or(Ok(format!("block {}", tip.height)), Err),
+        stale(tip.time_ms / 1_000).map_or(Ok(format!("block {}", tip.height)), Err),
     ));
 
     let (height, account) = node.account(&chain.account).await?;
@@ -134,8 +121,12 @@ pub(crate) async fn check_chain(
         .endpoints
         .first(|it| in_block(it, &chain.account, height.max(2) - 1))
         .await;
-    let results = results.map(|_| "they are kept".into());
-    let results = results.map_err(|why| format!("{why}. Without them no payment ends, so use an endpoint that does not discard ABCI responses"));
+    let results = match results {
+        Err(why) if why.is_gone() => Err(format!(
+            "{why}. Without them no payment ends, so use an endpoint that does not discard ABCI responses"
+        )),
+        found => Ok(found.map(|_| "they are kept".into())?),
+    };
     all.push(Finding::new("block results", results));
 
     let (params, n) = (node.params().await?, rules.total() as u64);
@@ -161,7 +152,7 @@ pub(crate) async fn check_chain(
         node.balance(&chain.account, format.denom(None), 0).await?,
         |it: u64| format.native().write(it.into()),
     );
-    let (price, source) = settings.price(&node, rules).await;
+    let (price, source) = settings.price(&node, rules).await?;
     let has = format!("{} at {}", format.native().write(money), chain.account);
     if account.is_none() || money < fee_for(USUAL_GAS, price).into() {
         all.push(Finding::warning(
@@ -178,7 +169,10 @@ pub(crate) async fn check_chain(
             units: 1,
             memo: String::new(),
         };
-        let simulated = node.simulate(rules, payment(rules, &transfer)).await?;
+        let simulated = match node.simulate(rules, payment(rules, &transfer)).await? {
+            Err(why) => Err(node.frozen_fee_asset(rules).await?.unwrap_or(why)),
+            gas => gas,
+        };
         all.push(Finding::new(
             "simulation",
             simulated.map(|gas| format!("a payment uses {gas} gas")),
@@ -206,6 +200,21 @@ pub(crate) async fn check_chain(
         write(ceilings.max_daily_fees)
     );
     all.push(match () {
+        () if handover == u64::MAX => {
+            let what = if one == u64::MAX {
+                "a payment"
+            } else {
+                "a handover or a replacement"
+            };
+            let why = format!(
+                "Quorate pays no fee above {}, which is too little for {what}",
+                write(u64::MAX)
+            );
+            Finding {
+                is_warning: one < u64::MAX,
+                ..Finding::new("fee ceilings", Err(why))
+            }
+        }
         () if one > ceilings.max_fee.min(ceilings.max_daily_fees) => {
             Finding::new("fee ceilings", Err(format!("{is}: raise those settings")))
         }
@@ -215,5 +224,11 @@ pub(crate) async fn check_chain(
         ),
         () => Finding::new("fee ceilings", Ok(is)),
     });
+    all.extend(
+        node.endpoints
+            .limits()
+            .into_iter()
+            .map(|it| Finding::warning("rate limit", it)),
+    );
     Ok(())
 }

@@ -1,27 +1,26 @@
 //! Keeps the view of the account current, simulates what is to be signed, and sends what is complete.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
-use futures_util::{StreamExt as _, stream};
+use futures_util::StreamExt as _;
+use quorate_chain::polled::{Polled, SLICE, sliced};
 use quorate_chain::rpc::{RpcError, Server};
-use quorate_chain::{ChainError, locked};
+use quorate_chain::{ChainError, Setup, locked};
 use quorate_cosmos_rules::{
-    Payments, Planner, Terms, View, account_trouble, fee_for, next_nonce, sequence_of,
+    Payments, Planner, Terms, Transaction, View, account_trouble, fee_for, next_nonce, sequence_of,
 };
 use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::{Rules, RulesDigest};
 
-use crate::node::{Admission, CHANGING, Node, Tip, broadcast};
-use crate::settings::CosmosSettings;
+use crate::networks::least_price;
+use crate::node::{Admission, Node, Tip, broadcast};
+use crate::results::Used;
+use crate::settings::{CosmosSettings, USUAL_PRICE};
 
 /// How long a simulation's success is relied on, and its failure.
 const SIMULATED: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(5)];
-
-/// How many simulations run at a time.
-const AT_ONCE: usize = 4;
 
 /// How often the chain's parameters and the earlier addresses are read.
 const SELDOM: Duration = Duration::from_secs(3_600);
@@ -49,19 +48,16 @@ pub(crate) struct State {
     /// The rules whose account the view shows.
     pub(crate) rules: Option<RulesDigest>,
     pub(crate) view: View,
-    pub(crate) tip: Tip,
     pub(crate) block_seconds: f64,
     pub(crate) price: u64,
-    /// Why the last poll has failed.
-    pub(crate) failure: Option<RpcError>,
+    /// The nonce whose simulation no endpoint has answered, and why.
+    pub(crate) unsimulated: Option<(u64, String)>,
     /// Since when the account has been in a state that the log does not explain.
     pub(crate) wrong_since: Option<Instant>,
     /// Why the mempool refuses the next transaction.
     pub(crate) refusal: Option<String>,
     pub(crate) left_behind: Vec<String>,
     pub(crate) modules: BTreeSet<String>,
-    /// The account's sequence at recent heights, oldest first.
-    pub(crate) marks: VecDeque<(u64, u64)>,
     pub(crate) planner: Planner,
     pub(crate) outbox: BTreeMap<u64, Outgoing>,
     simulated: BTreeMap<(u64, bool), Instant>,
@@ -69,43 +65,76 @@ pub(crate) struct State {
     first: Option<Tip>,
 }
 
-pub(crate) struct Follower {
-    pub(crate) node: Node,
-    pub(crate) settings: CosmosSettings,
-    pub(crate) terms: Terms,
-    pub(crate) state: Mutex<State>,
+impl State {
+    /// A failed simulation stays on show until the next result, but an old success is not signed.
+    pub(crate) fn expire(&mut self, work: &Work) {
+        let (next, gas) = (
+            next_nonce(work, self.view.sequence).unwrap_or(0),
+            &mut self.view.gas,
+        );
+        self.simulated.retain(|key, at| {
+            key.0 >= next
+                && gas
+                    .get(key)
+                    .is_some_and(|it| at.elapsed() < SIMULATED[usize::from(it.is_err())])
+        });
+        gas.retain(|key, it| self.simulated.contains_key(key) || key.0 >= next && it.is_err());
+    }
 }
 
-impl Follower {
-    pub(crate) fn new(settings: &CosmosSettings, rules: &Rules) -> Result<Self, ChainError> {
-        Ok(Self {
-            node: Node::new(&settings.remote, &rules.chain().chain_id)?,
+/// What was read from blocks.
+#[derive(Default)]
+pub(crate) struct History {
+    /// By account and sequence.
+    pub(crate) used: BTreeMap<(String, u64), Used>,
+    /// The blocks of ended ballots that were read, or that no endpoint has.
+    pub(crate) read: BTreeSet<(u64, String)>,
+    /// The last search that has failed: its nonce, when, and why.
+    pub(crate) missing: Option<(u64, Instant, String)>,
+    /// The transactions that the audit record lacks.
+    pub(crate) unrecorded: BTreeMap<[u8; 32], u64>,
+    /// The unknown transactions that have used waiting nonces.
+    pub(crate) foreign: BTreeMap<u64, [u8; 32]>,
+}
+
+/// The account, as one node follows it.
+pub(crate) struct Cosmos {
+    pub(crate) node: Arc<Node>,
+    settings: CosmosSettings,
+    pub(crate) terms: Terms,
+    pub(crate) is_command: bool,
+    pub(crate) state: Mutex<State>,
+    pub(crate) history: Mutex<History>,
+    /// One search runs at a time, because it finds the neighbours of its sequence too.
+    pub(crate) searching: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Cosmos {
+    pub(crate) async fn open(
+        settings: &CosmosSettings,
+        setup: Setup<'_>,
+    ) -> Result<Polled<Self>, ChainError> {
+        let (remote, is_command) = (&settings.remote, setup.data_dir.is_none());
+        let mut node = Node::new(remote, &setup.rules.chain().chain_id)?;
+        node.endpoints = remote.for_node(node.endpoints, is_command);
+        let follower = Self {
+            node: node.into(),
             settings: settings.clone(),
             terms: Terms {
                 price: 0,
                 pads_all: settings.pad_gas,
-                ceilings: settings.ceilings(rules)?,
+                ceilings: settings.ceilings(setup.rules)?,
             },
+            is_command,
             state: Mutex::default(),
-        })
-    }
-
-    /// Returns whether the endpoints have answered.
-    pub(crate) async fn poll(self: Arc<Self>, work: Arc<Work>) -> bool {
-        let polled = async {
-            self.read(&work).await?;
-            self.send(&work).await;
-            self.simulate(&work).await
+            history: Mutex::default(),
+            searching: Arc::default(),
         };
-        let failure = polled.await.err();
-        let mut state = locked(&self.state);
-        state.failure = failure;
-        state.failure.is_none()
+        Polled::start(follower, setup, settings.poll_ms).await
     }
 
-    async fn read(&self, work: &Work) -> Result<(), RpcError> {
+    pub(crate) async fn read_account(&self, work: &Work, tip: Tip) -> Result<(), RpcError> {
         let (rules, address) = (&work.rules, &work.rules.chain().account);
-        let tip = self.node.tip().await?;
         let seldom = locked(&self.state).seldom;
         if seldom.is_none_or(|(of, at)| of != rules.digest() || at.elapsed() > SELDOM) {
             self.read_seldom(rules).await?;
@@ -128,19 +157,18 @@ impl Follower {
         }
         let state = &mut *locked(&self.state);
         if state.rules.replace(rules.digest()) != Some(rules.digest()) {
-            (state.marks, state.view.foreign) = (VecDeque::new(), None);
+            state.view.foreign = None;
         } else if height < state.view.height && state.view.height - height <= OFFER_BLOCKS {
             // A provider's servers can be a few blocks apart.
             return Ok(());
         }
-        state.marks.retain(|it| it.0 < height);
-        state.marks.push_back((height, sequence));
-        state.marks.drain(..state.marks.len().saturating_sub(64));
+        self.node.note(address, height, sequence);
         let old = std::mem::take(&mut state.view);
         state.view = View {
             byte_gas: old.byte_gas,
             gas: old.gas,
             foreign: old.foreign,
+            frozen: old.frozen,
             ..view
         };
         let first = *state.first.get_or_insert(tip);
@@ -149,7 +177,7 @@ impl Follower {
                 / 1e3
                 / (tip.height - first.height) as f64;
         }
-        state.tip = tip;
+
         let is_wrong = account_trouble(work, &state.view).is_some();
         state.wrong_since = is_wrong.then(|| state.wrong_since.unwrap_or_else(Instant::now));
         Ok(())
@@ -160,10 +188,15 @@ impl Follower {
             self.node.params().await?.byte_gas,
             self.node.modules().await?,
         );
-        let (price, format) = (
-            self.settings.price(&self.node, rules).await.0,
-            Payments::of(rules.chain()),
-        );
+        // The endpoint's price is only a hint, and its mempool refuses a fee that is too low.
+        let price = match (
+            self.settings.price(&self.node, rules).await,
+            locked(&self.state).price,
+        ) {
+            (Ok((price, _)), _) | (_, price @ 1..) => price,
+            _ => least_price(&rules.chain().chain_id).unwrap_or(USUAL_PRICE),
+        };
+        let format = Payments::of(rules.chain());
         let mut left_behind = Vec::new();
         for next in rules.history() {
             let Some(old) = next.previous().filter(|it| {
@@ -208,49 +241,69 @@ impl Follower {
         Ok(())
     }
 
-    async fn simulate(&self, work: &Work) -> Result<(), RpcError> {
+    /// Simulates the oldest payments that need it, and returns whether more are due.
+    pub(crate) async fn prepare(&self, work: &Work) -> bool {
         let due = {
-            let State {
-                view,
-                planner,
-                simulated,
-                ..
-            } = &mut *locked(&self.state);
-            let mut wanted = planner.to_simulate(work, view);
-            let next = next_nonce(work, view.sequence).unwrap_or(0);
-            simulated.retain(|key, at| {
-                key.0 >= next
-                    && view
-                        .gas
-                        .get(key)
-                        .is_some_and(|it| at.elapsed() < SIMULATED[usize::from(it.is_err())])
-            });
-            // A failure stays on show until the next result, but an old success is not signed.
-            view.gas
-                .retain(|key, it| simulated.contains_key(key) || key.0 >= next && it.is_err());
-            wanted.retain(|(key, _)| !simulated.contains_key(key));
+            let state = &mut *locked(&self.state);
+            state.expire(work);
+            let mut wanted = state.planner.to_simulate(work, &state.view);
+            // Later payments wait behind a failure anyway.
+            let failed = wanted
+                .iter()
+                .position(|(key, _)| matches!(state.view.gas.get(key), Some(Err(_))));
+            wanted.truncate(failed.map_or(usize::MAX, |at| at + 1));
+            wanted.retain(|(key, _)| !state.simulated.contains_key(key));
             wanted
         };
-        let run = |(key, tx)| async move { (key, self.node.simulate(&work.rules, tx).await) };
-        let mut results = stream::iter(due).map(run).buffered(AT_ONCE);
-        while let Some((key, result)) = results.next().await {
-            if matches!(result, Err(RpcError::Refused(CHANGING, _))) {
-                break;
-            }
-            let (result, mut state) = (result?, locked(&self.state));
-            let has_failed = result.is_err();
-            state.view.gas.insert(key, result);
-            state.simulated.insert(key, Instant::now());
-            // Later payments wait behind a failure anyway.
-            if has_failed {
-                break;
+        let (mut left, mut unsimulated) = (due.len(), None);
+        let run = |(key, tx)| async move { (key, self.simulate_due(&work.rules, tx).await) };
+        let mut results = sliced(
+            &self.node.endpoints,
+            Vec::from_iter(due.into_iter().map(run)),
+        );
+        while left > 0
+            && let Some((key, result)) = results.next().await
+        {
+            let state = &mut *locked(&self.state);
+            left = if matches!(result, Ok(Ok(_))) {
+                left - 1
+            } else {
+                0
+            };
+            match result {
+                Ok(gas) => {
+                    state.view.gas.insert(key, gas);
+                    state.simulated.insert(key, Instant::now());
+                }
+                Err(why) => {
+                    unsimulated = Some((
+                        key.0,
+                        format!("it waits for its simulation: {}", why.advised()),
+                    ))
+                }
             }
         }
-        Ok(())
+        locked(&self.state).unsimulated = unsimulated;
+        left > 0
     }
 
-    /// Offers the outbox to every endpoint, because each mempool has a price of its own.
-    async fn send(&self, work: &Work) {
+    /// After a failure, this also finds out whether a cancellation could succeed.
+    async fn simulate_due(
+        &self,
+        rules: &Rules,
+        tx: Transaction,
+    ) -> Result<Result<u64, String>, RpcError> {
+        let gas = self.node.simulate(rules, tx).await?;
+        if gas.is_err() {
+            let frozen = self.node.frozen_fee_asset(rules).await?;
+            locked(&self.state).view.frozen = frozen;
+        }
+        Ok(gas)
+    }
+
+    /// Offers the outbox to every endpoint, because each mempool has a price of its own. Returns whether
+    /// more is due.
+    pub(crate) async fn send(&self, work: &Work) -> bool {
         let (height, due) = {
             let state = locked(&self.state);
             let (height, next) = (
@@ -270,15 +323,14 @@ impl Follower {
             });
             (height, Vec::from_iter(due))
         };
-        let offers = Vec::from_iter(
-            self.node
-                .endpoints
-                .usable()
-                .map(|server| offer(server, &due)),
-        );
-        let answers = join_all(offers).await;
-        let Some((held, end)) = answers.into_iter().max_by_key(|it| it.0) else {
-            return;
+        let answers = self.node.endpoints.each(|it| offer(it, &due)).await;
+        let (held, end) = match answers
+            .into_iter()
+            .max_by_key(|it| it.as_ref().ok().map(|it| it.0))
+        {
+            Some(Ok(best)) => best,
+            Some(Err(why)) => (0, Admission::Refused(why.to_string())),
+            None => return false,
         };
         let state = &mut *locked(&self.state);
         for (_, attempt, _) in &due[..held] {
@@ -289,29 +341,35 @@ impl Follower {
         }
         state.refusal = None;
         match (due.get(held), end) {
-            (Some((_, attempt, _)), Ok(Admission::Underpriced)) => {
+            (Some((_, attempt, _)), Admission::Underpriced) => {
                 state.planner.underpriced(attempt, height)
             }
-            (Some((sequence, ..)), Ok(Admission::Refused(why))) => {
+            (Some((sequence, ..)), Admission::Refused(why)) => {
                 state.refusal = Some(format!(
                     "the transaction with sequence {sequence} was not accepted ({why}). It is sent again \
                      and may still be executed, so do not pay it in another way"
                 ));
             }
             // An earlier transaction was evicted, so all are offered again.
-            (_, Ok(Admission::Early)) => state.outbox.values_mut().for_each(|it| it.held = None),
+            (_, Admission::Early) => state.outbox.values_mut().for_each(|it| it.held = None),
+            (Some(_), Admission::Held) => return true,
             _ => {}
         }
+        false
     }
 }
 
-/// Offers transactions in order until one is not held. Returns how many were, and the last answer.
-async fn offer(server: &Server, all: &[Due]) -> (usize, Result<Admission, RpcError>) {
+/// Offers transactions in order until one is not held, or until the time is up. Returns how many were
+/// held, and the last answer.
+async fn offer(server: Server<'_>, all: &[Due]) -> Result<(usize, Admission), RpcError> {
+    let began = Instant::now();
     for (at, (sequence, _, raw)) in all.iter().enumerate() {
         match broadcast(server, raw, *sequence).await {
-            Ok(Admission::Held) => {}
-            other => return (at, other),
+            Ok(Admission::Held) if began.elapsed() < SLICE => {}
+            Ok(Admission::Held) => return Ok((at + 1, Admission::Held)),
+            Err(_) if at > 0 => return Ok((at, Admission::Held)),
+            other => return Ok((at, other?)),
         }
     }
-    (all.len(), Ok(Admission::Held))
+    Ok((all.len(), Admission::Held))
 }

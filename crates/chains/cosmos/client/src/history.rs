@@ -5,28 +5,27 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use quorate_chain::ChainError;
 use quorate_chain::history::{History, Kept, Movement, Stretch};
-use quorate_chain::{ChainError, locked};
 use quorate_cosmos_rules::Payments;
 use quorate_protocol::Rules;
 use quorate_protocol::payment::Token;
 
-use crate::follower::Follower;
-use crate::node::{account_at, balance_at, time_at};
-use crate::results::{self, Found};
+use crate::node::{Node, account_at, balance_at, time_at};
+use crate::results::{Found, in_block};
 
 pub(crate) struct Past {
-    follower: Arc<Follower>,
+    node: Arc<Node>,
     format: Payments,
     /// The addresses of all epochs.
     addresses: BTreeSet<String>,
 }
 
 impl Past {
-    pub(crate) fn new(follower: Arc<Follower>, rules: &Arc<Rules>) -> Self {
+    pub(crate) fn new(node: Arc<Node>, rules: &Arc<Rules>) -> Self {
         let addresses = rules.history().map(|it| it.chain().account.clone());
         Self {
-            follower,
+            node,
             format: Payments::of(rules.chain()),
             addresses: addresses.collect(),
         }
@@ -37,8 +36,8 @@ impl Past {
         if block == 0 {
             return Ok(Ok(0));
         }
-        let endpoints = &self.follower.node.endpoints;
-        let found = endpoints.kept(|it| account_at(it, address, block)).await?;
+        let endpoints = &self.node.endpoints;
+        let found = endpoints.shown(|it| account_at(it, address, block)).await?;
         Ok(found.map(|(_, account)| account.map_or(0, |it| it.sequence)))
     }
 
@@ -56,39 +55,47 @@ impl Past {
         if first >= next {
             return Ok(Ok(Found::new()));
         }
-        let endpoints = &self.follower.node.endpoints;
-        let found = endpoints.kept(|it| results::find(it, address, first, (from, to)));
+        let endpoints = &self.node.endpoints;
+        let found = endpoints.shown(|it| self.node.find(it, address, first, (from, to)));
         let found = match found.await? {
             Ok(found) => found,
             missing => return Ok(missing),
         };
-        // An index can name one transaction of a block whose results are gone.
+        // An index names only one transaction of a block whose results were not shown.
         let height = found.values().next().map_or(to, |it| it.height);
-        let after = self.sequence(address, height).await?;
-        let is_whole = (from..=to).contains(&height) && after == Ok(first + found.len() as u64);
-        Ok(match is_whole {
-            true => Ok(found),
-            false => Err(format!("the results of block {height} are gone")),
-        })
+        let after = match self.sequence(address, height).await? {
+            Ok(after) => after,
+            Err(why) => return Ok(Err(why)),
+        };
+        let is_whole =
+            |it: &Found| (from..=to).contains(&height) && after == first + it.len() as u64;
+        if is_whole(&found) {
+            return Ok(Ok(found));
+        }
+        let all = endpoints.shown(|it| in_block(it, address, height)).await?;
+        let lacking = || format!("the results of block {height} lack some of them");
+        Ok(all.and_then(|it| Some(it).filter(is_whole).ok_or_else(lacking)))
     }
 }
 
 #[async_trait]
 impl History for Past {
     async fn last_final(&mut self) -> Result<u64, ChainError> {
-        Ok(locked(&self.follower.state).view.height)
+        // The application's state can be a block behind the latest header.
+        let address = self.addresses.first().map_or("", String::as_str);
+        Ok(self.node.account(address).await?.0)
     }
 
     async fn time_ms(&mut self, block: u64) -> Result<Kept<u64>, ChainError> {
-        let endpoints = &self.follower.node.endpoints;
-        Ok(endpoints.kept(|it| time_at(it, block)).await?)
+        let endpoints = &self.node.endpoints;
+        Ok(endpoints.shown(|it| time_at(it, block)).await?)
     }
 
     async fn balance(&mut self, token: &Token, block: u64) -> Result<Kept<u128>, ChainError> {
-        let (endpoints, mut sum) = (&self.follower.node.endpoints, 0_u128);
+        let (endpoints, mut sum) = (&self.node.endpoints, 0_u128);
         let denom = self.format.denom(token.as_ref());
         for address in self.addresses.iter().filter(|_| block > 0) {
-            let found = endpoints.kept(|it| balance_at(it, address, denom, block));
+            let found = endpoints.shown(|it| balance_at(it, address, denom, block));
             match found.await? {
                 Ok(units) => sum = sum.saturating_add(units),
                 missing => return Ok(missing),
@@ -102,6 +109,7 @@ impl History for Past {
         _: &[Token],
         blocks: RangeInclusive<u64>,
     ) -> Result<Stretch, ChainError> {
+        self.spare_turn().await;
         let ((from, mut last), mut sent) = (blocks.into_inner(), Vec::new());
         for address in &self.addresses {
             match self.first_sent(address, (from, last)).await? {
@@ -140,6 +148,14 @@ impl History for Past {
             }
         }
         Ok(stretch)
+    }
+
+    async fn spare_turn(&mut self) {
+        self.node.endpoints.spare_turn().await;
+    }
+
+    fn fee_note(&self) -> Option<&'static str> {
+        None
     }
 
     fn lists_deposits(&self) -> bool {

@@ -7,7 +7,7 @@
 //! | `provider`, `networks` | read the configuration, and know the public networks |
 //! | `node` | ask the endpoints |
 //! | `follower` | keep the account's view current, simulate, and send in order |
-//! | `results` | find what has used a sequence |
+//! | `results`, `outcome` | find what has used a sequence |
 //! | `chain` | answer the engine and the node |
 //! | `history` | find earlier balances and fees for a statement |
 //! | `check` | test what a payment needs |
@@ -23,6 +23,7 @@ mod follower;
 mod history;
 mod networks;
 mod node;
+mod outcome;
 mod provider;
 mod recovery;
 mod results;

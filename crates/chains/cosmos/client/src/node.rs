@@ -1,15 +1,17 @@
 //! Asks the endpoints of a chain. CometBFT's `abci_query` carries the SDK's gRPC queries.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
-use quorate_chain::rpc::{Endpoints, RpcError, Server};
-use quorate_chain::{ChainError, Remote};
-use quorate_cosmos_rules::Transaction;
+use quorate_chain::rpc::{Class, Dialect, Meaning, Pool, REPEATS_MS, RpcError, Server, mentions};
+use quorate_chain::{ChainError, Remote, Trouble};
 use quorate_cosmos_rules::sdk::{List, One, Two, one, two};
+use quorate_cosmos_rules::{Payments, Transaction, coin};
 use quorate_protocol::Rules;
 use quorate_protocol::wire::CosmosCoin;
 use serde_json::{Value, json};
@@ -24,8 +26,36 @@ const IN_MEMPOOL: u64 = 19;
 const NOT_FOUND: i64 = 22;
 const WRONG_SEQUENCE: u64 = 32;
 
-/// Our own code for a simulation that the account's other transactions keep overtaking.
-pub(crate) const CHANGING: i64 = -1;
+/// Fees are numbers of 64 bits, and so is the price of a million gas.
+const HIGHEST_PRICE: f64 = 1.8e13;
+
+/// Words of CometBFT and the SDK for a height that a server has not reached, and for one that is pruned.
+const LAG_WORDS: &[&str] = &[
+    "less than or equal to the current",
+    "in the future",
+    "is not ready",
+    "did not contain latest block",
+];
+const GONE_WORDS: &[&str] = &[
+    "lowest height is",
+    "could not find results",
+    "not persisting",
+    "failed to load state",
+    "pruned",
+];
+
+const DIALECT: Dialect = Dialect {
+    identify: || ("status", json!({})),
+    network_in: |it| Some(it["node_info"]["network"].as_str()?.into()),
+    classify: |_, message| match mentions(message, LAG_WORDS) {
+        true => Some(Class::NotNow),
+        false => mentions(message, GONE_WORDS).then_some(Class::Refusal(Meaning::Gone)),
+    },
+    advice: &[],
+    time: |_| Duration::from_secs(8),
+    // A block has at most 21 MB by default, and is sent in Base64.
+    bytes: 32 << 20,
+};
 
 /// The parameters of the auth module.
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -79,8 +109,9 @@ pub(crate) enum Admission {
 }
 
 pub(crate) struct Node {
-    pub(crate) endpoints: Endpoints,
-    chain_id: String,
+    pub(crate) endpoints: Pool,
+    /// The sequences of accounts at some heights, so that a search goes on where an earlier one has ended.
+    pub(crate) sequences: Mutex<BTreeMap<(u64, String), u64>>,
     /// The sequence that the last simulation needed.
     simulated: AtomicU64,
 }
@@ -127,7 +158,7 @@ fn account_in(any: &[u8]) -> Option<BaseAccount> {
 }
 
 /// An amount beyond 128 bits counts as the largest one.
-fn units(coin: &CosmosCoin) -> Option<u128> {
+pub(crate) fn units(coin: &CosmosCoin) -> Option<u128> {
     let is_number = coin.amount.bytes().all(|it| it.is_ascii_digit()) && !coin.amount.is_empty();
     is_number.then(|| coin.amount.parse().unwrap_or(u128::MAX))
 }
@@ -138,69 +169,91 @@ fn expected_in(log: &str) -> Option<u64> {
     rest.split(',').next()?.parse().ok()
 }
 
-/// Runs a query at a height, where 0 is the latest. Returns the height too.
+/// Runs a query at a height, where 0 is the latest. Returns the height too. The inner error is a fact,
+/// which is a missing account or a failed simulation.
 async fn query<T>(
-    server: &Server,
+    server: Server<'_>,
     (path, data): (&str, &[u8]),
     height: u64,
-    read: impl FnOnce(&[u8]) -> Option<T>,
-) -> Result<(u64, Result<T, RpcError>), RpcError> {
+    read: impl Fn(&[u8]) -> Option<T>,
+) -> Result<(u64, Result<T, String>), RpcError> {
     let params = json!({ "path": format!("/cosmos.{path}"), "data": hex::encode(data), "height": height.to_string() });
     let read = |it: Value| {
         let it = &it["response"];
+        let log = it["log"].as_str().unwrap_or_default();
         let answer = match it["code"].as_i64()? {
             0 => Ok(read(&bytes(&it["value"])?)?),
-            code => Err(RpcError::Refused(code, server.quoted(it["log"].as_str()?))),
+            code if code == NOT_FOUND || mentions(log, &["gas used", "sequence mismatch"]) => {
+                Err(server.quoted(log))
+            }
+            code => {
+                return Some(Err(match (DIALECT.classify)(code, log) {
+                    Some(Class::NotNow) => server.unavailable(server.quoted(log)),
+                    Some(Class::Refusal(meaning)) => server.refusal(meaning, log),
+                    None => server.refusal(Meaning::NotUnderstood, &format!("{path}: {log}")),
+                }));
+            }
         };
-        Some((number(&it["height"])?, answer))
+        Some(Ok((number(&it["height"])?, answer)))
     };
-    server.call("abci_query", params, read).await
+    // Behind a load balancer, the next server may have the block.
+    for pause in REPEATS_MS.map(Duration::from_millis) {
+        match server.call("abci_query", params.clone(), &read).await? {
+            Err(RpcError::Unavailable(_)) => tokio::time::sleep(pause).await,
+            answer => return answer,
+        }
+    }
+    server.call("abci_query", params, read).await?
+}
+
+/// Runs a query that always has an answer.
+async fn fact<T>(
+    server: Server<'_>,
+    asked: (&str, &[u8]),
+    height: u64,
+    read: fn(&[u8]) -> Option<T>,
+) -> Result<T, RpcError> {
+    let (_, answer) = query(server, asked, height, read).await?;
+    answer.map_err(|why| server.refusal(Meaning::NotUnderstood, &why))
 }
 
 /// The account at a height, if it exists, and that height.
 pub(crate) async fn account_at(
-    server: &Server,
+    server: Server<'_>,
     address: &str,
     height: u64,
 ) -> Result<(u64, Option<BaseAccount>), RpcError> {
     let read = |it: &[u8]| account_in(&One::decode(it).ok()?.value);
-    match query(
-        server,
-        ("auth.v1beta1.Query/Account", &one(address)),
-        height,
-        read,
-    )
-    .await?
-    {
-        (height, Err(RpcError::Refused(NOT_FOUND, _))) => Ok((height, None)),
-        (height, account) => Ok((height, Some(account?))),
-    }
+    let asked = ("auth.v1beta1.Query/Account", &*one(address));
+    let (height, account) = query(server, asked, height, read).await?;
+    Ok((height, account.ok()))
 }
 
 /// What an address holds at a height, including coins that are still vesting.
 pub(crate) async fn balance_at(
-    server: &Server,
+    server: Server<'_>,
     address: &str,
     denom: &str,
     height: u64,
 ) -> Result<u128, RpcError> {
     let asked = ("bank.v1beta1.Query/Balance", &*two(address, denom));
-    query(server, asked, height, |it| units(&inner(it)?))
-        .await?
-        .1
+    fact(server, asked, height, |it| units(&inner(it)?)).await
 }
 
 /// The time of a block. For a block that it has pruned, CometBFT refuses or sends no header.
-pub(crate) async fn time_at(server: &Server, height: u64) -> Result<u64, RpcError> {
+pub(crate) async fn time_at(server: Server<'_>, height: u64) -> Result<u64, RpcError> {
     let params = json!({ "height": height.to_string() });
-    let read = |it: Value| Some(time_ms(&it["header"]["time"]));
+    let read = |it: Value| match it.get("header")? {
+        Value::Null => Some(None),
+        header => time_ms(&header["time"]).map(Some),
+    };
     let found = server.call("header", params, read).await?;
-    found.ok_or_else(|| RpcError::Refused(0, format!("block {height} has no header")))
+    found.ok_or_else(|| server.refusal(Meaning::Gone, &format!("block {height} has no header")))
 }
 
 /// Offers a transaction to one endpoint's mempool.
 pub(crate) async fn broadcast(
-    server: &Server,
+    server: Server<'_>,
     raw: &[u8],
     sequence: u64,
 ) -> Result<Admission, RpcError> {
@@ -226,20 +279,18 @@ pub(crate) async fn broadcast(
         )
         .await
     {
-        Err(RpcError::Refused(_, why)) if why.contains("already exists in cache") => {
-            Ok(Admission::Held)
-        }
-        Err(RpcError::Refused(_, why)) => Ok(Admission::Refused(why)),
+        Err(why) if why.mentions(&["already exists in cache"]) => Ok(Admission::Held),
+        Err(why @ RpcError::Refused { .. }) => Ok(Admission::Refused(why.to_string())),
         other => other,
     }
 }
 
 impl Node {
     pub(crate) fn new(remote: &Remote, chain_id: &str) -> Result<Self, ChainError> {
-        let endpoints = Endpoints::new(remote)?;
+        let endpoints = remote.pool(DIALECT, chain_id)?;
         Ok(Self {
             endpoints,
-            chain_id: chain_id.into(),
+            sequences: Mutex::default(),
             simulated: 0.into(),
         })
     }
@@ -266,20 +317,35 @@ impl Node {
                 ))
             };
             let (network, is_catching_up, tip) = server.call("status", json!({}), read).await?;
-            server.check_network(&network, &self.chain_id)?;
+            server.check_network(&network)?;
             match is_catching_up || tip.0 == 0 {
                 true => {
-                    Err(server.unreachable(format!("it is still catching up, at block {}", tip.0)))
+                    Err(server.unavailable(format!("it is still catching up, at block {}", tip.0)))
                 }
                 false => Ok(tip),
             }
         });
-        chosen
-            .await
-            .map(|(height, time_ms)| Tip { height, time_ms })
+        let (height, time_ms) = chosen.await?[0];
+        Ok(Tip { height, time_ms })
     }
 
-    async fn ask<T>(
+    /// Fails if two endpoints show different states after a block that all of them have.
+    pub(crate) async fn compare(&self, tip: Tip) -> Result<(), Trouble> {
+        let height = tip.height.saturating_sub(LAG).max(1);
+        let read = |it: Value| {
+            let hashes = [
+                &it["header"]["last_block_id"]["hash"],
+                &it["header"]["app_hash"],
+            ];
+            Some([hashes[0].as_str()?, hashes[1].as_str()?].concat())
+        };
+        let params = json!({ "height": height.to_string() });
+        self.endpoints
+            .compare(height, |it| it.call("header", params.clone(), read))
+            .await
+    }
+
+    pub(crate) async fn ask<T>(
         &self,
         path: &str,
         data: &[u8],
@@ -287,7 +353,7 @@ impl Node {
         read: fn(&[u8]) -> Option<T>,
     ) -> Result<T, RpcError> {
         self.endpoints
-            .first(|server| async move { query(server, (path, data), height, read).await?.1 })
+            .first(|server| fact(server, (path, data), height, read))
             .await
     }
 
@@ -310,20 +376,6 @@ impl Node {
     ) -> Result<u128, RpcError> {
         let path = "bank.v1beta1.Query/SpendableBalanceByDenom";
         self.ask(path, &two(address, denom), height, |it| units(&inner(it)?))
-            .await
-    }
-
-    /// The first hundred denominations that an address holds.
-    pub(crate) async fn denoms(&self, address: &str) -> Result<Vec<String>, RpcError> {
-        let read = |it: &[u8]| {
-            List::decode(it)
-                .ok()?
-                .items
-                .iter()
-                .map(|it| Some(CosmosCoin::decode(&**it).ok()?.denom))
-                .collect()
-        };
-        self.ask("bank.v1beta1.Query/AllBalances", &one(address), 0, read)
             .await
     }
 
@@ -376,14 +428,21 @@ impl Node {
     }
 
     /// The price of a million gas that the endpoint's operator demands, if it says so.
-    pub(crate) async fn price(&self, denom: &str) -> Option<u64> {
+    pub(crate) async fn price(&self, denom: &str) -> Result<Option<u64>, RpcError> {
         let read = |it: &[u8]| String::from_utf8(One::decode(it).ok()?.value).ok();
+        let asked = ("base.node.v1beta1.Service/Config", &[][..]);
         let all = self
-            .ask("base.node.v1beta1.Service/Config", &[], 0, read)
-            .await
-            .ok()?;
-        all.split(',')
-            .find_map(|it| read_price(it.strip_suffix(denom)?))
+            .endpoints
+            .shown(|it| fact(it, asked, 0, read))
+            .await?
+            .unwrap_or_default();
+        let price = all
+            .split(',')
+            .find_map(|it| it.strip_suffix(denom)?.trim().parse::<f64>().ok());
+        // A price that is too high becomes the highest one, so that the ceilings report it.
+        Ok(price
+            .filter(|it| *it > 0.0)
+            .map(|it| ((it * 1e6).round() as u64).max(1)))
     }
 
     /// The gas that a transaction uses, or why it fails.
@@ -406,20 +465,38 @@ impl Node {
                 .1
             {
                 Ok(gas) => return Ok(Ok(gas)),
-                Err(why) => match expected_in(&why.to_string()) {
+                Err(why) => match expected_in(&why) {
                     Some(sequence) => self.simulated.store(sequence, Relaxed),
-                    None => return Ok(Err(cause_of(&why.to_string()))),
+                    None => return Ok(Err(cause_of(&why))),
                 },
             }
         }
-        Err(RpcError::Refused(
-            CHANGING,
+        Err(RpcError::Unavailable(
             "the account's sequence keeps changing during the simulation".into(),
         ))
     }
 
-    pub(crate) async fn block_time_ms(&self, height: u64) -> Result<u64, RpcError> {
-        self.endpoints.first(|it| time_at(it, height)).await
+    /// Why the account cannot even send itself one unit of the fee asset, although it has that.
+    pub(crate) async fn frozen_fee_asset(&self, rules: &Rules) -> Result<Option<String>, RpcError> {
+        let denom = Payments::of(rules.chain()).network.denom;
+        let tx = Transaction {
+            to: rules.chain().account.clone(),
+            coins: vec![coin(&denom, 1)],
+            gas: 1,
+            fee: 1,
+            ..Transaction::default()
+        };
+        let failure = self.simulate(rules, tx).await?.err();
+        let Some(why) = failure.filter(|it| !mentions(it, &["insufficient funds"])) else {
+            return Ok(None);
+        };
+        Ok(Some(format!(
+            "the chain refuses transfers of the fee asset {denom} from this account, even to \
+             itself ({why}). Until that changes, no \
+             payment can be cancelled, and no recovery can move {denom}. Check the notices of its \
+             issuer and of the chain. Do not pay in another way, because waiting payments can still \
+             be made"
+        )))
     }
 }
 
@@ -442,6 +519,15 @@ pub(crate) fn read_price(text: &str) -> Option<u64> {
         .trim()
         .parse::<f64>()
         .ok()
-        .filter(|it| (1e-6..1e12).contains(it))?;
+        .filter(|it| (1e-6..=HIGHEST_PRICE).contains(it))?;
     Some((price * 1e6).round() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_gas_prices_of_assets_with_18_decimals_are_read() {
+        assert_eq!(super::read_price("5000000000000"), Some(5 * 10_u64.pow(18)));
+        assert_eq!(super::read_price("50000000000000"), None);
+    }
 }

@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use quorate_chain::rpc::{RpcError, Server};
+use quorate_chain::locked;
+use quorate_chain::rpc::{Meaning, RpcError, Server};
 use quorate_cosmos_rules::{fee_in, tag_in};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::node::{account_at, bytes, number};
+use crate::node::{Node, account_at, bytes, number};
+
+/// How many sequences at earlier heights are remembered.
+const REMEMBERED: usize = 1_024;
 
 /// A transaction of the account in a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,13 +59,13 @@ fn used(raw: &Value, code: u64, height: u64) -> Option<Used> {
 
 /// The account's transactions in one block.
 pub(crate) async fn in_block(
-    server: &Server,
+    server: Server<'_>,
     account: &str,
     height: u64,
 ) -> Result<Found, RpcError> {
     let params = || json!({ "height": height.to_string() });
     let read = |it: Value| {
-        let all = items(&it["txs_results"]).enumerate();
+        let all = items(it.get("txs_results")?).enumerate();
         let own =
             all.filter_map(|(at, it)| Some((at, sequence_in(it, account)?, it["code"].as_u64())));
         own.map(|(at, sequence, code)| Some((at, sequence, code?)))
@@ -81,7 +85,7 @@ pub(crate) async fn in_block(
 }
 
 /// Asks the index, which an endpoint need not have.
-async fn search(server: &Server, account: &str, sequence: u64) -> Option<Used> {
+async fn search(server: Server<'_>, account: &str, sequence: u64) -> Option<Used> {
     let read = |it: Value| {
         let hit = items(&it["txs"])
             .find(|it| sequence_in(&it["tx_result"], account) == Some(sequence))?;
@@ -95,38 +99,80 @@ async fn search(server: &Server, account: &str, sequence: u64) -> Option<Used> {
     server.call("tx_search", params, read).await.ok()
 }
 
-/// Finds a sequence that was used between two heights, and whatever shares its block.
-pub(crate) async fn find(
-    server: &Server,
-    account: &str,
-    sequence: u64,
-    (mut low, mut high): (u64, u64),
-) -> Result<Found, RpcError> {
-    let hit = match low < high {
-        true => search(server, account, sequence).await,
-        false => None,
-    };
-    if let Some(it) = hit {
-        (low, high) = (it.height, it.height);
-    }
-    while low < high {
-        let middle = low.midpoint(high);
-        match account_at(server, account, middle).await {
-            Ok((_, Some(it))) if it.sequence > sequence => high = middle,
-            // A pruned height counts as too early. The block's own events confirm the answer.
-            Ok(_) | Err(RpcError::Refused(..)) => low = middle + 1,
-            Err(error) => return Err(error),
+impl Node {
+    /// Remembers the next sequence of an account after a block.
+    pub(crate) fn note(&self, account: &str, height: u64, sequence: u64) {
+        let mut known = locked(&self.sequences);
+        if known.len() >= REMEMBERED {
+            // Keeping every second one costs each later search about one request.
+            let mut keeps = true;
+            known.retain(|_, _| {
+                keeps = !keeps;
+                keeps
+            });
         }
+        known.insert((height, account.into()), sequence);
     }
-    let why = match in_block(server, account, high).await {
-        Ok(found) if found.contains_key(&sequence) => return Ok(found),
-        Ok(_) => server.unreachable("it has pruned the block"),
-        Err(error) => error,
-    };
-    // The results of a block can be too large to read, or can be discarded.
-    let hit = match hit {
-        None => search(server, account, sequence).await,
-        known => known,
-    };
-    hit.map(|it| Found::from([(sequence, it)])).ok_or(why)
+
+    /// Finds a sequence that was used between two heights, and whatever shares its block.
+    pub(crate) async fn find(
+        &self,
+        server: Server<'_>,
+        account: &str,
+        sequence: u64,
+        (mut low, mut high): (u64, u64),
+    ) -> Result<Found, RpcError> {
+        for ((height, _), next) in locked(&self.sequences)
+            .iter()
+            .filter(|it| it.0.1 == account)
+        {
+            match *next > sequence {
+                _ if !(low..high).contains(height) => {}
+                true => high = *height,
+                false => low = height + 1,
+            }
+        }
+        let hit = match low < high {
+            true => search(server, account, sequence).await,
+            false => None,
+        };
+        if let Some(it) = hit {
+            (low, high) = (it.height, it.height);
+        }
+        let mut refusal = None;
+        while low < high {
+            let middle = low.midpoint(high);
+            match account_at(server, account, middle).await {
+                Ok((_, found)) => {
+                    let next = found.map_or(0, |it| it.sequence);
+                    self.note(account, middle, next);
+                    (low, high) = if next > sequence {
+                        (low, middle)
+                    } else {
+                        (middle + 1, high)
+                    };
+                }
+                // A refused height counts as too early. The block's own events confirm the answer.
+                Err(why @ RpcError::Refused { .. }) => (low, refusal) = (middle + 1, Some(why)),
+                Err(error) => return Err(error),
+            }
+        }
+        let why = match in_block(server, account, high).await {
+            Ok(found) if found.contains_key(&sequence) => return Ok(found),
+            Ok(_) => refusal.unwrap_or_else(|| {
+                locked(&self.sequences).clear();
+                server.refusal(
+                    Meaning::NotUnderstood,
+                    &format!("its block {high} lacks sequence {sequence}"),
+                )
+            }),
+            Err(error) => error,
+        };
+        // The results of a block can be too large to read, or can be discarded.
+        let hit = match hit {
+            None => search(server, account, sequence).await,
+            known => known,
+        };
+        hit.map(|it| Found::from([(sequence, it)])).ok_or(why)
+    }
 }

@@ -1,5 +1,6 @@
 //! Holds the values of the settings for Cosmos.
 
+use quorate_chain::rpc::RpcError;
 use quorate_chain::{ChainError, Remote};
 use quorate_cosmos_rules::Payments;
 use quorate_protocol::Rules;
@@ -11,7 +12,7 @@ use crate::networks;
 use crate::node::{Node, read_price};
 
 /// The price of a million gas if nothing says another.
-const USUAL_PRICE: u64 = 5_000;
+pub(crate) const USUAL_PRICE: u64 = 5_000;
 
 /// The settings of a node whose cluster pays on a Cosmos SDK chain.
 #[derive(Clone, Debug, Deserialize)]
@@ -27,9 +28,9 @@ pub(crate) struct CosmosSettings {
 
 fn price<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
     de::checked(from, |text| {
-        read_price(text)
-            .map(Some)
-            .ok_or("must be the price of one gas in the smallest unit, as in \"0.025\"")
+        read_price(text).map(Some).ok_or(
+            "must be the price of one gas in the smallest unit, at most 1.8e13, as in \"0.025\"",
+        )
     })
 }
 
@@ -39,19 +40,25 @@ impl CosmosSettings {
     }
 
     /// The usual price of a million gas, and where it comes from.
-    pub(crate) async fn price(&self, node: &Node, rules: &Rules) -> (u64, &'static str) {
+    pub(crate) async fn price(
+        &self,
+        node: &Node,
+        rules: &Rules,
+    ) -> Result<(u64, &'static str), RpcError> {
         if let Some(price) = self.gas_price {
-            return (price, "from chain.gas_price");
+            return Ok((price, "from chain.gas_price"));
         }
-        let asked = node.price(Payments::of(rules.chain()).denom(None)).await;
-        match (asked, networks::least_price(&rules.chain().chain_id)) {
-            (Some(price), known) if Some(price) > known => (price, "as the endpoint demands"),
-            (_, Some(price)) => (price, "which is usual on this network"),
-            _ => (
-                USUAL_PRICE,
-                "which is a guess: set chain.gas_price if payments are slow to start",
-            ),
-        }
+        let asked = node.price(Payments::of(rules.chain()).denom(None)).await?;
+        Ok(
+            match (asked, networks::least_price(&rules.chain().chain_id)) {
+                (Some(price), known) if Some(price) > known => (price, "as the endpoint demands"),
+                (_, Some(price)) => (price, "which is usual on this network"),
+                _ => (
+                    USUAL_PRICE,
+                    "which is a guess: set chain.gas_price if payments are slow to start",
+                ),
+            },
+        )
     }
 
     pub(crate) async fn connect(&self, rules: &Rules) -> Result<Node, ChainError> {

@@ -45,6 +45,8 @@ pub struct View {
     pub gas: BTreeMap<(u64, bool), Result<u64, String>>,
     /// A nonce that an unknown transaction has used, although its ballot still waits.
     pub foreign: Option<u64>,
+    /// Says that the fee asset cannot be transferred, if that was found after a failed simulation.
+    pub frozen: Option<String>,
 }
 
 /// A trustee's settings, and the current price.
@@ -267,10 +269,19 @@ impl Planner {
                     format!("its transaction with a fee of {fee} waits for a block"),
                 );
             } else if let Some(Err(why)) = simulated {
-                plan.wait(nonce..u64::MAX, Cause::Failure, format!(
-                    "nonce {nonce} is not signed, because its simulation fails ({why}): wait until that \
-                     changes, or give that payment up"
-                ));
+                let advice = match item.task {
+                    Task::Cancel => "wait until that changes",
+                    _ => "wait until that changes, or give that payment up",
+                };
+                let why = view
+                    .frozen
+                    .clone()
+                    .unwrap_or_else(|| format!("its simulation fails ({why}): {advice}"));
+                plan.wait(
+                    nonce..u64::MAX,
+                    Cause::Failure,
+                    format!("nonce {nonce} is not signed, because {why}"),
+                );
                 is_signing = false;
             } else if item.is_ready
                 && simulated.is_some()
@@ -445,7 +456,8 @@ impl Next<'_> {
             Some(account_number) == self.view.number,
             "it names another account number",
         )?;
-        require(gas >= self.gas(115), "it has too little gas")?;
+        // With the Hub's fee module, a payment uses up to 124 % of its simulated gas.
+        require(gas >= self.gas(135), "it has too little gas")?;
         let least = self
             .best
             .map_or(0, |it| price_of(it).saturating_mul(5) / 4)

@@ -7,8 +7,7 @@ use super::encoding::{Data, data};
 use super::rpc::{Endpoints, RpcError};
 use quorate_chain::ChainError;
 
-/// Returns the balance at the latest block. A person waits for the answer, so a rate limit is
-/// reported at once.
+/// Returns the balance at the latest block.
 pub(super) async fn of(
     endpoints: &Endpoints,
     account: &ChainAddress,
@@ -16,7 +15,7 @@ pub(super) async fn of(
 ) -> Result<u128, ChainError> {
     let unavailable = |error: RpcError| ChainError::Unavailable(error.to_string());
     let Some(token) = token else {
-        let asked = endpoints.ask_now("eth_getBalance", json!([account.to_lower(), "latest"]));
+        let asked = endpoints.ask("eth_getBalance", json!([account.to_lower(), "latest"]));
         let text: String = asked.await.map_err(unavailable)?;
         let wei = text.strip_prefix("0x").and_then(saturating);
         let why = "the endpoint's balance is not a valid number";
@@ -30,7 +29,7 @@ pub(super) async fn of(
     let selector = abi::selector("balanceOf(address)");
     let input = [&selector[..], &abi::address(account)].concat();
     let call = json!([{"to": token.to_lower(), "data": data(&input)}, "latest"]);
-    match endpoints.ask_now("eth_call", call).await {
+    match endpoints.ask("eth_call", call).await {
         Ok(Data(answer)) => (answer.get(..32))
             .and_then(|word| saturating(&hex::encode(word)))
             .ok_or_else(not_a_token),

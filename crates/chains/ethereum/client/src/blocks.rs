@@ -20,7 +20,7 @@ const STALE_SECONDS: u64 = 300;
 
 const NO_FINAL_BLOCK: &str = "it names no final block";
 
-/// Endpoints that are left out, and why.
+/// Endpoints that are left out, each with a reason that names it.
 pub(super) type LeftOut = BTreeMap<String, String>;
 
 /// A block, without what is in it.
@@ -73,11 +73,7 @@ pub(super) fn trouble(kind: TroubleKind, detail: String) -> Trouble {
 }
 
 pub(super) fn away(error: RpcError) -> Trouble {
-    let detail = match error {
-        RpcError::Unavailable(why) => why,
-        refused => format!("the chain cannot be read, because a request was {refused}"),
-    };
-    trouble(TroubleKind::Away, detail)
+    trouble(TroubleKind::Away, error.advised())
 }
 
 /// The latest block that any endpoint shows, and which one.
@@ -97,16 +93,18 @@ pub(super) async fn latest(
     }
     let latest = all.iter().rev().max_by_key(|(_, _, block)| block.number.0);
     let Some((of, _, latest)) = latest.cloned() else {
-        let all = std::mem::take(left_out).into_iter();
-        let all: Vec<_> = all.map(|(host, why)| format!("{host}: {why}")).collect();
+        let all = Vec::from_iter(std::mem::take(left_out).into_values());
         return Err(trouble(TroubleKind::Away, all.join("; ")));
     };
     for (of, host, block) in all {
         let behind = latest.number.0 - block.number.0;
         let seconds = latest.timestamp.0.saturating_sub(block.timestamp.0);
         if behind > BEHIND.0 && seconds > BEHIND.1 {
-            endpoints.put_last(of);
-            left_out.insert(host, format!("it is {behind} blocks behind"));
+            endpoints.server(of).put_last(None);
+            left_out.insert(
+                host.clone(),
+                format!("endpoint {host}: it is {behind} blocks behind"),
+            );
         }
     }
     Ok((of, latest))
@@ -142,12 +140,11 @@ pub(super) async fn last_final(
             }
             None => format!("{NO_FINAL_BLOCK}. Use an endpoint that knows the tag `finalized`"),
         };
-        left_out.insert(host, why);
+        left_out.insert(host.clone(), format!("endpoint {host}: {why}"));
     }
     let lowest = all.iter().min_by_key(|(_, _, block)| block.number.0);
-    let Some((of, lowest_host, lowest)) = lowest.cloned() else {
-        let each = left_out.iter().map(|(host, why)| format!("{host}: {why}"));
-        let each = each.collect::<Vec<_>>().join("; ");
+    let Some((of, _, lowest)) = lowest.cloned() else {
+        let each = Vec::from_iter(left_out.values().cloned()).join("; ");
         let why =
             format!("no endpoint names a final block, so no payment can be confirmed. {each}");
         return if is_old {
@@ -157,25 +154,18 @@ pub(super) async fn last_final(
         };
     };
     let height = lowest.number.0;
+    let mut hashes = Vec::new();
     for (of, host, block) in &all {
         let there = match block.number.0 == height {
-            true => *block,
-            false => match at(endpoints, *of, height).await {
-                Ok(block) => block,
-                Err(why) => {
-                    left_out.insert(host.clone(), why.to_string());
-                    continue;
-                }
-            },
+            true => Ok(*block),
+            false => at(endpoints, *of, height).await,
         };
-        if there.hash != lowest.hash {
-            let why = format!(
-                "{lowest_host} and {host} show different blocks at height {height}, and both \
-                 report their block as final: find out which endpoint is wrong, and remove it"
-            );
-            return Err(trouble(TroubleKind::EndpointsDisagree, why));
+        match there {
+            Ok(block) => hashes.push((endpoints.server(*of), block.hash)),
+            Err(why) => _ = left_out.insert(host.clone(), why.to_string()),
         }
     }
+    endpoints.agree(height, hashes)?;
     let shown = all.iter().map(|(_, _, block)| block.number.0).max();
     *highest = shown.unwrap_or(*highest);
     Ok(Some((of, lowest)))
@@ -184,5 +174,8 @@ pub(super) async fn last_final(
 /// A block by its height, as one endpoint shows it.
 pub(super) async fn at(endpoints: &Endpoints, of: usize, height: u64) -> Result<Header, RpcError> {
     let params = json!([quantity(height), false]);
-    endpoints.ask_one(of, "eth_getBlockByNumber", &params).await
+    endpoints
+        .server(of)
+        .ask("eth_getBlockByNumber", &params)
+        .await
 }

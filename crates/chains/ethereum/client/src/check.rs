@@ -166,11 +166,17 @@ fn age(latest: &Header) -> Result<String, String> {
     }
 }
 
+/// Describes a check that has got "not now", which says nothing about what an endpoint can do.
+fn unchecked(error: &RpcError) -> String {
+    format!("not checked: {error}. Repeat the check")
+}
+
 /// Whether the state at the final block can be read, and at which block to check the account.
 async fn state(endpoints: &Endpoints, safe: &Safe, last: &Header) -> (Finding, Value) {
     let at = by_hash(&last.hash.0);
     let (is, at) = match account::nonce(endpoints, &safe.account, &at).await {
         Ok(_) => (Ok("available".into()), at),
+        Err(error) if error.meaning().is_none() => (Err(unchecked(&error)), at),
         Err(error) => {
             let latest = json!("latest");
             let fresh = async {
@@ -181,9 +187,15 @@ async fn state(endpoints: &Endpoints, safe: &Safe, last: &Header) -> (Finding, V
             };
             let is = match fresh.await {
                 Ok(_) => Ok(format!(
-                    "pruned ({error}). That works: a node reads each state while it is new, and \
-                     checks the account at the latest block"
+                    "{} ({error}). That works: a node reads each state while it is new, and \
+                     checks the account at the latest block",
+                    if error.is_gone() {
+                        "pruned"
+                    } else {
+                        "not shown"
+                    }
                 )),
+                Err(error) if error.meaning().is_none() => Err(unchecked(&error)),
                 Err(error) => Err(format!(
                     "no state can be read by its block's hash (EIP-1898): {error}. Use another endpoint"
                 )),
@@ -196,8 +208,9 @@ async fn state(endpoints: &Endpoints, safe: &Safe, last: &Header) -> (Finding, V
 
 /// How many blocks one log query may cover.
 async fn logs(endpoints: &Endpoints, safe: &Safe, last: &Header) -> Result<String, String> {
-    let mut why = String::new();
+    let mut errors = Vec::new();
     for range in RANGES {
+        errors.clear();
         let blocks = (last.number.0 + 1).saturating_sub(range)..=last.number.0;
         for (host, answer) in events::query(endpoints, &safe.account, &blocks).await {
             match answer {
@@ -205,10 +218,17 @@ async fn logs(endpoints: &Endpoints, safe: &Safe, last: &Header) -> Result<Strin
                     let width = blocks.count();
                     return Ok(format!("{host} answers for {width} blocks at once"));
                 }
-                Err(error) => why = format!("{host}: {error}"),
+                Err(error) => errors.push(error),
             }
         }
     }
+    if let Some(error) = errors
+        .iter()
+        .find(|it| matches!(it, RpcError::Unavailable(_)))
+    {
+        return Err(unchecked(error));
+    }
+    let why = RpcError::combined(errors);
     Err(format!(
         "no endpoint serves eth_getLogs, even for one block ({why}). Without it a failed payment \
          stays SUBMITTED. Use another endpoint"
@@ -231,13 +251,21 @@ fn of_first_payment(safe: &Safe, first: &Result<FirstPayment, GasError>) -> Vec<
     const WHAT: &str = "first payment";
     let first = match first {
         Ok(first) => first,
-        Err(GasError::Endpoint(error)) => {
-            let why = format!(
-                "it could not be simulated: {error}. That takes an endpoint whose eth_call and \
-                 eth_estimateGas accept state overrides. Real payments need none, so you can \
-                 test this endpoint with `quorate dry-run` instead"
-            );
+        Err(GasError::Endpoint(error)) if Refusal::of(error) == Refusal::Forbidden => {
+            let why =
+                format!("it could not be simulated: {error}. Use an endpoint that allows this");
             return vec![Finding::new(WHAT, Err(why))];
+        }
+        Err(GasError::Endpoint(error)) => {
+            let needs = match error.meaning() {
+                Some(_) => {
+                    ". The simulation needs state overrides in eth_call and eth_estimateGas. Real \
+                     payments need none, so only a small real payment can test this endpoint"
+                }
+                None => ". Repeat the check",
+            };
+            let why = format!("not checked, because it could not be simulated: {error}{needs}");
+            return vec![Finding::warning(WHAT, why)];
         }
         Err(error) => {
             return vec![Finding::new(
@@ -303,17 +331,23 @@ async fn delivery(
     };
     let mut findings = vec![Finding::new("fee", fee), Finding::new("gas wallet", enough)];
     if findings[0].is.is_ok() {
-        findings.push(Finding::new(
-            "sending",
-            sending(&terms.wallet, fees, gas, &input).await,
-        ));
+        let sent = sending(&terms.wallet, fees, gas, &input).await;
+        findings.push(
+            sent.unwrap_or_else(|why| Finding::warning("sending", format!("not checked: {why}"))),
+        );
     }
     Ok(findings)
 }
 
 /// Sends a transaction with the size, the gas and the fees of a real one, from a throwaway key
-/// that has no money. An endpoint that would take the real one objects only to the balance.
-async fn sending(wallet: &GasWallet, fees: Fees, gas: u64, input: &[u8]) -> Result<String, String> {
+/// that has no money. An endpoint that would take the real one objects only to the balance. The
+/// error says why nothing follows from the answer.
+async fn sending(
+    wallet: &GasWallet,
+    fees: Fees,
+    gas: u64,
+    input: &[u8],
+) -> Result<Finding, String> {
     let key = AccountKey::from(EthereumKey::generate().map_err(|e| e.to_string())?);
     let call = Call {
         to: key.address(),
@@ -324,13 +358,15 @@ async fn sending(wallet: &GasWallet, fees: Fees, gas: u64, input: &[u8]) -> Resu
     let sent = poor
         .endpoints
         .ask::<Value>("eth_sendRawTransaction", json!([data(&signed.raw)]));
-    match sent.await.map_err(|error| (Refusal::of(&error), error)) {
+    let is = match sent.await.map_err(|error| (Refusal::of(&error), error)) {
         Ok(_) | Err((Refusal::Funds, _)) => Ok("the endpoint takes such a transaction".into()),
+        Err((Refusal::Unanswered | Refusal::Other, error)) => return Err(error.to_string()),
         Err((refusal, error)) => Err(format!(
             "the endpoint would not take the transaction: {error}. {}",
             refusal.advice()
         )),
-    }
+    };
+    Ok(Finding::new("sending", is))
 }
 
 /// Checks that payments can be made on a network, before an account is made there. Returns

@@ -65,8 +65,8 @@ struct Scan {
     /// The widest range to ask for, and when a wider one was refused.
     limit: Option<(u64, Instant)>,
     failed: Option<(Instant, RpcError)>,
-    /// When [`Events::peek`] last found nothing.
-    missed: Option<Instant>,
+    /// When [`Events::peek`] last found nothing, and how its query ended.
+    missed: Option<(Instant, Result<(), RpcError>)>,
 }
 
 #[derive(Default)]
@@ -145,7 +145,7 @@ impl Events {
                         // Even one block is refused, so the range was not the cause.
                         RpcError::Refused { .. } => None,
                         // A wide query may have timed out, or been stopped by a proxy.
-                        RpcError::Unavailable(_) => {
+                        _ => {
                             let narrower = narrower.filter(|range| *range > 1);
                             narrower.map(|range| (range, Instant::now())).or(scan.limit)
                         }
@@ -159,19 +159,21 @@ impl Events {
 
     /// Looks for one event in a block that other trustees saw as final. This node's endpoints
     /// may not have the block yet, so it does not count as read.
-    pub(super) async fn peek(&self, hash: &Word, block: u64) -> Option<Event> {
+    pub(super) async fn peek(&self, hash: &Word, block: u64) -> Result<Option<Event>, RpcError> {
         let known = || self.known(hash).filter(|event| event.block == block);
         if let Some(event) = known() {
-            return Some(event);
+            return Ok(Some(event));
         }
         let mut scan = self.scan.lock().await;
-        let is_due = scan.missed.is_none_or(|at| at.elapsed() >= PAUSE);
-        if known().is_none() && is_due && scan.next(block..=block).is_some() {
-            // The search of this node's own observation reports an endpoint that fails.
-            let _ = self.read(&mut scan, &(block..=block)).await;
-            scan.missed = known().is_none().then(Instant::now);
+        if known().is_none() && scan.next(block..=block).is_some() {
+            if let Some((_, read)) = scan.missed.clone().filter(|it| it.0.elapsed() < PAUSE) {
+                return read.map(|()| None);
+            }
+            let read = self.read(&mut scan, &(block..=block)).await;
+            scan.missed = known().is_none().then(|| (Instant::now(), read.clone()));
+            read?;
         }
-        known()
+        Ok(known())
     }
 
     /// Reads these blocks again in the next search, because some endpoints leave events out.
@@ -189,17 +191,14 @@ impl Events {
     /// Reads the events of these blocks from all endpoints. One answer is enough.
     async fn read(&self, scan: &mut Scan, blocks: &RangeInclusive<u64>) -> Result<(), RpcError> {
         let (mut logs, mut errors) = (None::<Vec<Log>>, Vec::new());
-        for (host, answer) in query(&self.endpoints, &self.account, blocks).await {
+        for (_, answer) in query(&self.endpoints, &self.account, blocks).await {
             match answer {
                 Ok(answer) => logs.get_or_insert_default().extend(answer),
-                Err(RpcError::Unavailable(why)) => {
-                    errors.insert(0, RpcError::Unavailable(format!("{host}: {why}")));
-                }
-                Err(refused) => errors.push(refused),
+                Err(error) => errors.push(error),
             }
         }
         let Some(logs) = logs else {
-            return errors.pop().map_or(Ok(()), Err);
+            return Err(RpcError::combined(errors));
         };
         let mut found = locked(&self.found);
         if found.events.len() >= KEPT {

@@ -249,6 +249,7 @@ impl Follower {
             view.unsure = unsure;
         }
         let left_out = left_out.into_iter().map(|(host, why)| {
+            let why = why.trim_start_matches(&format!("endpoint {host}: "));
             let detail = format!("{host} is left out: {why}");
             trouble(TroubleKind::EndpointLeftOut, detail)
         });
@@ -275,7 +276,8 @@ impl Follower {
             let params = json!([account, data(&nonce_slot()), at]);
             let word = self
                 .endpoints
-                .ask_one(of, "eth_getStorageAt", &params)
+                .server(of)
+                .ask("eth_getStorageAt", &params)
                 .await;
             word.map(|Bytes(word)| number_in(&word).unwrap_or_default())
         };
@@ -292,7 +294,11 @@ impl Follower {
         }
         // The balance is only displayed, so no payment waits for it.
         let params = json!([account, "latest"]);
-        let balance = self.endpoints.ask_one(of, "eth_getBalance", &params).await;
+        let balance = self
+            .endpoints
+            .server(of)
+            .ask("eth_getBalance", &params)
+            .await;
         view.balance = balance.ok().map(|Quantity(wei)| wei);
         if view.is_broken() {
             return Ok(());
@@ -415,7 +421,7 @@ impl Follower {
         kept.map_err(|why| trouble(TroubleKind::Away, why))?;
         view.finals.note(next);
         view.last = Some(next);
-        self.endpoints.doubt();
+        self.endpoints.servers().for_each(|it| it.doubt());
         Ok(())
     }
 
@@ -471,7 +477,7 @@ impl Follower {
             view.recent.forget(&reading);
         }
         match error {
-            Some(error @ RpcError::Unavailable(_)) => Err(away(error)),
+            Some(error) if error.meaning().is_none() => Err(away(error)),
             // The block that this look has read will be final within the usual time.
             _ => Ok(None),
         }

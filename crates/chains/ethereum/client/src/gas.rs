@@ -231,10 +231,8 @@ impl Simulator<'_> {
                 false => bad = size,
                 true => match estimate.await {
                     Ok(gas) => (good, best) = (size, Ok((part, gas.clamp(least, most)))),
-                    Err(error @ RpcError::Refused { .. }) => {
-                        (bad, best) = (size, best.or(Err(error)))
-                    }
-                    Err(error) => return Err(error),
+                    // A slow endpoint may time out on a long bundle, and still estimate a short one.
+                    Err(error) => (bad, best) = (size, best.or(Err(error))),
                 },
             }
             size = good.midpoint(bad);

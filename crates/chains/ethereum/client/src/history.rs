@@ -7,6 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use quorate_chain::ChainError;
 use quorate_chain::history::{History, Kept, Movement, Stretch};
+use quorate_chain::rpc::Meaning;
 use quorate_ethereum_rules::{ChainAddress, abi, keccak};
 use quorate_protocol::payment::{Address, Token};
 use serde::Deserialize;
@@ -17,7 +18,10 @@ use super::blocks::Header;
 use super::encoding::{Bytes, Data, Quantity, data, quantity};
 use super::events::RANGES;
 use super::invalid;
-use super::rpc::{Endpoints, RpcError};
+use super::rpc::Endpoints;
+
+/// No client prunes the headers of so many of the latest blocks.
+const RECENT: u64 = 10_000;
 
 /// The widest log query, in blocks.
 const WIDEST: u64 = 10_000;
@@ -67,17 +71,28 @@ impl Past {
         params: Value,
     ) -> Result<Kept<T>, ChainError> {
         self.endpoints.spare_turn().await;
-        match self.endpoints.ask(method, params).await {
-            Ok(answer) => Ok(Ok(answer)),
-            Err(RpcError::Unavailable(why)) => Err(ChainError::Unavailable(why)),
-            Err(refused) => Ok(Err(format!("{method} was {refused}"))),
-        }
+        Ok(self.endpoints.shown(|it| it.ask(method, &params)).await?)
     }
 
     async fn header(&self, block: Value) -> Result<Kept<Header>, ChainError> {
-        let header = self.ask("eth_getBlockByNumber", json!([block, false]));
-        let header: Kept<Option<Header>> = header.await?;
-        Ok(header.and_then(|it| it.ok_or_else(|| "the endpoint has no such block".to_owned())))
+        self.endpoints.spare_turn().await;
+        let params = &json!([block, false]);
+        let header = self.endpoints.shown(|it| async move {
+            if let Some(header) = it.ask("eth_getBlockByNumber", params).await? {
+                return Ok(header);
+            }
+            // A client answers null both for a block that it has pruned, and for one that it lacks so far.
+            let Quantity::<u64>(latest) = it.ask("eth_blockNumber", &json!([])).await?;
+            let is_old =
+                Quantity::<u64>::deserialize(&params[0]).is_ok_and(|it| it.0 + RECENT < latest);
+            let why = "it has no such block";
+            Err(if is_old {
+                it.refusal(Meaning::Gone, why)
+            } else {
+                it.unavailable(why)
+            })
+        });
+        Ok(header.await?)
     }
 
     async fn deposits(

@@ -49,7 +49,7 @@ mod trial;
 mod wallet;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -57,7 +57,7 @@ use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::contracts::COURIER;
 use quorate_ethereum_rules::{Batch, Mark, Safe, Word, keccak};
-use quorate_protocol::payment::{Address, Token};
+use quorate_protocol::payment::{Address, Token, Transfer};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{NodeId, Rules, TxId, Value};
 use quorate_signer::AccountKey;
@@ -84,17 +84,15 @@ use self::network::Network;
 use self::outcome::{Outcomes, Question};
 use self::wallet::GasWallet;
 use quorate_chain::Ownership;
-use quorate_chain::history::History;
+use quorate_chain::history::{History, Kept};
+use quorate_chain::rpc::NODE_PATIENCE;
 use quorate_chain::{
-    Block, Chain, ChainError, ChainTransaction, Doubt, Report, Trial, TroubleKind, check_keys,
+    Block, Books, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Doubt, Inspection,
+    Monitor, Parts, Preview, Report, Trial, TroubleKind, check_keys, locked,
 };
 
 /// In wei.
 const GWEI: u128 = 1_000_000_000;
-
-/// How long a node waits for an endpoint that answers nothing but a rate limit. It is more than
-/// a minute, because some limits count by the minute.
-const PATIENCE: Duration = Duration::from_secs(75);
 
 /// How long an approval waits for an idle node to read the chain again.
 const WAKING: Duration = Duration::from_secs(4);
@@ -103,8 +101,12 @@ fn invalid(error: impl ToString) -> ChainError {
     ChainError::Settings(error.to_string())
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+/// Turns a refusal into a missing fact.
+fn shown<T>(answer: Result<T, RpcError>) -> Result<Kept<T>, ChainError> {
+    match answer {
+        Err(why) if why.meaning().is_some() => Ok(Err(why.to_string())),
+        answer => Ok(Ok(answer?)),
+    }
 }
 
 /// How many requests a node may make to all its endpoints together.
@@ -220,11 +222,20 @@ impl Ethereum {
             options.wallet.as_ref(),
         )?;
         let endpoints = Endpoints::new(options.endpoints, options.ca_path.as_deref())?;
-        let endpoints = endpoints.with_budget(options.requests.max_per_day);
-        // A rate limit must not delay the start.
-        let endpoints = endpoints.with_patience(Duration::ZERO);
-        endpoints.check_chain_id(safe.chain_id).await?;
-        let endpoints = Arc::new(endpoints.of_chain(safe.chain_id).with_patience(PATIENCE));
+        let pool = endpoints
+            .of_chain(safe.chain_id)
+            .0
+            .with_budget(options.requests.max_per_day);
+        if let Err(RpcError::OtherNetwork {
+            endpoint,
+            found,
+            expected,
+        }) = pool.check_network().await
+        {
+            let found = format!("{found} (at {endpoint})");
+            return Err(ChainError::OtherChain { found, expected });
+        }
+        let endpoints = Arc::new(Endpoints(pool.with_patience(NODE_PATIENCE)));
         let owners = watch::Sender::new(Ownership {
             is_current: false,
             ..Ownership::from(rules)
@@ -362,6 +373,97 @@ impl Chain for Ethereum {
         }
     }
 
+    fn parts(&self) -> Parts<'_> {
+        Parts {
+            monitor: Some(self),
+            preview: Some(self),
+            books: Some(self),
+            contract: Some(self),
+        }
+    }
+
+    fn kind(&self) -> &'static str {
+        "ethereum"
+    }
+}
+
+impl Monitor for Ethereum {
+    fn report(&self) -> Report {
+        let view = self.view.borrow();
+        let account = view
+            .account
+            .as_ref()
+            .and_then(|account| account.as_ref().err());
+        let account = account.map(|why| trouble(TroubleKind::AccountWrong, why.clone()));
+        // A node that has not checked its account yet must not appear ready.
+        let unread = view.looked.is_none().then(|| {
+            let why = "the chain has not been read since this node started: wait";
+            trouble(TroubleKind::Away, why.into())
+        });
+        let troubles = view.unsure.clone().or(unread).into_iter().chain(account);
+        let mut troubles: Vec<_> = troubles.chain(view.troubles.clone()).collect();
+        let deliverer = self.deliverer.as_ref();
+        troubles.extend(deliverer.into_iter().flat_map(Deliverer::troubles));
+        troubles.extend(self.outcomes.trouble());
+        troubles.extend(self.endpoints.troubles());
+        troubles.sort_by_key(|trouble| trouble.kind);
+        let latest = view.latest.as_ref();
+        Report {
+            latest_block: latest.map_or(0, |latest| latest.number.0),
+            latest_seconds: latest.map_or(0, |latest| latest.timestamp.0),
+            final_block: view.finalized.map_or(0, |last| last.number.0),
+            next_nonce: view.nonce,
+            balance: view.balance,
+            block_seconds: view.block_seconds,
+            finality_seconds: view.finality_seconds,
+            base_fee: latest
+                .and_then(|latest| latest.base_fee_per_gas)
+                .map_or(0, |fee| fee.0),
+            wallet: deliverer.and_then(Deliverer::wallet),
+            troubles,
+            requests: self.endpoints.requests(),
+        }
+    }
+
+    fn take_transactions(&self) -> Vec<ChainTransaction> {
+        self.outcomes.events().take_unrecorded()
+    }
+
+    fn expect_owners(&self, owners: Ownership) {
+        self.owners
+            .send_if_modified(|known| std::mem::replace(known, owners) != *known);
+    }
+
+    fn hash_text(&self, hash: &[u8]) -> String {
+        format!("0x{}", hex::encode(hash))
+    }
+
+    /// Gas wallets pay the fees.
+    fn cost(&self, _: usize) -> Option<Cost> {
+        None
+    }
+
+    /// A transaction outside Quorate shows as a nonce that the replicated log has not reserved.
+    fn unknown_spends(&self) -> Vec<Word> {
+        Vec::new()
+    }
+}
+
+#[async_trait]
+impl Preview for Ethereum {
+    async fn inspect(&self, _: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
+        Ok(Vec::new())
+    }
+
+    async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
+        let call = &self.safe.call(value).map_err(invalid)?;
+        let simulated = simulate_call(&self.endpoints, &self.safe_at(u64::MAX), call).await;
+        simulated.map_err(|error| ChainError::Unavailable(error.to_string()))
+    }
+}
+
+#[async_trait]
+impl ContractAccount for Ethereum {
     async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
         let none = || ChainError::Key("this node has no chain key: set keys.chain_key_path".into());
         let approver = self.approver.as_ref().ok_or_else(none)?;
@@ -393,63 +495,6 @@ impl Chain for Ethereum {
                 Err(ChainError::Unavailable(why))
             }
         }
-    }
-
-    fn report(&self) -> Option<Report> {
-        let view = self.view.borrow();
-        let account = view
-            .account
-            .as_ref()
-            .and_then(|account| account.as_ref().err());
-        let account = account.map(|why| trouble(TroubleKind::AccountWrong, why.clone()));
-        // A node that has not checked its account yet must not appear ready.
-        let unread = view.looked.is_none().then(|| {
-            let why = "the chain has not been read since this node started: wait";
-            trouble(TroubleKind::Away, why.into())
-        });
-        let troubles = view.unsure.clone().or(unread).into_iter().chain(account);
-        let mut troubles: Vec<_> = troubles.chain(view.troubles.clone()).collect();
-        let deliverer = self.deliverer.as_ref();
-        troubles.extend(deliverer.into_iter().flat_map(Deliverer::troubles));
-        troubles.extend(self.outcomes.trouble());
-        let limits = self.endpoints.limits().into_iter();
-        troubles.extend(limits.map(|limit| trouble(TroubleKind::RateLimited, limit)));
-        troubles.sort_by_key(|trouble| trouble.kind);
-        let latest = view.latest.as_ref();
-        Some(Report {
-            latest_block: latest.map_or(0, |latest| latest.number.0),
-            latest_seconds: latest.map_or(0, |latest| latest.timestamp.0),
-            final_block: view.finalized.map_or(0, |last| last.number.0),
-            next_nonce: view.nonce,
-            balance: view.balance,
-            block_seconds: view.block_seconds,
-            finality_seconds: view.finality_seconds,
-            base_fee: latest
-                .and_then(|latest| latest.base_fee_per_gas)
-                .map_or(0, |fee| fee.0),
-            wallet: deliverer.and_then(Deliverer::wallet),
-            troubles,
-            requests: self.endpoints.requests(),
-        })
-    }
-
-    async fn transaction(&self, tx_hash: &Word, block: u64) -> Option<ChainTransaction> {
-        let event = self.outcomes.events().peek(tx_hash, block).await?;
-        Some(ChainTransaction {
-            tx_hash: *tx_hash,
-            chain_tx_hash: event.transaction?.into(),
-            block_number: block,
-        })
-    }
-
-    fn take_transactions(&self) -> Vec<ChainTransaction> {
-        self.outcomes.events().take_unrecorded()
-    }
-
-    async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
-        let call = &self.safe.call(value).map_err(invalid)?;
-        let simulated = simulate_call(&self.endpoints, &self.safe_at(u64::MAX), call).await;
-        simulated.map_err(|error| ChainError::Unavailable(error.to_string()))
     }
 
     async fn try_calls(
@@ -491,7 +536,10 @@ impl Chain for Ethereum {
         let gas = gas_to_send(&self.endpoints, &self.safe, approval).await;
         gas.map_err(|error| ChainError::Unavailable(error.to_string()))
     }
+}
 
+#[async_trait]
+impl Books for Ethereum {
     async fn balance(&self, token: Token) -> Result<u128, ChainError> {
         let token = token
             .map(|it| it.as_str().parse().map_err(invalid))
@@ -499,24 +547,31 @@ impl Chain for Ethereum {
         balance::of(&self.endpoints, &self.safe.account, token).await
     }
 
-    async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
-        let header = self.outcomes.header(number).await.map_err(|error| {
-            ChainError::Unavailable(format!("block {number} could not be read: {error}"))
-        })?;
-        Ok(header.timestamp.0.saturating_mul(1_000))
-    }
-
     async fn history(&self) -> Result<Box<dyn History>, ChainError> {
         let past = history::Past::new(self.endpoints.clone(), self.safe.account);
         Ok(Box::new(past))
     }
 
-    fn expect_owners(&self, owners: Ownership) {
-        self.owners
-            .send_if_modified(|known| std::mem::replace(known, owners) != *known);
+    async fn transaction(
+        &self,
+        hash: &Word,
+        block: u64,
+    ) -> Result<Kept<ChainTransaction>, ChainError> {
+        let event = shown(self.outcomes.events().peek(hash, block).await)?;
+        Ok(event.and_then(|it| {
+            let found = it
+                .and_then(|it| it.transaction)
+                .ok_or_else(|| format!("no log of block {block} names it"))?;
+            Ok(ChainTransaction {
+                tx_hash: *hash,
+                chain_tx_hash: found.into(),
+                block_number: block,
+            })
+        }))
     }
 
-    fn kind(&self) -> &'static str {
-        "ethereum"
+    async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {
+        let header = shown(self.outcomes.header(number).await)?;
+        Ok(header.map(|it| it.timestamp.0.saturating_mul(1_000)))
     }
 }

@@ -250,10 +250,14 @@ impl Reader {
         if outcome == ChainOutcome::Confirmed {
             let found = || self.events.known(&hash);
             let searched = self.search(block_number..=block_number, forgets, found);
-            if let Err(error @ RpcError::Refused { .. }) = searched.await {
+            // Endpoints prune the logs of old payments, which says nothing about new ones. A statement
+            // names the hashes that it lacks.
+            if let Err(error @ RpcError::Refused { .. }) = searched.await
+                && question.hint.concluded.is_none()
+            {
                 self.report(format!(
                     "the payment with nonce {nonce} was made, but its transaction hash is not \
-                     known, because eth_getLogs was {error}. Add or switch to an endpoint that \
+                     known, because {error}. Add or switch to an endpoint that \
                      serves it"
                 ));
                 return;

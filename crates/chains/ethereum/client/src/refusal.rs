@@ -4,7 +4,7 @@
 //! selects the next attempt and the advice. Whether a transaction was executed is always read from
 //! the chain.
 
-use super::rpc::{RpcError, mentions};
+use quorate_chain::rpc::{RpcError, mentions};
 
 /// Why a transaction was not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,17 +19,23 @@ pub(super) enum Refusal {
     Funds,
     /// It has too many bytes or too much gas.
     TooLarge,
+    /// The plan or the key does not allow sending.
+    Forbidden,
+    /// The answer is not understood.
     Other,
 }
 
 impl Refusal {
     pub(super) fn of(error: &RpcError) -> Self {
-        let RpcError::Refused { message, .. } = error else {
+        let RpcError::Refused { code, message, .. } = error else {
             return Self::Unanswered;
         };
-        let kinds: [(Self, &[&str]); 4] = [
+        let kinds: [(Self, &[&str]); 5] = [
             (Self::FeeCap, &["configured cap", "fee cap exceeded"]),
-            (Self::Funds, &["insufficient", "exceeds account balance"]),
+            (
+                Self::Funds,
+                &["insufficient", "exceeds account balance", "enough funds"],
+            ),
             (
                 Self::Underpriced,
                 &[
@@ -43,15 +49,35 @@ impl Refusal {
                 ],
             ),
             (Self::TooLarge, &["oversized", "too large", "gas limit"]),
+            (
+                Self::Forbidden,
+                &[
+                    "method",
+                    "forbidden",
+                    "not allowed",
+                    "unauthorized",
+                    "read-only",
+                ],
+            ),
         ];
         let found = kinds.iter().find(|(_, words)| mentions(message, words));
-        found.map_or(Self::Other, |(kind, _)| *kind)
+        // This is JSON-RPC's code for a method that does not exist.
+        let other = if *code == -32_601 {
+            Self::Forbidden
+        } else {
+            Self::Other
+        };
+        found.map_or(other, |(kind, _)| *kind)
     }
 
     /// What an operator can do.
     pub(super) fn advice(self) -> &'static str {
         match self {
-            Self::Unanswered | Self::Other => {
+            Self::Unanswered => "If that lasts, add another endpoint",
+            Self::Other => {
+                "Quorate does not understand this answer. If it lasts, ask the provider, or add another endpoint"
+            }
+            Self::Forbidden => {
                 "Check that the endpoint's plan and key allow eth_sendRawTransaction, or add another endpoint"
             }
             Self::Underpriced => "If the fee stays too low, raise chain.max_fee_gwei",
@@ -95,11 +121,17 @@ mod tests {
             ),
             ("Upfront cost exceeds account balance", Refusal::Funds),
             ("oversized data", Refusal::TooLarge),
+            (
+                "Sender doesn't have enough funds to send tx.",
+                Refusal::Funds,
+            ),
             ("exceeds block gas limit", Refusal::TooLarge),
             ("nonce too low", Refusal::Other),
         ] {
             let (code, message, data) = (-32000, message.to_owned(), None);
             let error = RpcError::Refused {
+                meaning: quorate_chain::rpc::Meaning::NotUnderstood,
+                what: "refused".into(),
                 code,
                 message,
                 data,

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_chain::rpc::{Dialect, Pool};
 use quorate_chain::source::{SourceError, SourcePlace};
 use quorate_ethereum_rules::{ChainAddress, Word};
 use quorate_http::Endpoint;
@@ -25,7 +26,7 @@ use serde_json::{Value, json};
 pub(crate) use self::deposits::Deposits;
 use super::encoding::{Bytes, Data, Quantity, data, quantity};
 use super::events::RANGES;
-use super::rpc::{Endpoints, RpcError};
+use super::rpc::{DIALECT, Endpoints};
 use quorate_chain::ChainError;
 
 /// One step makes at most so many log queries. The next step then tries a wider range.
@@ -36,7 +37,11 @@ const TRANSACTIONS: usize = 1_000;
 
 /// The limits for an answer whose size a depositor chooses. An empty event costs at least 375 gas
 /// and takes about 360 bytes of JSON, so this is enough for more than 250 million gas.
-const LARGE: (usize, Duration) = (256 << 20, Duration::from_secs(120));
+const LARGE: Dialect = Dialect {
+    bytes: 256 << 20,
+    time: |_| Duration::from_secs(120),
+    ..DIALECT
+};
 
 /// A final block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -103,10 +108,10 @@ impl Source {
         contract: ChainAddress,
         topics: Vec<Option<Word>>,
     ) -> Result<Self, ChainError> {
-        let open = || Endpoints::new(endpoints.clone(), ca_path).map(|it| it.of_chain(chain_id));
+        let open = |dialect| Pool::new(dialect, &endpoints, ca_path);
         Ok(Self {
-            endpoints: Arc::new(open()?),
-            patient: Arc::new(open()?.with_large_answers(LARGE)),
+            endpoints: Arc::new(Endpoints(open(DIALECT)?).of_chain(chain_id)),
+            patient: Arc::new(Endpoints(open(LARGE)?.one_at_a_time()).of_chain(chain_id)),
             agree: agree.max(1),
             contract,
             topics,
@@ -120,7 +125,7 @@ impl Source {
     /// Finds the last final block, and checks that the block which was read last is still there.
     /// Call this before the other methods.
     async fn refresh(&mut self, read: Option<RawBlock>) -> Result<u64, SourceError> {
-        self.witnesses = (0..self.endpoints.count()).collect();
+        self.witnesses = (0..self.endpoints.servers().len()).collect();
         let params = json!(["finalized", false]);
         let method = "eth_getBlockByNumber";
         let (finals, absent) = self.ask_each(method, params).await;
@@ -300,15 +305,15 @@ impl Source {
         let asked: Vec<_> = self
             .witnesses
             .iter()
-            .map(|of| self.endpoints.ask_one(*of, method, &params))
+            .map(|of| self.endpoints.server(*of).ask(method, &params))
             .collect();
         let (mut answers, mut errors) = (Vec::new(), Vec::new());
         let all = join_all(asked).await;
         for (of, answer) in self.witnesses.iter().zip(all) {
             match answer {
                 Ok(answer) => answers.push((*of, answer)),
-                Err(RpcError::Unavailable(why)) => errors.push(why),
-                Err(refusal) => errors.push(format!("{}: {refusal}", self.endpoints.name(*of))),
+
+                Err(why) => errors.push(why.to_string()),
             }
         }
         (answers, errors)
@@ -339,7 +344,7 @@ impl Source {
     ) -> Result<M, SourceError> {
         let mut groups: Vec<(M, Vec<String>)> = Vec::new();
         for (of, answer) in answers {
-            let (meaning, name) = (meaning(answer), self.endpoints.name(of));
+            let (meaning, name) = (meaning(answer), self.endpoints.server(of).to_string());
             match groups.iter_mut().find(|(known, _)| *known == meaning) {
                 Some((_, names)) => names.push(name),
                 None => groups.push((meaning, vec![name])),

@@ -1,8 +1,10 @@
 //! Reads the account's earlier balances. The ledger has neither deposits nor fees.
 
+use std::ops::RangeInclusive;
+
 use async_trait::async_trait;
 use quorate_chain::ChainError;
-use quorate_chain::history::{History, Kept};
+use quorate_chain::history::{History, Kept, Stretch};
 use quorate_protocol::payment::Token;
 
 use super::{Ledger, balances, store, unavailable};
@@ -32,6 +34,20 @@ impl History for Past {
             move |file: &mut _| balances::after(file, &account, &asset, block).map_err(unavailable);
         self.0.run(read).await.map(Ok)
     }
+
+    async fn movements(
+        &mut self,
+        _: &[Token],
+        blocks: RangeInclusive<u64>,
+    ) -> Result<Stretch, ChainError> {
+        Ok(Stretch::empty(*blocks.end()))
+    }
+
+    fn fee_note(&self) -> Option<&'static str> {
+        None
+    }
+
+    async fn spare_turn(&mut self) {}
 
     fn lists_deposits(&self) -> bool {
         true

@@ -29,8 +29,8 @@ use rusqlite::{
 };
 use tokio::sync::Mutex;
 
-use quorate_chain::history::History;
-use quorate_chain::{Block, Chain, ChainError};
+use quorate_chain::history::{History, Kept};
+use quorate_chain::{Block, Books, Chain, ChainError, ChainTransaction, Parts};
 
 mod balances;
 mod history;
@@ -415,6 +415,20 @@ impl Chain for Ledger {
             .await
     }
 
+    fn parts(&self) -> Parts<'_> {
+        Parts {
+            books: Some(self),
+            ..Parts::NONE
+        }
+    }
+
+    fn kind(&self) -> &'static str {
+        "ledger"
+    }
+}
+
+#[async_trait]
+impl Books for Ledger {
     async fn balance(&self, token: Token) -> Result<u128, ChainError> {
         let asset = self.identity.assets.find(&token).cloned();
         let (asset, account) = (asset.map_err(ChainError::Settings)?, self.account.clone());
@@ -422,18 +436,23 @@ impl Chain for Ledger {
             .await
     }
 
+    async fn transaction(
+        &self,
+        hash: &[u8; 32],
+        block: u64,
+    ) -> Result<Kept<ChainTransaction>, ChainError> {
+        Ok(Ok(ChainTransaction::direct(*hash, block)))
+    }
+
     /// Only a block with payments has a time.
-    async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
+    async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {
         self.run(move |file| balances::time_ms(file, number).map_err(unavailable))
             .await
+            .map(Ok)
     }
 
     async fn history(&self) -> Result<Box<dyn History>, ChainError> {
         Ok(Box::new(history::Past(self.clone())))
-    }
-
-    fn kind(&self) -> &'static str {
-        "ledger"
     }
 }
 

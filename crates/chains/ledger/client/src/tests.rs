@@ -258,7 +258,7 @@ async fn payments_lower_the_balance_once_and_never_below_zero() {
         [(7, true), (8, false), (9, false), (10, true), (11, true)]
     );
     assert_eq!(balances().await, [70, 29]);
-    assert!(ledger.block_time_ms(1).await.unwrap() > 0);
+    assert!(ledger.block_time_ms(1).await.unwrap().unwrap() > 0);
 
     deliver(&ledger, 12, &pay("b", "70 USD")).await;
     assert_eq!(balances().await, [0, 29]);

@@ -7,11 +7,11 @@ use quorate_signer::AccountKey;
 use quorate_solana_rules::steps::{self, MINT_BYTES, MULTISIG_BYTES};
 use quorate_solana_rules::{Account, Payment, Pubkey, Stored, TOKEN, WRAPPED_SOL};
 
-use crate::node::{Commitment, Node, key_of};
+use crate::node::{Commitment, Node, has_called, key_of};
 
 pub(crate) fn account_of(rules: &Rules) -> Result<&Account, RpcError> {
     Account::of(rules)
-        .ok_or_else(|| RpcError::Unreachable("the rules name no Solana account".into()))
+        .ok_or_else(|| RpcError::Unavailable("the rules name no Solana account".into()))
 }
 
 /// Why the account cannot pay.
@@ -140,7 +140,10 @@ pub(crate) async fn verify(
         !is_complete && has_paid,
     );
     for it in history.iter().take(20) {
-        is_proven = is_proven || node.has_called(&it.signature, (TOKEN, mint), &data).await?;
+        let called = node
+            .endpoints
+            .first(|server| has_called(server, &it.signature, (TOKEN, mint), &data));
+        is_proven = is_proven || called.await?;
     }
     let why = "the endpoint does not show that the multisig has controlled the marker mint since its \
                creation. Check with an endpoint that has the full history, and send no money if that fails too";

@@ -1,9 +1,7 @@
 //! Tests what a payment needs, for `quorate chain check`.
 
-use std::time::{Duration, SystemTime};
-
+use quorate_chain::polled::stale;
 use quorate_chain::{ChainError, Finding, Setup};
-use quorate_protocol::words::duration;
 use quorate_solana_rules::steps::{self, MINT_BYTES, Steps, TOKEN_ACCOUNT_BYTES};
 use quorate_solana_rules::{
     Account, CLOCK, CREATOR, Message, Pubkey, TOKEN, TOKEN_2022, fee_at, sol,
@@ -13,18 +11,6 @@ use crate::account::Checked;
 use crate::account::{account_of, verify};
 use crate::node::{Commitment, MOST_UNITS, Node, key_of};
 use crate::settings::SolanaSettings;
-
-/// Slots become final within seconds, and an idle node looks once a minute.
-const STALE: Duration = Duration::from_secs(300);
-
-/// Says so if the last final state is too old.
-pub(crate) fn stale(seconds: u64) -> Option<String> {
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    Some(now.saturating_sub(Duration::from_secs(seconds))).filter(|it| *it > STALE).map(|age| {
-        let age = duration(age.as_millis() as u64);
-        format!("the last final slot is {age} old: check whether the network has halted, or use another endpoint")
-    })
-}
 
 pub(crate) async fn check_chain(
     settings: &SolanaSettings,
@@ -39,6 +25,12 @@ pub(crate) async fn check_chain(
             .left_out()
             .into_iter()
             .map(|why| Finding::new("endpoints", Err(why.into()))),
+    );
+    all.extend(
+        node.compare(slot)
+            .await
+            .err()
+            .map(|it| Finding::new("endpoints", Err(it.detail))),
     );
     all.push(Finding::new("network", Ok(rules.chain().chain_id.clone())));
     let payer = setup.wallet.as_ref().map(key_of);
@@ -127,19 +119,28 @@ pub(crate) async fn check_chain(
     );
     modern.mark((CREATOR.with_seed(seed, TOKEN_2022), TOKEN_2022), payer, 1);
     let simulate = async |it: Steps| {
-        let message = Message::new(payer, &it.all, Pubkey::default(), (0, MOST_UNITS))?;
-        node.simulate(&message).await?
+        let message = Message::new(payer, &it.all, Pubkey::default(), (0, MOST_UNITS));
+        Ok::<_, ChainError>(
+            node.simulate(&message.map_err(ChainError::Settings)?)
+                .await?,
+        )
     };
-    all.push(Finding::new("simulation", match simulate(payment).await {
+    all.push(Finding::new("simulation", match simulate(payment).await? {
         Ok(()) => Ok("the network has transactions of version 1, and the token instructions that move SOL".into()),
         Err(why) => Err(format!(
             "a payment would fail ({why}). The network and the endpoint need transactions of version 1, and \
              the token instructions WithdrawExcessLamports and UnwrapLamports"
         )),
     }));
-    all.push(match simulate(modern).await {
+    all.push(match simulate(modern).await? {
         Ok(()) => Finding::new("Token-2022", Ok("it accepts the multisig".into())),
         Err(why) => Finding::warning("Token-2022", format!("it does not accept the multisig ({why}), so such tokens could never leave the account. It needs version 11")),
     });
+    all.extend(
+        node.endpoints
+            .limits()
+            .into_iter()
+            .map(|it| Finding::warning("rate limit", it)),
+    );
     Ok(())
 }

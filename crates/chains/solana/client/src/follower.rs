@@ -1,35 +1,35 @@
-//! Reads the account and the markers of waiting ballots, and simulates what is to be signed.
+//! Reads the account, the markers of waiting ballots, and the transactions that have set them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
-use futures_util::{StreamExt as _, stream};
-use prost::Message as _;
+use futures_util::StreamExt as _;
+use quorate_chain::history::Kept;
+use quorate_chain::polled::{Polled, sliced};
 use quorate_chain::rpc::RpcError;
-use quorate_chain::{ChainTransaction, locked};
-use quorate_protocol::attempt::{Cause, Item, Task, Work};
+use quorate_chain::{ChainError, ChainTransaction, Doubt, Setup, locked};
+use quorate_protocol::attempt::{Ceilings, Item, Task, Work};
 use quorate_protocol::multisig::Order;
-use quorate_protocol::wire::SolanaAttempt;
-use quorate_protocol::{Rules, RulesDigest};
-use quorate_solana_rules::steps::{FREEZE, TOKEN_ACCOUNT_BYTES};
+use quorate_protocol::{NodeId, Rules, RulesDigest};
+use quorate_signer::AccountKey;
+use quorate_solana_rules::steps::TOKEN_ACCOUNT_BYTES;
 use quorate_solana_rules::{
-    Account, CLOCK, Marker, Payment, Payments, Planner, Prospect, Pubkey, TOKEN, View, WRAPPED_SOL,
-    fee_at, message_of, sol,
+    Account, CLOCK, Marker, Planner, Pubkey, TOKEN, View, WRAPPED_SOL, fee_at, sol,
 };
+use tokio::sync::Semaphore;
 
 use crate::account::{Fault, account_of, fault_of};
-use crate::inspect::spendable;
-use crate::node::{Commitment, Node, Rent};
+use crate::inspect::{Payable, spendable};
+use crate::node::{Commitment, Node, Rent, key_of};
+use crate::settings::SolanaSettings;
 
-/// How many nonces are prepared at a time.
-const WINDOW: usize = 128;
+/// Under a rate limit, a poll reads the final state of only so many markers that have landed, and of so
+/// many others.
+const FEW_MARKERS: [usize; 2] = [30, 15];
 
-/// How long a simulation's success is relied on, and its failure.
-const SIMULATED: [Duration; 2] = [Duration::from_secs(20), Duration::from_secs(5)];
-
-/// How many requests run at a time.
-const AT_ONCE: usize = 8;
+/// How often an endpoint may lack the transaction of a marker before it is no longer asked.
+const LOOKUPS: u8 = 5;
 
 /// How often the price is read, and the rent and the earlier addresses.
 const PRICED: Duration = Duration::from_secs(3);
@@ -41,11 +41,22 @@ const REMEMBERED: usize = 8_192;
 /// A slot that no endpoint has reached for this long is given up, because it may have been a lie.
 const BEHIND: Duration = Duration::from_secs(120);
 
+/// A complete attempt that the engine wants to be sent.
+pub(crate) struct Outgoing {
+    pub(crate) raw: Vec<u8>,
+    /// When the engine last asked for that.
+    pub(crate) wanted: Instant,
+    pub(crate) sent: Option<Instant>,
+    /// Why no endpoint has taken it.
+    pub(crate) refusal: Option<String>,
+}
+
+/// What an inspection has found and when, by payee, mint and amount.
+type Inspected = BTreeMap<(Pubkey, Option<Pubkey>, u64), (Instant, Result<Payable, Doubt>)>;
+
 /// What the last polls have shown.
 #[derive(Default)]
 pub(crate) struct State {
-    /// The rules whose account the view shows.
-    pub(crate) rules: Option<RulesDigest>,
     pub(crate) view: View,
     /// The highest final slot, and when it was seen.
     pub(crate) slot: Option<(u64, Instant)>,
@@ -53,8 +64,6 @@ pub(crate) struct State {
     pub(crate) seconds: u64,
     pub(crate) rent: Rent,
     pub(crate) balance: u64,
-    /// Why the last poll has failed.
-    pub(crate) failure: Option<RpcError>,
     /// What is wrong with the account, and since when.
     pub(crate) fault: Option<(Fault, Instant)>,
     /// The account of a decided change of rules.
@@ -69,7 +78,14 @@ pub(crate) struct State {
     pub(crate) named: Vec<ChainTransaction>,
     /// The marker of each waiting nonce.
     pub(crate) addresses: BTreeMap<u64, Pubkey>,
-    simulated: BTreeMap<(u64, bool), Instant>,
+    /// Where the next poll begins among the markers that have not landed, so that all take turns.
+    looked: usize,
+    /// The transactions of the final markers, as far as they were found.
+    freezers: BTreeMap<Pubkey, ChainTransaction>,
+    /// By nonce and attempt.
+    pub(crate) outbox: BTreeMap<(u64, Vec<u8>), Outgoing>,
+    pub(crate) inspected: Inspected,
+    pub(crate) simulated: BTreeMap<(u64, bool), Instant>,
     priced: Option<Instant>,
     seldom: Option<(RulesDigest, Instant)>,
 }
@@ -83,6 +99,7 @@ impl State {
             && let Some(oldest) = self.order.pop_front()
         {
             self.markers.remove(&oldest);
+            self.freezers.remove(&oldest);
         }
     }
 
@@ -92,53 +109,50 @@ impl State {
     }
 }
 
-pub(crate) struct Follower {
-    pub(crate) node: Node,
-    pub(crate) wallet: Option<Pubkey>,
+/// The account, as one node follows it.
+pub(crate) struct Solana {
+    pub(crate) node: Arc<Node>,
+    pub(crate) own: NodeId,
+    pub(crate) ceilings: Ceilings,
+    pub(crate) wallet: Option<AccountKey>,
     /// The operator's own price.
-    pub(crate) price: Option<u64>,
+    price: Option<u64>,
+    pub(crate) is_command: bool,
+    pub(crate) began: Instant,
     pub(crate) state: Mutex<State>,
+    /// The markers of ended ballots that were not set: when that was first seen, and last checked.
+    pub(crate) missing: Mutex<BTreeMap<Pubkey, (SystemTime, Instant)>>,
+    pub(crate) rechecking: Semaphore,
+    /// The markers that another nonce has paid.
+    pub(crate) foreign: Mutex<BTreeMap<u64, [u8; 32]>>,
 }
 
-/// What an item pays. A handover is inspected as a payment of each of its tokens.
-fn payments_of(rules: &Rules, item: &Item) -> Vec<Payment> {
-    match Order::read(&item.payload).filter(|_| item.task != Task::Cancel) {
-        Some(Order::Pay { value, .. }) => {
-            Vec::from_iter(Payments(rules.chain().chain_id.clone()).payment(&value))
-        }
-        Some(Order::HandOver { to, assets }) => {
-            let payment = |mint: &String| {
-                Some(Payment {
-                    payee: to.parse().ok()?,
-                    mint: Some(mint.parse().ok()?),
-                    amount: 0,
-                })
-            };
-            assets.iter().filter_map(payment).collect()
-        }
-        None => Vec::new(),
-    }
-}
-
-impl Follower {
-    /// Returns whether the endpoints have answered.
-    pub(crate) async fn poll(self: Arc<Self>, work: Arc<Work>) -> bool {
-        let polled = async {
-            self.read_final(&work).await?;
-            self.read_recent(&work).await?;
-            self.prepare(&work).await
+impl Solana {
+    pub(crate) async fn open(
+        settings: &SolanaSettings,
+        setup: Setup<'_>,
+    ) -> Result<Polled<Self>, ChainError> {
+        let (remote, is_command) = (&settings.remote, setup.data_dir.is_none());
+        let mut node = Node::new(remote, &setup.rules.chain().chain_id)?;
+        node.endpoints = remote.for_node(node.endpoints, is_command);
+        let follower = Self {
+            node: node.into(),
+            own: setup.node_id.clone(),
+            ceilings: settings.ceilings(setup.rules)?,
+            wallet: setup.wallet.clone(),
+            price: settings.priority_fee,
+            is_command,
+            began: Instant::now(),
+            state: Mutex::default(),
+            missing: Mutex::default(),
+            rechecking: Semaphore::new(2),
+            foreign: Mutex::default(),
         };
-        let failure = polled.await.err();
-        let has_succeeded = failure.is_none();
-        locked(&self.state).failure = failure;
-        if has_succeeded {
-            self.name_transactions().await;
-        }
-        has_succeeded
+        Polled::start(follower, setup, settings.poll_ms).await
     }
 
-    async fn read_final(&self, work: &Work) -> Result<(), RpcError> {
-        let (rules, slot) = (&work.rules, self.node.final_slot().await?);
+    pub(crate) async fn read_final(&self, work: &Work, slot: u64) -> Result<(), RpcError> {
+        let (rules, payer) = (&work.rules, self.wallet.as_ref().map(key_of));
         let (account, seldom) = (account_of(rules)?, locked(&self.state).seldom);
         if seldom.is_none_or(|(of, at)| of != rules.digest() || at.elapsed() > SELDOM) {
             self.read_seldom(rules).await?;
@@ -158,10 +172,21 @@ impl Follower {
             state.addresses = work.items.iter().map(address).collect();
             let waiting = state
                 .addresses
-                .values()
-                .filter(|it| !state.markers.contains_key(it));
+                .iter()
+                .filter(|it| !state.markers.contains_key(it.1));
+            let (mut landed, mut others): (Vec<_>, Vec<_>) =
+                waiting.partition(|it| state.view.landed.contains_key(it.0));
+            // While the account is wrong, a ballot can end because it has no marker, so all must be read.
+            if state.fault.is_none() && !self.is_command && !self.node.endpoints.limits().is_empty()
+            {
+                let first = state.looked % others.len().max(1);
+                others.rotate_left(first);
+                landed.truncate(FEW_MARKERS[0]);
+                others.truncate(FEW_MARKERS[1]);
+                state.looked = first + others.len();
+            }
             (
-                Vec::from_iter(waiting.copied()),
+                Vec::from_iter(landed.into_iter().chain(others).map(|it| *it.1)),
                 state
                     .slot
                     .filter(|it| it.1.elapsed() < BEHIND)
@@ -174,7 +199,7 @@ impl Follower {
             account.address,
             wrapped,
             Account::marker_mint(rules).1,
-            self.wallet.unwrap_or(CLOCK),
+            payer.unwrap_or(CLOCK),
         ];
         let all = self
             .node
@@ -210,17 +235,12 @@ impl Follower {
         let fault = fault_of(account, [multisig, mint], state.successor, is_new);
         state.view.trouble = fault.map(Fault::advice);
         state.fault = fault.map(|it| (it, state.fault.map_or_else(Instant::now, |it| it.1)));
-        state.view.wallet = self
-            .wallet
-            .map(|it| (it, wallet.lamports.saturating_sub(state.rent.0)));
+        state.view.wallet = payer.map(|it| (it, wallet.lamports.saturating_sub(state.rent.0)));
         (state.seconds, state.balance) = (
             clock.number(32).unwrap_or(0),
             spendable(multisig, wrapped, state.rent),
         );
-        (state.rules, state.slot) = (
-            Some(rules.digest()),
-            Some((slot.max(highest), Instant::now())),
-        );
+        state.slot = Some((slot.max(highest), Instant::now()));
         Ok(())
     }
 
@@ -266,7 +286,7 @@ impl Follower {
     }
 
     /// Reads what has landed without being final, and what a new attempt needs.
-    async fn read_recent(&self, work: &Work) -> Result<(), RpcError> {
+    pub(crate) async fn read_recent(&self, work: &Work) -> Result<(), RpcError> {
         let rivals = work.rivals();
         let (mut landed, mut open) = (BTreeMap::new(), Vec::new());
         let (is_priced, is_idle) = {
@@ -316,178 +336,42 @@ impl Follower {
         Ok(())
     }
 
-    /// Finds out what the waiting nonces need, and whether they would succeed.
-    async fn prepare(&self, work: &Work) -> Result<(), RpcError> {
-        let (rules, rivals) = (&work.rules, work.rivals());
-        let (due, rent) = {
-            let state = &mut *locked(&self.state);
-            let payer = state
-                .view
-                .wallet
-                .filter(|it| it.1 >= 3 * state.cost(rules))
-                .map(|it| it.0);
-            state.view.is_funded = payer.is_some();
-            let State {
-                view, simulated, ..
-            } = state;
-            let waits =
-                |nonce: &u64| work.items.contains_key(nonce) && !view.landed.contains_key(nonce);
-            // A failure stays on show until the next result, but an old success is not signed.
-            view.prospects.retain(|key, it| {
-                waits(&key.0)
-                    && (it.is_err()
-                        || simulated
-                            .get(key)
-                            .is_some_and(|at| at.elapsed() < SIMULATED[0]))
-            });
-            simulated.retain(|key, _| view.prospects.contains_key(key));
-            let mut due = Vec::new();
-            for (nonce, item) in work
-                .items
-                .iter()
-                .filter(|(nonce, it)| it.is_ready && waits(nonce) && view.trouble.is_none())
-            {
-                let key = (*nonce, item.task == Task::Cancel);
-                // A node without money of its own simulates with the proposer's.
-                let other = || {
-                    Pubkey::read(
-                        &SolanaAttempt::decode(&*rivals.get(nonce)?.last()?.draft.parameters)
-                            .ok()?
-                            .payer,
-                    )
-                };
-                let is_due = view.prospects.get(&key).is_none_or(|it| {
-                    it.is_err()
-                        && simulated
-                            .get(&key)
-                            .is_none_or(|at| at.elapsed() >= SIMULATED[1])
-                });
-                due.extend(
-                    payer
-                        .or_else(other)
-                        .filter(|_| is_due)
-                        .map(|payer| (key, item, payer)),
-                );
-            }
-            // Payments that keep failing must not crowd the others out.
-            due.sort_by_key(|(key, ..)| simulated.get(key).copied());
-            due.truncate(WINDOW.saturating_sub(view.prospects.values().flatten().count()));
-            (due, state.rent)
-        };
-        if due.is_empty() {
-            return Ok(());
+    /// The transaction that has set a marker.
+    pub(crate) async fn freezer(&self, marker: Pubkey) -> Result<Kept<ChainTransaction>, RpcError> {
+        if let Some(known) = locked(&self.state).freezers.get(&marker) {
+            return Ok(Ok(known.clone()));
         }
-        let payments = Vec::from_iter(due.iter().map(|(_, item, _)| payments_of(rules, item)));
-        let mut inspected = self
-            .node
-            .inspect(account_of(rules)?.address, rent, &payments.concat())
-            .await?
-            .into_iter();
-        let mut simulations = Vec::new();
-        for ((key, item, payer), payments) in due.into_iter().zip(payments) {
-            let mut prospect = Ok(Prospect {
-                tokens: Vec::new(),
-                rent: rent.of(TOKEN_ACCOUNT_BYTES),
-            });
-            for (payment, found) in payments.into_iter().zip(&mut inspected) {
-                prospect = prospect.and_then(|mut all| {
-                    let it = found.map_err(|it| (Cause::Failure, format!("{}: wait until that changes, or give it up", it.detail)))?;
-                    let amount = if item.task == Task::HandOver { it.balance } else { payment.amount };
-                    if it.balance < amount {
-                        let write = |units| it.mint.map_or_else(|| sol(units), |it| format!("{units} units of the token {}", it.address));
-                        let (needs, has) = (write(amount), write(it.balance));
-                        return Err((Cause::Funds, format!("it needs {needs}, but the account has {has}: send a deposit, or give it up")));
-                    }
-                    if amount > 0 {
-                        all.tokens.extend(it.mint.map(|it| it.token(amount)));
-                        all.rent += it.rent;
-                    }
-                    Ok(all)
-                });
-            }
-            simulations.push(self.simulate(rules, key, item, payer, prospect));
+        let (found, state) = (self.node.freezer(marker).await?, &mut *locked(&self.state));
+        if let (Ok(it), true) = (&found, state.markers.contains_key(&marker)) {
+            state.freezers.insert(marker, it.clone());
         }
-        let mut results = stream::iter(simulations).buffer_unordered(AT_ONCE);
-        while let Some(result) = results.next().await {
-            result?;
-        }
-        Ok(())
+        Ok(found)
     }
 
-    async fn simulate(
-        &self,
-        rules: &Rules,
-        key: (u64, bool),
-        item: &Item,
-        payer: Pubkey,
-        mut prospect: Result<Prospect, (Cause, String)>,
-    ) -> Result<(), RpcError> {
-        if let Ok(Prospect { tokens, .. }) = &mut prospect {
-            tokens.sort_by(|one, other| one.mint.cmp(&other.mint));
-            let parameters = SolanaAttempt {
-                payer: payer.0.into(),
-                signers: rules
-                    .members()
-                    .take(rules.threshold())
-                    .map(|it| it.node_id.to_string())
-                    .collect(),
-                blockhash: vec![0; 32],
-                cancels: key.1,
-                tokens: tokens.clone(),
-                ..SolanaAttempt::default()
-            };
-            let simulated = match message_of(rules, key.0, item, &parameters) {
-                Ok(message) => self.node.simulate(&message).await?,
-                Err(why) => Err(why),
-            };
-            if let Err(why) = simulated {
-                prospect = Err((
-                    Cause::Failure,
-                    format!("its simulation fails ({why}): wait until that changes, or give it up"),
-                ));
-            }
-        }
-        let state = &mut *locked(&self.state);
-        state.view.prospects.insert(key, prospect);
-        state.simulated.insert(key, Instant::now());
-        Ok(())
-    }
-
-    /// The transaction that has frozen a marker. Strangers' transactions can name the marker too.
-    pub(crate) async fn transaction(&self, marker: Pubkey) -> Option<ChainTransaction> {
-        let (all, _) = self.node.history(marker).await.ok()?;
-        for it in all.iter().take(10) {
-            if self
-                .node
-                .has_called(&it.signature, (TOKEN, marker), &[FREEZE])
-                .await
-                .ok()?
-            {
-                let chain_tx_hash = bs58::decode(&it.signature).into_vec().ok()?;
-                return Some(ChainTransaction {
-                    tx_hash: marker.0,
-                    chain_tx_hash,
-                    block_number: it.slot,
-                });
-            }
-        }
-        None
-    }
-
-    /// Looks up transactions for the audit record. An endpoint's history can lag behind its state.
-    async fn name_transactions(&self) {
-        let due = std::mem::take(&mut locked(&self.state).unnamed);
-        let lookups =
-            Vec::from_iter(due.into_iter().map(|(marker, tries)| async move {
-                (marker, tries, self.transaction(marker).await)
-            }));
-        let mut results = stream::iter(lookups).buffer_unordered(AT_ONCE);
-        while let Some((marker, tries, found)) = results.next().await {
-            let state = &mut *locked(&self.state);
-            state
+    /// Looks up transactions for the audit record, and returns whether more are due. An endpoint's history
+    /// can lag behind its state.
+    pub(crate) async fn name_transactions(&self) -> bool {
+        let due = Vec::from_iter(
+            locked(&self.state)
                 .unnamed
-                .extend((found.is_none() && tries < 5).then_some((marker, tries + 1)));
-            state.named.extend(found);
+                .iter()
+                .take(128)
+                .map(|it| self.freezer(it.0)),
+        );
+        let (mut results, mut works) = (sliced(&self.node.endpoints, due), true);
+        while let Some(found) = results.next().await {
+            let state = &mut *locked(&self.state);
+            let Some((marker, tries)) = state.unnamed.pop_front() else {
+                break;
+            };
+            works &= matches!(found, Ok(Ok(_)));
+            match found {
+                Ok(Ok(transaction)) => state.named.push(transaction),
+                _ => state
+                    .unnamed
+                    .extend((tries < LOOKUPS).then_some((marker, tries + 1))),
+            }
         }
+        works && !locked(&self.state).unnamed.is_empty()
     }
 }

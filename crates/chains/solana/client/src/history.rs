@@ -1,24 +1,21 @@
 //! Reads the account's earlier balances. An endpoint keeps no earlier state, but each transaction
-//! records the balances that it found.
+//! records the balances that it found. Nothing records the rent of that time, so a balance includes
+//! its rent. Subtracting the current rent would change past statements whenever that falls.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_chain::history::{History, Kept};
-use quorate_chain::rpc::{RpcError, Server};
-use quorate_chain::{ChainError, locked};
+use quorate_chain::ChainError;
+use quorate_chain::history::{History, Kept, Stretch};
+use quorate_chain::rpc::{Meaning, RpcError, Server};
 use quorate_protocol::Rules;
 use quorate_protocol::payment::Token;
-use quorate_solana_rules::steps::{MULTISIG_BYTES, TOKEN_ACCOUNT_BYTES};
 use quorate_solana_rules::{Account, Pubkey, Stored, TOKEN, TOKEN_2022, WRAPPED_SOL};
 use serde_json::{Value, json};
 
-use crate::follower::Follower;
-use crate::node::Commitment;
-
-/// Agave's codes for a slot without a block.
-const SKIPPED: [i64; 2] = [-32_007, -32_009];
+use crate::node::{Commitment, Node, SKIPPED};
 
 /// After so many slots without a block, the endpoint is taken to lack them.
 const MOST_SKIPPED: u64 = 32;
@@ -27,27 +24,27 @@ const MOST_SKIPPED: u64 = 32;
 type Held = (u64, Option<u64>);
 
 pub(crate) struct Past {
-    follower: Arc<Follower>,
+    node: Arc<Node>,
     /// The multisigs of all epochs.
     multisigs: BTreeSet<Pubkey>,
 }
 
 /// The time of the last block up to a slot.
-async fn time_at(server: &Server, slot: u64) -> Result<u64, RpcError> {
-    let mut at = slot;
-    loop {
-        match server.call("getBlockTime", json!([at]), Some).await {
-            Err(RpcError::Refused(code, _))
-                if SKIPPED.contains(&code) && at > slot.saturating_sub(MOST_SKIPPED) =>
-            {
-                at -= 1;
-            }
-            answer => {
-                let none = || RpcError::Refused(0, format!("slot {at} has no time"));
-                return Ok(answer?.as_u64().ok_or_else(none)?.saturating_mul(1_000));
-            }
+async fn time_at(server: Server<'_>, slot: u64) -> Result<u64, RpcError> {
+    let mut why = server.refusal(Meaning::Gone, &format!("it has no block near slot {slot}"));
+    for at in (slot.saturating_sub(MOST_SKIPPED)..=slot).rev() {
+        match server
+            .ask::<Option<u64>>("getBlockTime", &json!([at]))
+            .await
+        {
+            Ok(Some(seconds)) => return Ok(seconds.saturating_mul(1_000)),
+            // Agave also answers so when its long-term storage fails.
+            Ok(None) => why = server.unavailable(format!("it shows no time for slot {at}")),
+            Err(RpcError::Refused { code, .. }) if SKIPPED.contains(&code) => {}
+            Err(error) => return Err(error),
         }
     }
+    Err(why)
 }
 
 /// What an address held before a transaction.
@@ -68,7 +65,7 @@ fn held_before(tx: &Value, address: &str) -> Option<Held> {
 
 /// What an address held after a slot. `now` was read before this call, in a later final slot.
 async fn held_at(
-    server: &Server,
+    server: Server<'_>,
     (address, now): (&str, &Stored),
     slot: u64,
 ) -> Result<Held, RpcError> {
@@ -95,21 +92,26 @@ async fn held_at(
         Some(signature) => {
             let options = json!({ "encoding": "json", "commitment": "finalized", "maxSupportedTransactionVersion": 1 });
             let (params, read) = (json!([signature, options]), |it| {
-                Some(held_before(&it, address))
+                held_before(&it, address).map(Some)
             });
             server.call("getTransaction", params, read).await?
         }
     };
     // An address with lamports has an earlier transaction. If that is gone, later ones may be too.
-    let gone = || RpcError::Refused(0, format!("the transactions of {address} are gone"));
+    let gone = || {
+        server.refusal(
+            Meaning::Gone,
+            &format!("the transactions of {address} are gone"),
+        )
+    };
     held.filter(|it| reaches_slot || it.0 == 0).ok_or_else(gone)
 }
 
 impl Past {
-    pub(crate) fn new(follower: Arc<Follower>, rules: &Arc<Rules>) -> Self {
+    pub(crate) fn new(node: Arc<Node>, rules: &Arc<Rules>) -> Self {
         let multisigs = rules.history().filter_map(|it| Account::of(it));
         Self {
-            follower,
+            node,
             multisigs: multisigs.map(|it| it.address).collect(),
         }
     }
@@ -118,35 +120,32 @@ impl Past {
 #[async_trait]
 impl History for Past {
     async fn last_final(&mut self) -> Result<u64, ChainError> {
-        Ok(self.follower.node.final_slot().await?)
+        Ok(self.node.final_slot().await?)
     }
 
     async fn time_ms(&mut self, block: u64) -> Result<Kept<u64>, ChainError> {
-        let endpoints = &self.follower.node.endpoints;
-        Ok(endpoints.kept(|it| time_at(it, block)).await?)
+        let endpoints = &self.node.endpoints;
+        Ok(endpoints.shown(|it| time_at(it, block)).await?)
     }
 
     async fn balance(&mut self, token: &Token, block: u64) -> Result<Kept<u128>, ChainError> {
         let mint = token.as_ref().map(|it| it.as_str().parse()).transpose();
         let mint: Option<Pubkey> = mint.map_err(|why: &str| ChainError::Settings(why.into()))?;
-        let (node, rent) = (&self.follower.node, locked(&self.follower.state).rent);
-        let mut sum = 0;
+        let (node, mut sum) = (&self.node, 0);
         for multisig in self.multisigs.iter().copied() {
             let addresses = match mint {
                 None => [multisig, multisig.token_account(WRAPPED_SOL, TOKEN)],
                 Some(mint) => [TOKEN, TOKEN_2022].map(|it| multisig.token_account(mint, it)),
             };
             let stored = node.these(addresses, Commitment::Finalized(block)).await?;
-            for (at, bytes) in [MULTISIG_BYTES, TOKEN_ACCOUNT_BYTES]
-                .into_iter()
-                .enumerate()
-            {
-                let address = addresses[at].to_string();
-                let own = (&*address, &stored[at]);
-                let held = node.endpoints.kept(|it| held_at(it, own, block)).await?;
+            for (address, stored) in addresses.map(|it| it.to_string()).iter().zip(&stored) {
+                let held = node
+                    .endpoints
+                    .shown(|it| held_at(it, (address, stored), block))
+                    .await?;
                 sum += u128::from(match (held, mint) {
                     (Err(why), _) => return Ok(Err(why)),
-                    (Ok((lamports, _)), None) => lamports.saturating_sub(rent.of(bytes)),
+                    (Ok((lamports, _)), None) => lamports,
                     (Ok((_, Some(units))), _) => units,
                     (Ok((0, _)), _) => 0,
                     _ => return Ok(Err(format!("no token balance of {address} is recorded"))),
@@ -156,11 +155,27 @@ impl History for Past {
         Ok(Ok(sum))
     }
 
+    async fn spare_turn(&mut self) {
+        self.node.endpoints.spare_turn().await;
+    }
+
+    async fn movements(
+        &mut self,
+        _: &[Token],
+        blocks: RangeInclusive<u64>,
+    ) -> Result<Stretch, ChainError> {
+        Ok(Stretch::empty(*blocks.end()))
+    }
+
     fn lists_deposits(&self) -> bool {
         false
     }
 
     fn fee_note(&self) -> Option<&'static str> {
-        Some("The trustees' gas wallets pay fees and rent, so the account itself pays no fees.")
+        Some(
+            "The trustees' gas wallets pay fees and rent, so the account itself pays no fees. The \
+             balances of SOL include the rent that must stay in the account, and that rent counts as \
+             a deposit.",
+        )
     }
 }

@@ -7,7 +7,8 @@
 //! | `provider`, `settings` | read the configuration, and open the chain with it |
 //! | `node` | ask the endpoints |
 //! | `inspect` | say whether a payee and a token can be paid, and what that costs |
-//! | `follower` | read the account and the markers, and simulate what is to be signed |
+//! | `follower`, `outcome` | read the account and the markers, and say what they show |
+//! | `preparing` | simulate what is to be signed, and send what is complete |
 //! | `chain` | answer the engine and the node |
 //! | `history` | find earlier balances for a statement |
 //! | `account`, `check` | create and verify the account, and test what a payment needs |
@@ -24,6 +25,8 @@ mod follower;
 mod history;
 mod inspect;
 mod node;
+mod outcome;
+mod preparing;
 mod provider;
 mod recovery;
 mod settings;

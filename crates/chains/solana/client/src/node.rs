@@ -4,20 +4,18 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use futures_util::future::join_all;
-use quorate_chain::rpc::{Endpoints, RpcError, Server};
-use quorate_chain::{ChainError, Remote};
+use quorate_chain::history::Kept;
+use quorate_chain::rpc::{Class, Dialect, Meaning, Pool, RpcError, Server, mentions};
+use quorate_chain::{ChainError, ChainTransaction, Remote, Trouble};
 use quorate_crypto::SigningKey;
 use quorate_protocol::chain_key::ChainKey;
 use quorate_signer::AccountKey;
-use quorate_solana_rules::{CREATOR_SECRET, Instruction, Message, Pubkey, Stored};
+use quorate_solana_rules::steps::FREEZE;
+use quorate_solana_rules::{CREATOR_SECRET, Instruction, Message, Pubkey, Stored, TOKEN};
 use serde_json::{Value, json};
 
 /// An endpoint may be so many slots behind another.
 const LAG: u64 = 50;
-
-/// Agave's limit for `getMultipleAccounts`.
-const MOST_ACCOUNTS: usize = 100;
 
 /// The lowest priority fee, in lamports for a million compute units.
 const LEAST_PRICE: u64 = 2_000;
@@ -29,7 +27,30 @@ pub(crate) const MOST_UNITS: u32 = 1_400_000;
 const PATIENCE: u32 = 120;
 
 /// Agave's code for a transaction whose simulation has failed.
-pub(crate) const WOULD_FAIL: i64 = -32_002;
+const WOULD_FAIL: i64 = -32_002;
+
+/// Agave's codes for a slot without a block. QuickNode also uses the first for its rate limit.
+pub(crate) const SKIPPED: [i64; 2] = [-32_007, -32_009];
+
+const DIALECT: Dialect = Dialect {
+    identify: || ("getGenesisHash", json!([])),
+    network_in: |it| Some(it.as_str()?.into()),
+    classify: |code, message| match code {
+        WOULD_FAIL => Some(Class::Refusal(Meaning::Verdict)),
+        // The block is cleaned up, or the node keeps no history.
+        -32_001 | -32_011 => Some(Class::Refusal(Meaning::Gone)),
+        _ if SKIPPED.contains(&code) && mentions(message, &["skipped"]) => {
+            Some(Class::Refusal(Meaning::Gone))
+        }
+        _ if mentions(message, &["limit", "rate exceeded"]) => None,
+        // The node lags, or cannot reach its long-term storage.
+        -32_004 | -32_005 | -32_014 | -32_016 | -32_019 | -32_020 => Some(Class::NotNow),
+        _ => None,
+    },
+    advice: &[],
+    time: |_| Duration::from_secs(8),
+    bytes: 32 << 20,
+};
 
 /// How certain a state must be.
 #[derive(Clone, Copy)]
@@ -59,9 +80,7 @@ pub(crate) struct Landed {
 }
 
 pub(crate) struct Node {
-    pub(crate) endpoints: Endpoints,
-    /// The genesis hash. Any network passes if it is empty.
-    genesis: String,
+    pub(crate) endpoints: Pool,
 }
 
 /// The address of a chain key or a wallet.
@@ -84,19 +103,73 @@ fn stored(it: &Value) -> Option<Stored> {
     })
 }
 
-async fn genesis_of(server: &Server) -> Result<String, RpcError> {
+/// One page of successful transactions, and the signature before which the next page begins.
+async fn signatures(
+    server: Server<'_>,
+    address: Pubkey,
+    options: &Value,
+) -> Result<(Vec<Landed>, Option<Value>), RpcError> {
+    let read = |it: Value| {
+        let all = it.as_array()?;
+        let landed = |it: &Value| {
+            Some(Landed {
+                signature: it["signature"].as_str()?.into(),
+                slot: it["slot"].as_u64()?,
+            })
+        };
+        Some((
+            all.iter()
+                .rev()
+                .filter(|it| it["err"].is_null())
+                .map(landed)
+                .collect::<Option<_>>()?,
+            all.get(999).map(|it| it["signature"].clone()),
+        ))
+    };
     server
-        .call("getGenesisHash", json!([]), |it| {
-            Some(it.as_str()?.to_owned())
-        })
+        .call(
+            "getSignaturesForAddress",
+            json!([address.to_string(), options]),
+            read,
+        )
+        .await
+}
+
+/// Whether a transaction itself has called a program with this data and this first account.
+pub(crate) async fn has_called(
+    server: Server<'_>,
+    signature: &str,
+    (program, account): (Pubkey, Pubkey),
+    data: &[u8],
+) -> Result<bool, RpcError> {
+    let wanted = &[
+        program.to_string(),
+        account.to_string(),
+        bs58::encode(data).into_string(),
+    ];
+    let read = |it: Value| {
+        let message = &it["transaction"]["message"];
+        let key = |at: &Value| message["accountKeys"].get(at.as_u64()? as usize)?.as_str();
+        let fits = |it: &Value| {
+            [
+                key(&it["programIdIndex"]),
+                key(&it["accounts"][0]),
+                it["data"].as_str(),
+            ] == wanted.each_ref().map(|it| Some(&**it))
+        };
+        Some(message["instructions"].as_array()?.iter().any(fits))
+    };
+    let options = json!({ "encoding": "json", "commitment": "finalized", "maxSupportedTransactionVersion": 1 });
+    server
+        .call("getTransaction", json!([signature, options]), read)
         .await
 }
 
 impl Node {
+    /// Any network passes if the genesis hash is empty.
     pub(crate) fn new(remote: &Remote, genesis: &str) -> Result<Self, ChainError> {
         Ok(Self {
-            endpoints: Endpoints::new(remote)?,
-            genesis: genesis.into(),
+            endpoints: remote.pool(DIALECT, genesis)?,
         })
     }
 
@@ -106,29 +179,32 @@ impl Node {
         Ok(node)
     }
 
-    /// Checks every endpoint's network and its last final slot.
+    /// The last final slot that all endpoints have reached, apart from those that lag.
     pub(crate) async fn final_slot(&self) -> Result<u64, RpcError> {
-        let chosen = self.endpoints.choose(LAG, |server| async move {
-            if !server.is_usable() && !self.genesis.is_empty() {
-                server.check_network(&genesis_of(server).await?, &self.genesis)?;
-            }
-            Ok((
-                server
-                    .call("getSlot", json!([{ "commitment": "finalized" }]), |it| {
-                        it.as_u64()
-                    })
-                    .await?,
-                (),
-            ))
+        let (params, read) = (json!([{ "commitment": "finalized" }]), |it: Value| {
+            Some((it.as_u64()?, ()))
         });
-        Ok(chosen.await?.0)
+        let all = self
+            .endpoints
+            .choose(LAG, |it| it.call("getSlot", params.clone(), read));
+        Ok(all.await?.into_iter().min().unwrap_or_default().0)
+    }
+
+    /// Fails if two endpoints show different blocks in a final slot.
+    pub(crate) async fn compare(&self, slot: u64) -> Result<(), Trouble> {
+        let options =
+            json!({ "commitment": "finalized", "transactionDetails": "none", "rewards": false });
+        let read = |it: Value| it["blockhash"].as_str().map(str::to_owned);
+        self.endpoints
+            .compare(slot, |it| it.call("getBlock", json!([slot, options]), read))
+            .await
     }
 
     pub(crate) async fn genesis(&self) -> Result<String, RpcError> {
-        self.endpoints.first(genesis_of).await
+        self.endpoints.first(Server::network).await
     }
 
-    async fn ask<T>(
+    pub(crate) async fn ask<T>(
         &self,
         method: &'static str,
         params: Value,
@@ -150,19 +226,18 @@ impl Node {
         if let Commitment::Finalized(slot) = commitment {
             (options["commitment"], options["minContextSlot"]) = ("finalized".into(), slot.into());
         }
-        let mut all = Vec::new();
-        for some in addresses.chunks(MOST_ACCOUNTS) {
-            let read = |it: Value| {
-                let values = it["value"].as_array().filter(|it| it.len() == some.len())?;
-                values.iter().map(stored).collect::<Option<Vec<_>>>()
-            };
-            let names = Vec::from_iter(some.iter().map(Pubkey::to_string));
-            all.extend(
-                self.ask("getMultipleAccounts", json!([names, options]), read)
-                    .await?,
-            );
-        }
-        Ok(all)
+        let options = &options;
+        let asked = self.endpoints.first(|server| {
+            server.in_parts(addresses, move |some| {
+                let read = |it: Value| {
+                    let values = it["value"].as_array().filter(|it| it.len() == some.len())?;
+                    values.iter().map(stored).collect()
+                };
+                let names = Vec::from_iter(some.iter().map(Pubkey::to_string));
+                server.call("getMultipleAccounts", json!([names, options]), read)
+            })
+        });
+        asked.await
     }
 
     /// Like [`Self::accounts`], for a fixed number.
@@ -233,6 +308,8 @@ impl Node {
                     .next_back();
                 Some(match it["value"].get("err")? {
                     Value::Null => Ok(()),
+                    // The endpoint has chosen that blockhash itself.
+                    error if error == "BlockhashNotFound" => return None,
                     error => Err(server.quoted(&said.map_or(error.to_string(), str::to_owned))),
                 })
             })
@@ -244,28 +321,42 @@ impl Node {
     pub(crate) async fn send(&self, transaction: &[u8]) -> Result<(), RpcError> {
         let options =
             json!({ "encoding": "base64", "preflightCommitment": "confirmed", "maxRetries": 0 });
-        let params = json!([STANDARD.encode(transaction), options]);
-        let sent = Vec::from_iter(
-            self.endpoints
-                .usable()
-                .map(|it| it.call("sendTransaction", params.clone(), |_| Some(()))),
-        );
-        let has_landed = |it: &RpcError| it.to_string().contains("already been processed");
-        let answers = join_all(sent)
-            .await
-            .into_iter()
-            .map(|it| it.or_else(|why| if has_landed(&why) { Ok(()) } else { Err(why) }));
-        let best = answers.reduce(Result::or);
-        best.unwrap_or_else(|| Err(RpcError::Unreachable("no endpoint answers".into())))
+        let params = &json!([STANDARD.encode(transaction), options]);
+        let sent = self.endpoints.any(|it| async move {
+            match it.ask::<Value>("sendTransaction", params).await {
+                Err(why) if why.mentions(&["already been processed"]) => Ok(()),
+                answer => answer.map(drop),
+            }
+        });
+        sent.await
     }
 
-    /// The final and successful transactions that name an address, oldest first. The flag says
-    /// whether the list is complete.
-    pub(crate) async fn history(&self, address: Pubkey) -> Result<(Vec<Landed>, bool), RpcError> {
-        self.oldest(address, 1).await
+    /// The transaction that has frozen a marker. Strangers' transactions can name the marker too.
+    pub(crate) async fn freezer(&self, marker: Pubkey) -> Result<Kept<ChainTransaction>, RpcError> {
+        let found = self.endpoints.shown(|server| async move {
+            let (all, _) =
+                signatures(server, marker, &json!({ "commitment": "finalized" })).await?;
+            for it in all.iter().take(10) {
+                if has_called(server, &it.signature, (TOKEN, marker), &[FREEZE]).await?
+                    && let Ok(chain_tx_hash) = bs58::decode(&it.signature).into_vec()
+                {
+                    return Ok(ChainTransaction {
+                        tx_hash: marker.0,
+                        chain_tx_hash,
+                        block_number: it.slot,
+                    });
+                }
+            }
+            Err(server.refusal(
+                Meaning::Gone,
+                "it lists no transaction that has set the payment marker",
+            ))
+        });
+        found.await
     }
 
-    /// The same for the oldest thousand or more of an address's last `pages` thousand transactions.
+    /// The oldest thousand or more of an address's last `pages` thousand transactions, as far as they are
+    /// final and successful. The flag says whether the list begins with the first one.
     pub(crate) async fn oldest(
         &self,
         address: Pubkey,
@@ -273,7 +364,10 @@ impl Node {
     ) -> Result<(Vec<Landed>, bool), RpcError> {
         let (mut all, mut options) = (Vec::new(), json!({ "commitment": "finalized" }));
         for _ in 0..pages {
-            let (older, before) = self.signatures(address, &options).await?;
+            let (older, before) = self
+                .endpoints
+                .first(|it| signatures(it, address, &options))
+                .await?;
             all.truncate(1_000);
             all.splice(..0, older);
             match before {
@@ -284,71 +378,14 @@ impl Node {
         Ok((all, false))
     }
 
-    /// One page of successful transactions, and the signature before which the next page begins.
-    async fn signatures(
-        &self,
-        address: Pubkey,
-        options: &Value,
-    ) -> Result<(Vec<Landed>, Option<Value>), RpcError> {
-        let read = |it: Value| {
-            let all = it.as_array()?;
-            let landed = |it: &Value| {
-                Some(Landed {
-                    signature: it["signature"].as_str()?.into(),
-                    slot: it["slot"].as_u64()?,
-                })
-            };
-            Some((
-                all.iter()
-                    .rev()
-                    .filter(|it| it["err"].is_null())
-                    .map(landed)
-                    .collect::<Option<_>>()?,
-                all.get(999).map(|it| it["signature"].clone()),
-            ))
-        };
-        self.ask(
-            "getSignaturesForAddress",
-            json!([address.to_string(), options]),
-            read,
-        )
-        .await
-    }
-
-    /// Whether a transaction itself has called a program with this data and this first account.
-    pub(crate) async fn has_called(
-        &self,
-        signature: &str,
-        (program, account): (Pubkey, Pubkey),
-        data: &[u8],
-    ) -> Result<bool, RpcError> {
-        let wanted = &[
-            program.to_string(),
-            account.to_string(),
-            bs58::encode(data).into_string(),
-        ];
-        let read = |it: Value| {
-            let message = &it["transaction"]["message"];
-            let key = |at: &Value| message["accountKeys"].get(at.as_u64()? as usize)?.as_str();
-            let fits = |it: &Value| {
-                [
-                    key(&it["programIdIndex"]),
-                    key(&it["accounts"][0]),
-                    it["data"].as_str(),
-                ] == wanted.each_ref().map(|it| Some(&**it))
-            };
-            Some(message["instructions"].as_array()?.iter().any(fits))
-        };
-        let options = json!({ "encoding": "json", "commitment": "finalized", "maxSupportedTransactionVersion": 1 });
-        self.ask("getTransaction", json!([signature, options]), read)
-            .await
-    }
-
-    pub(crate) async fn block_time_ms(&self, slot: u64) -> Result<u64, RpcError> {
-        self.ask("getBlockTime", json!([slot]), |it| {
-            it.as_u64()?.checked_mul(1_000)
-        })
-        .await
+    pub(crate) async fn block_time_ms(&self, slot: u64) -> Result<Kept<u64>, RpcError> {
+        let found = self.endpoints.shown(|it| async move {
+            let seconds: Option<u64> = it.ask("getBlockTime", &json!([slot])).await?;
+            seconds.ok_or_else(|| {
+                it.refusal(Meaning::NotUnderstood, &format!("slot {slot} has no time"))
+            })
+        });
+        Ok(found.await?.map(|it| it.saturating_mul(1_000)))
     }
 
     /// Whether a transaction has succeeded and whether that is final, if it is in a block.
@@ -369,7 +406,7 @@ impl Node {
         };
         match ask(true).await {
             // An endpoint without history still knows recent transactions.
-            Err(RpcError::Refused(..)) => ask(false).await,
+            Err(RpcError::Refused { .. }) => ask(false).await,
             answer => answer,
         }
     }
@@ -388,16 +425,19 @@ impl Node {
             match self.status(&signature).await {
                 Ok(Some((true, true))) => return Ok(signature),
                 Ok(Some((false, true))) => {
-                    return Err(RpcError::Refused(
-                        WOULD_FAIL,
-                        format!("transaction {signature} has failed"),
-                    ));
+                    return Err(RpcError::Refused {
+                        meaning: Meaning::Verdict,
+                        what: format!("transaction {signature}"),
+                        code: WOULD_FAIL,
+                        message: "it has failed".into(),
+                        data: None,
+                    });
                 }
                 Ok(None) => _ = self.send(transaction).await,
                 Ok(Some(_)) | Err(_) => {}
             }
         }
-        Err(RpcError::Unreachable(format!(
+        Err(RpcError::Unavailable(format!(
             "transaction {signature} is not final after {PATIENCE} s"
         )))
     }

@@ -23,6 +23,8 @@ pub struct Reserved {
     /// Whether the chain agrees with the log. It does not if it shows an unexpected
     /// transaction, none for a CONFIRMED ballot, or a successful one for a FAILED ballot.
     pub fits: bool,
+    /// Whether the chain has shown anything. If not, it fits only if the evidence is gone for good.
+    pub is_compared: bool,
 }
 
 /// Where the replicated log names no block, the marker and the nonce say enough. A search for
@@ -75,16 +77,23 @@ pub(crate) async fn compare(
         let mut attempts = log_state.attempts().iter();
         let has_none = exclusion == Some(Exclusion::Anchor)
             && !attempts.any(|it| it.draft.nonces.contains(&reservation.nonce));
+        let mut is_compared = true;
+        let mut skip = |shows: &str, fits| {
+            is_compared = false;
+            (shows.to_owned(), fits)
+        };
         let (shows, fits) = match look(chain, reservation.clone(), hint).await {
             // An attempt is forgotten only after a later one was paid, and that one is compared.
-            _ if has_none && (done || failed) => (
-                "not compared, because the replicated log keeps no attempt for it".to_owned(),
+            _ if has_none && (done || failed) => skip(
+                "not compared, because the replicated log keeps no attempt for it",
                 true,
             ),
-            Ok(Sighting::Unused { final_block: 0 }) if exclusion == Some(Exclusion::Sequence) => (
-                "not compared, because no endpoint shows its block".to_owned(),
-                true,
-            ),
+            // Only a payment marker is read without its block.
+            Ok(Sighting::Unused { final_block: 0 })
+                if matches!(exclusion, Some(Exclusion::Anchor | Exclusion::Sequence)) =>
+            {
+                skip("not compared, because no endpoint shows its block", true)
+            }
             Ok(Sighting::Nothing | Sighting::Unused { .. }) => ("nothing".to_owned(), !done),
             Ok(Sighting::Pending { payload, .. }) => match payload == reservation.payload {
                 true => ("its transaction, pending".to_owned(), !done),
@@ -119,7 +128,7 @@ pub(crate) async fn compare(
                 };
                 (shows, if paid { !failed } else { !done })
             }
-            Err(why) => (format!("unknown: {why}"), false),
+            Err(why) => skip(&format!("unknown: {why}"), false),
         };
         all.push(Reserved {
             tx_id,
@@ -127,6 +136,7 @@ pub(crate) async fn compare(
             nonce: reservation.nonce,
             shows,
             fits,
+            is_compared,
         });
     }
     if has_attempts {
@@ -156,7 +166,7 @@ fn beside_attempts(chain: &dyn Chain) -> Option<String> {
     let mut troubles = chain.report()?.troubles.into_iter();
     let wrong = troubles.find(|it| it.kind == TroubleKind::AccountWrong);
     wrong.map(|it| it.detail).or_else(|| {
-        let hash = chain.hash_text(chain.unknown_spends().first()?);
+        let hash = chain.hash_text(chain.parts().monitor?.unknown_spends().first()?);
         Some(format!(
             "the unknown transaction {hash} has spent the account's money"
         ))
@@ -209,6 +219,10 @@ mod tests {
 
         async fn recent_blocks(&self, _: usize) -> Result<Vec<Block>, ChainError> {
             Ok(Vec::new())
+        }
+
+        fn parts(&self) -> quorate_chain::Parts<'_> {
+            quorate_chain::Parts::NONE
         }
 
         fn kind(&self) -> &'static str {

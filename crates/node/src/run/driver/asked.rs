@@ -28,7 +28,7 @@ pub(super) async fn approved(
     message: &[u8],
     signed: SignedStatement,
 ) -> Result<SignedStatement, ChainError> {
-    let approval = timeout(ANSWER, chain.approve(message)).await;
+    let approval = timeout(ANSWER, chain.contract()?.approve(message)).await;
     let approval = approval.unwrap_or_else(|_| {
         let why = format!(
             "the chain key's signer did not answer within {} s",
@@ -63,6 +63,10 @@ mod tests {
 
         async fn recent_blocks(&self, _: usize) -> Result<Vec<Block>, ChainError> {
             std::future::pending().await
+        }
+
+        fn parts(&self) -> quorate_chain::Parts<'_> {
+            quorate_chain::Parts::NONE
         }
 
         fn kind(&self) -> &'static str {

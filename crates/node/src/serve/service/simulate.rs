@@ -67,7 +67,8 @@ pub(super) async fn simulate(
                 changes_owners: execution.changes_owners,
                 is_batch: false,
             };
-            response.gas = chain.gas_to_send(&approval).await.map_err(unavailable)?;
+            let account = chain.contract().map_err(unavailable)?;
+            response.gas = account.gas_to_send(&approval).await.map_err(unavailable)?;
         }
     }
     Ok(response)

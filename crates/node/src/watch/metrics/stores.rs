@@ -12,13 +12,13 @@ use quorate_audit::rows::{
 };
 use quorate_audit::seal::Head;
 use quorate_audit::{AuditError, AuditStore, Lineage, Mark, SubmissionCounts};
-use quorate_chain::history::History;
 use quorate_chain::{
-    Block, Chain, ChainError, ChainTransaction, Doubt, Inspection, Ownership, Report, Trial,
+    Block, Chain, ChainError, ChainTransaction, ContractAccount, Doubt, Inspection, Parts, Preview,
+    Trial,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, StoreError};
-use quorate_protocol::payment::{Address, Token, Transfer};
+use quorate_protocol::payment::{Address, Transfer};
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId, Value};
 use quorate_telemetry::metrics::{Histogram, Many};
@@ -159,10 +159,8 @@ fn of_asking<T>(result: &Result<T, ChainError>) -> &'static str {
     }
 }
 
-// A method that is not forwarded would silently answer with the trait's default.
-#[deny(clippy::missing_trait_methods)]
 #[tonic::async_trait]
-impl<S: Chain + ?Sized> Chain for Timed<S> {
+impl Chain for Timed<dyn Chain> {
     async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
         let operation = chain_operation(&ask);
         let family = &self.meter.chain_operation_duration;
@@ -188,22 +186,43 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
         timed(family, "recent_blocks", of_asking, asked).await
     }
 
-    async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
-        let family = &self.meter.chain_operation_duration;
-        timed(family, "approve", of_asking, self.inner.approve(message)).await
+    fn parts(&self) -> Parts<'_> {
+        let inner = self.inner.parts();
+        Parts {
+            preview: inner.preview.and(Some(self as _)),
+            contract: inner.contract.and(Some(self as _)),
+            ..inner
+        }
     }
 
-    async fn transaction(&self, tx_hash: &[u8; 32], block: u64) -> Option<ChainTransaction> {
-        self.inner.transaction(tx_hash, block).await
+    fn kind(&self) -> &'static str {
+        self.inner.kind()
     }
+}
 
-    fn take_transactions(&self) -> Vec<ChainTransaction> {
-        self.inner.take_transactions()
+#[tonic::async_trait]
+impl Preview for Timed<dyn Chain> {
+    async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
+        self.inner.inspect(transfers).await
     }
 
     async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
         let family = &self.meter.chain_operation_duration;
         timed(family, "simulate", of_asking, self.inner.simulate(value)).await
+    }
+}
+
+#[tonic::async_trait]
+impl ContractAccount for Timed<dyn Chain> {
+    async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
+        let family = &self.meter.chain_operation_duration;
+        timed(
+            family,
+            "approve",
+            of_asking,
+            self.inner.contract()?.approve(message),
+        )
+        .await
     }
 
     async fn try_calls(
@@ -217,17 +236,13 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
             family,
             "simulate",
             of_asking,
-            self.inner.try_calls(value, calls, tokens),
+            self.inner.contract()?.try_calls(value, calls, tokens),
         )
         .await
     }
 
     async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError> {
-        self.inner.was_paid_earlier(marker).await
-    }
-
-    async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
-        self.inner.inspect(transfers).await
+        self.inner.contract()?.was_paid_earlier(marker).await
     }
 
     async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError> {
@@ -236,45 +251,9 @@ impl<S: Chain + ?Sized> Chain for Timed<S> {
             family,
             "simulate",
             of_asking,
-            self.inner.gas_to_send(approval),
+            self.inner.contract()?.gas_to_send(approval),
         )
         .await
-    }
-
-    async fn balance(&self, token: Token) -> Result<u128, ChainError> {
-        self.inner.balance(token).await
-    }
-
-    async fn block_time_ms(&self, number: u64) -> Result<u64, ChainError> {
-        self.inner.block_time_ms(number).await
-    }
-
-    fn hash_text(&self, hash: &[u8]) -> String {
-        self.inner.hash_text(hash)
-    }
-
-    fn cost(&self, payments: usize) -> Option<quorate_chain::Cost> {
-        self.inner.cost(payments)
-    }
-
-    fn unknown_spends(&self) -> Vec<[u8; 32]> {
-        self.inner.unknown_spends()
-    }
-
-    async fn history(&self) -> Result<Box<dyn History>, ChainError> {
-        self.inner.history().await
-    }
-
-    fn expect_owners(&self, owners: Ownership) {
-        self.inner.expect_owners(owners);
-    }
-
-    fn report(&self) -> Option<Report> {
-        self.inner.report()
-    }
-
-    fn kind(&self) -> &'static str {
-        self.inner.kind()
     }
 }
 

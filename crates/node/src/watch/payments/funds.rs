@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_chain::TroubleKind;
 use quorate_engine::Funding;
 use quorate_invoice::amount;
 use quorate_protocol::TxId;
@@ -42,12 +43,13 @@ impl Payments {
                     |units| format!("{} {}", amount::write(units, asset.decimals), asset.symbol);
                 let pays_fees = token.is_none() && self.has_attempts;
                 let fees = if pays_fees { " after fees" } else { "" };
+                let uncounted = self.seen().uncounted.clone();
                 let others = match taken {
                     0 => String::new(),
                     _ => format!(" in addition to {} for earlier payments", write(taken)),
                 };
                 Some(format!(
-                    "waits for money: it needs {}{others}, and the account has {}{fees}",
+                    "waits for money: it needs {}{others}, and the account has {}{fees}{uncounted}",
                     write(units),
                     write(balance)
                 ))
@@ -61,6 +63,9 @@ impl Payments {
         asset_of: impl Fn(&Token) -> Denomination,
         funding: &BTreeMap<TxId, Funding>,
     ) {
+        let troubles = self.chain.report().into_iter().flat_map(|it| it.troubles);
+        let uncounted = troubles.filter(|it| it.kind == TroubleKind::MoneyLeftBehind);
+        self.seen().uncounted = uncounted.map(|it| format!(". But {}", it.detail)).collect();
         let lacks = funding
             .iter()
             .filter_map(|(ballot, it)| Some((ballot, self.lack(&asset_of, it)?)));

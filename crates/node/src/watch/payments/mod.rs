@@ -58,6 +58,8 @@ struct Seen {
     unrecorded: Option<String>,
     /// Which requests wait for money.
     unfunded: Option<String>,
+    /// Sentences about money that the balance does not include.
+    uncounted: String,
     /// Why this node signs nothing for a change of the rules that has votes.
     unverified: Option<String>,
 }
@@ -81,6 +83,7 @@ impl Payments {
             head: None,
             unrecorded: None,
             unfunded: None,
+            uncounted: String::new(),
             unverified: None,
         };
         Self {

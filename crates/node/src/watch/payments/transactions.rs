@@ -46,11 +46,12 @@ impl Payments {
         else {
             return;
         };
-        let Ok(tx_hash) = (*submission.tx_hash).try_into() else {
+        let books = self.chain.parts().monitor.and(self.chain.parts().books);
+        let (Ok(tx_hash), Some(books)) = ((*submission.tx_hash).try_into(), books) else {
             return;
         };
-        let found = self.chain.transaction(&tx_hash, submission.block_number);
-        let Ok(Some(found)) = tokio::time::timeout(ANSWER, found).await else {
+        let found = books.transaction(&tx_hash, submission.block_number);
+        let Ok(Ok(Ok(found))) = tokio::time::timeout(ANSWER, found).await else {
             return;
         };
         submission.transaction_hash = self.chain.hash_text(&found.chain_tx_hash);
@@ -64,9 +65,9 @@ impl Payments {
     /// Writes each transaction that this node finds to the audit record, until the node stops.
     pub(crate) async fn record_transactions(&self, audit: &dyn AuditStore) {
         let mut waiting = Vec::new();
-        while self.chain.report().is_some() {
+        while let Some(monitor) = self.chain.parts().monitor {
             tokio::time::sleep(EVERY).await;
-            waiting.extend(self.chain.take_transactions());
+            waiting.extend(monitor.take_transactions());
             waiting.drain(..waiting.len().saturating_sub(KEPT));
             if waiting.is_empty() {
                 continue;

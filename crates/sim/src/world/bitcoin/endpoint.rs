@@ -179,7 +179,7 @@ impl World {
         *highest = rate.max(*highest);
         let spoils = self.plan.liars.get(&member) == Some(&LiarKind::Spoiler);
         let terms = Terms {
-            rate,
+            rate: Some(rate),
             gather_ms: if spoils { 0 } else { GATHER_MS },
             ceilings,
         };

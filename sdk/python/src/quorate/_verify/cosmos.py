@@ -26,7 +26,7 @@ class Cosmos(Multisig):
         threshold, keys = epoch.document.threshold, epoch.chain_keys.values()
         require(2 * threshold > len(keys), "the threshold must be more than half of the members")
         require(re.fullmatch(r"[A-Za-z0-9._-]{1,50}", self.chain.chain_id), "chain_id is not valid")
-        require(re.fullmatch(r"[a-z]{1,20}", network.prefix), "the prefix is not valid")
+        require(re.fullmatch(r"[a-z0-9:@_-]{1,20}", network.prefix), "the prefix is not valid")
         require(re.fullmatch(r"[A-Za-z]{1,12}", network.symbol), "the symbol is not valid")
         within("decimals", network.decimals, 0, 18)
         within("the number of assets", len(assets), 0, 32)

@@ -4,7 +4,7 @@ use axum::http::{HeaderMap, StatusCode};
 use bitcoin::consensus::encode::serialize_hex;
 use bitcoin::constants::genesis_block;
 use bitcoin::{Amount, Block, Network, TxOut};
-use quorate_chain::{ChainError, ChainProvider as _, TroubleKind};
+use quorate_chain::{ChainError, NetworkProvider as _, TroubleKind};
 use quorate_testkit::{Cluster, coin};
 use serde_json::{Value, json};
 
@@ -129,7 +129,7 @@ async fn a_node_outlasts_a_restart_of_its_endpoint_and_refuses_another_network()
     let mut rig = Rig::new();
     let client = rig.open().await;
     rig.proxy.set_warming_up(true);
-    trouble(&client, TroubleKind::Away, "still starting").await;
+    trouble(&client, TroubleKind::Away, "(code -28)").await;
     std::fs::write(rig.proxy.cookie_path(), "__cookie__:old").unwrap();
     trouble(&client, TroubleKind::Away, "chain.cookie_path").await;
     rig.proxy.renew_cookie();
@@ -186,7 +186,7 @@ async fn answers_are_read_exactly_and_errors_show_no_credentials() {
         );
         let why = rpc.send(&[1]).await.unwrap_err().to_string();
         assert!(
-            why.ends_with("refuses sendrawtransaction: … \"Basic …\""),
+            why.ends_with("refuses sendrawtransaction with code -1: … \"Basic …\""),
             "{why}"
         );
     }

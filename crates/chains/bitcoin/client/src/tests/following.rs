@@ -1,7 +1,9 @@
 //! Follows an account through deposits, payments, reorganisations, restarts and pruning.
 
 use quorate_bitcoin_rules::{Parameters, root_of};
-use quorate_chain::{Chain as _, ChainProvider as _, TroubleKind};
+use quorate_chain::{
+    Books as _, Monitor as _, NetworkProvider as _, Preview as _, Starts as _, TroubleKind,
+};
 use quorate_engine::{ChainAnswer, Sighting};
 use quorate_protocol::attempt::{Draft, Task};
 use quorate_protocol::wire::ChainOutcome;
@@ -53,7 +55,7 @@ async fn a_payment_is_final_in_the_block_that_survives() {
     assert!((fee..fee + 200).contains(&(client.cost(1).unwrap().fee as u64)));
     rig.chain.mine(1);
     assert_eq!(rig.balance(&client).await, ROOT + 65_000 - fee);
-    assert_eq!(client.report().unwrap().next_nonce, 1);
+    assert_eq!(client.report().next_nonce, 1);
     assert_eq!(
         look(&client, 0).await,
         ChainAnswer::Seen(Sighting::Unused { final_block: 105 })
@@ -72,7 +74,7 @@ async fn a_payment_is_final_in_the_block_that_survives() {
     });
     assert_eq!(look(&client, 0).await, paid);
     assert_eq!(
-        client.block_time_ms(108).await.unwrap(),
+        client.block_time_ms(108).await.unwrap().unwrap(),
         u64::from(header.time) * 1_000
     );
     assert!(client.unknown_spends().is_empty());
@@ -96,13 +98,14 @@ async fn a_payment_is_final_in_the_block_that_survives() {
 async fn an_unknown_transaction_is_reported_and_a_duplicate_is_not() {
     let mut rig = Rig::new();
     rig.settings.remote.endpoints = vec![rig.chain.endpoint().parse().unwrap()];
+    rig.settings.fee_rate = Some(2);
     let client = rig.open().await;
     let mut attempt = rig.pay(&client).await;
     deliver(&client, &attempt).await;
-    assert_eq!(client.report().unwrap().troubles, []);
+    assert_eq!(client.report().troubles, []);
     rig.chain.mine(2);
     deliver(&client, &attempt).await;
-    assert_eq!(client.report().unwrap().troubles, []);
+    assert_eq!(client.report().troubles, []);
     attempt.built.transaction[0] = 1;
     deliver(&client, &attempt).await;
     trouble(&client, TroubleKind::Refused, "may still be mined").await;
@@ -111,7 +114,7 @@ async fn an_unknown_transaction_is_reported_and_a_duplicate_is_not() {
     rig.work.items.get_mut(&0).unwrap().task = Task::Cancel;
     rig.plan(&client).await;
     trouble(&client, TroubleKind::AccountWrong, "has spent the anchor").await;
-    assert_eq!(client.report().unwrap().troubles.len(), 1);
+    assert_eq!(client.report().troubles.len(), 1);
     assert_eq!(client.unknown_spends(), [attempt.built.id]);
     let taken = Sighting::Final {
         outcome: ChainOutcome::NonceTaken,
@@ -293,10 +296,17 @@ async fn checks_name_what_is_wrong() {
         wrong,
         [
             ("history", true),
+            ("money", true),
             ("chain.coins", true),
             ("fee ceilings", false),
             ("chain key", false)
         ]
     );
+    assert!(
+        format!("{all:?}").contains("not known, because the blocks before 103"),
+        "{all:?}"
+    );
+    rig.proxy.set_scanning(true);
+    let all = rig.settings.check(rig.setup()).await.unwrap();
     assert!(format!("{all:?}").contains("0.02 BTC at"), "{all:?}");
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_chain::{Chain as _, Report, Setup, TroubleKind};
+use quorate_chain::{Books as _, Chain as _, Monitor as _, Report, Setup, TroubleKind};
 use quorate_crypto::EthereumKey;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint};
 use quorate_protocol::attempt::{Attempt, Draft, Item, Plan, Task, Work};
@@ -42,7 +42,7 @@ pub(super) fn rules(start: &str) -> Arc<Rules> {
 pub(super) async fn until(client: &Bitcoin, holds: impl Fn(&Report) -> bool) -> Report {
     let began = Instant::now();
     loop {
-        let report = client.report().unwrap();
+        let report = client.report();
         if holds(&report) {
             return report;
         }

@@ -148,7 +148,7 @@ impl Source {
         for (of, receipt) in all {
             match receipt.filter(|it| it.transaction_hash.0 == hash) {
                 Some(receipt) => answers.push((of, receipt)),
-                None => errors.push(format!("{}: it has no receipt", self.endpoints.name(of))),
+                None => errors.push(format!("{}: it has no receipt", self.endpoints.server(of))),
             }
         }
         (answers, errors)

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use super::super::{Ethereum, Options, check_chain, check_network};
 use super::follower::{EAGER, look, until};
-use quorate_chain::{Chain, ChainError, TroubleKind};
+use quorate_chain::{Chain, ChainError, ContractAccount as _, Monitor as _, TroubleKind};
 
 pub(super) fn owner(i: u8) -> EthereumKey {
     EthereumKey::from_bytes(&[i + 1; 32]).unwrap()
@@ -253,7 +253,7 @@ async fn payments_are_observed_as_they_ended() {
         assert_eq!((found, tx_hash, block_number), expected);
     }
     assert_eq!(chained.anvil.balance(ChainAddress([7; 20])), 5);
-    let report = ethereum.report().unwrap();
+    let report = ethereum.report();
     assert_eq!((report.next_nonce, report.troubles), (4, Vec::new()));
 
     // The chain undoes what was final.
@@ -261,7 +261,7 @@ async fn payments_are_observed_as_they_ended() {
     chained.anvil.mine(1);
     until(&ethereum, |view| view.unsure.is_some()).await;
     assert_eq!(
-        ethereum.report().unwrap().troubles[0].kind,
+        ethereum.report().troubles[0].kind,
         TroubleKind::FinalityBroken
     );
     assert!(look(&ethereum, &paid).await.is_err());
@@ -306,7 +306,7 @@ async fn nothing_is_approved_while_the_account_is_not_as_it_must_be() {
         let names_it =
             matches!(refused, ChainError::Account(_)) && refused.to_string().contains(what);
         assert!(names_it, "{what}: {refused}");
-        let troubles = ethereum.report().unwrap().troubles;
+        let troubles = ethereum.report().troubles;
         assert_eq!(troubles[0].kind, TroubleKind::AccountWrong);
     };
     for (slot, word, what) in slots {
@@ -405,7 +405,7 @@ async fn a_node_with_a_wallet_pays_by_itself() {
     let seen = look(&ethereum, &reservation).await;
     let outcome = ChainOutcome::Confirmed;
     assert!(matches!(seen, Ok(Sighting::Final { outcome: found, .. }) if found == outcome));
-    let report = ethereum.report().unwrap();
+    let report = ethereum.report();
     assert_eq!(report.troubles, []);
     assert_eq!(report.wallet.unwrap().address, wallet.address.to_string());
 }

@@ -16,7 +16,7 @@ use super::super::follower::View;
 use super::super::follower::forget_final_block;
 use super::super::{Ethereum, Options, Requests};
 use super::node::{Fault, Node};
-use quorate_chain::{Chain, ChainError, TroubleKind};
+use quorate_chain::{Chain, ChainError, Monitor as _, TroubleKind};
 
 /// An idle node that looks as often as a busy one, so that tests need not wait for it.
 pub(super) const EAGER: Requests = Requests {
@@ -125,7 +125,7 @@ async fn a_chain_that_was_not_read_yet_is_not_reported_as_well() {
     // One thread: the follower takes its first step when this test waits.
     let ethereum = place.open(&[&node]).await;
     let is_away = || {
-        let troubles = ethereum.report().unwrap().troubles;
+        let troubles = ethereum.report().troubles;
         troubles.iter().any(|it| it.kind == TroubleKind::Away)
     };
     assert!(is_away());
@@ -268,7 +268,7 @@ async fn events_are_found_though_only_few_blocks_are_searched_at_once() {
 }
 
 fn kinds(ethereum: &Ethereum) -> Vec<TroubleKind> {
-    let troubles = ethereum.report().unwrap().troubles;
+    let troubles = ethereum.report().troubles;
     troubles
         .iter()
         .map(|trouble| trouble.kind)
@@ -399,7 +399,7 @@ async fn finality_that_stands_still_is_told_and_payments_go_on() {
         view.last.is_some_and(|last| last.number == 68)
     })
     .await;
-    let report = ethereum.report().unwrap();
+    let report = ethereum.report();
     assert_eq!(report.finality_seconds, 95.0);
     assert_eq!((report.latest_block, report.final_block), (132, 68));
     for (latest, troubles) in [(258, &[][..]), (259, &[TroubleKind::FinalityLate])] {

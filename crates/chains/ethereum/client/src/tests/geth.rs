@@ -16,7 +16,7 @@ use super::super::{
 use super::anvil::owner;
 use super::follower::look;
 use super::rig::{ETHER, Rig, eventually, fresh, outcome, pay, wrong};
-use quorate_chain::Chain;
+use quorate_chain::{Books as _, Chain, Monitor as _, Preview as _};
 
 /// Creates the account as `quorate safe create` does, funds it, and makes that final.
 async fn account(geth: &Geth, call_gas: u64) -> Rig {
@@ -89,7 +89,7 @@ async fn everything_is_delivered(fork: Fork) {
         }
         eventually(&ethereum, async || {
             let _ = look(&ethereum, &all[all.len() - 1]).await;
-            (ethereum.report()?.next_nonce == all.len() as u64).then_some(())
+            (ethereum.report().next_nonce == all.len() as u64).then_some(())
         })
         .await;
         geth.mine(33);
@@ -103,7 +103,7 @@ async fn everything_is_delivered(fork: Fork) {
             if let Some(payee) = payees.get(nonce).filter(|_| found == Confirmed) {
                 assert_eq!(geth.balance(*payee), 1);
                 let hash = rig.safe().hash(&rig.safe().payment(reservation, &[]));
-                let real = ethereum.transaction(&hash, block).await.unwrap();
+                let real = ethereum.transaction(&hash, block).await.unwrap().unwrap();
                 let receipt = geth.ask(
                     "eth_getTransactionReceipt",
                     json!([data(&real.chain_tx_hash)]),
@@ -256,12 +256,16 @@ async fn an_old_payment_and_its_time_are_found_after_a_restart() {
 
     let ethereum = rig.open(&geth.endpoint()).await;
     let hash = rig.safe().hash(&payment);
-    let found = ethereum.transaction(&hash, number("number")).await;
+    let found = ethereum
+        .transaction(&hash, number("number"))
+        .await
+        .unwrap()
+        .ok();
     assert_eq!(
         data(&found.unwrap().chain_tx_hash),
         block["transactions"][0]
     );
     let time = ethereum.block_time_ms(number("number")).await;
-    assert_eq!(time.unwrap(), number("timestamp") * 1_000);
+    assert_eq!(time.unwrap().unwrap(), number("timestamp") * 1_000);
     assert!(ethereum.block_time_ms(1 << 40).await.is_err());
 }

@@ -19,7 +19,9 @@ use super::super::encoding::quantity;
 use super::super::{Ethereum, Requests, check_chain, check_network};
 use super::follower::{EAGER, look, until};
 use super::rig::{ETHER, Rig, eventually, fresh, outcome, pay, wrong};
-use quorate_chain::{Chain, ChainError, TroubleKind};
+use quorate_chain::{
+    Books as _, Chain, ChainError, ContractAccount as _, Monitor as _, TroubleKind,
+};
 
 /// A payee that always reverts.
 const REVERTS: ChainAddress = ChainAddress([8; 20]);
@@ -111,7 +113,6 @@ impl Net {
 fn kinds(ethereum: &Ethereum) -> Vec<TroubleKind> {
     ethereum
         .report()
-        .unwrap()
         .troubles
         .iter()
         .map(|it| it.kind)
@@ -137,7 +138,7 @@ async fn pays(profile: Profile) {
         let _ = look(&ethereum, &all[1]).await;
         net.mine(1);
         paid_in = paid_in.or((net.anvil.balance(payee) == 1).then(|| net.anvil.height("latest")));
-        (ethereum.report()?.next_nonce == 2).then_some(())
+        (ethereum.report().next_nonce == 2).then_some(())
     })
     .await;
     net.finalize();
@@ -151,7 +152,10 @@ async fn pays(profile: Profile) {
         Reverted
     );
     let hash = net.rig.safe().hash(&net.rig.safe().payment(&all[0], &[]));
-    let real = eventually(&ethereum, async || ethereum.transaction(&hash, block).await).await;
+    let real = eventually(&ethereum, async || {
+        ethereum.transaction(&hash, block).await.ok()?.ok()
+    })
+    .await;
     assert!(
         net.proxy
             .sent()
@@ -281,7 +285,7 @@ async fn log_queries_that_keep_failing_are_named_and_then_continued() {
     let ethereum = net.open().await;
     eventually(&ethereum, async || {
         assert!(look(&ethereum, &reservation).await.is_err());
-        let mut troubles = ethereum.report()?.troubles.into_iter();
+        let mut troubles = ethereum.report().troubles.into_iter();
         troubles.find(|it| it.kind == TroubleKind::Refused && it.detail.contains("unknown block"))
     })
     .await;
@@ -312,7 +316,7 @@ async fn a_strict_rate_limit_slows_the_account_check_and_is_named() {
         Blocks::OnDemand,
     );
     let ethereum = net.open().await;
-    let troubles = ethereum.report().unwrap().troubles;
+    let troubles = ethereum.report().troubles;
     assert_eq!(kinds(&ethereum), [TroubleKind::RateLimited]);
     assert!(
         troubles[0].detail.contains("slow down, please"),
@@ -336,7 +340,7 @@ async fn a_rate_limit_on_sending_is_shown_and_does_not_stop_payments() {
     net.rig.deliver(&ethereum, &reservation).await;
     eventually(&ethereum, async || {
         let _ = look(&ethereum, &reservation).await;
-        let mut troubles = ethereum.report()?.troubles.into_iter();
+        let mut troubles = ethereum.report().troubles.into_iter();
         troubles.find(|it| it.kind == TroubleKind::Refused && it.detail.contains("limit exceeded"))
     })
     .await;
@@ -497,7 +501,7 @@ async fn idle_requests(profile: Profile, faster: u32, time: Duration) -> f64 {
         view.changed().await.unwrap();
     }
     assert_eq!(view.borrow().account, Some(Ok(())));
-    let counted: u64 = ethereum.report().unwrap().requests.values().sum();
+    let counted: u64 = ethereum.report().requests.values().sum();
     assert!(
         counted.abs_diff(net.proxy.requests() as u64) <= 5,
         "the metric counts every request"

@@ -9,7 +9,7 @@ use super::node::{Fault, Node};
 fn endpoints(nodes: &[&Node]) -> Endpoints {
     let all = nodes.iter().map(|node| node.endpoint()).collect();
     let endpoints = Endpoints::new(all, None).unwrap().of_chain(31337);
-    endpoints.with_patience(std::time::Duration::ZERO)
+    Endpoints(endpoints.0.with_patience(std::time::Duration::ZERO))
 }
 
 async fn chain_id(endpoints: &Endpoints) -> Result<u64, RpcError> {
@@ -38,11 +38,7 @@ async fn the_next_endpoint_is_asked_when_one_fails() {
         assert_eq!(chain_id(&both).await, Ok(31337), "{fault:?}");
         let again = bad.asked("eth_chainId") > asked;
         let is_refusal = matches!(&fault, Fault::Error(error) if error["code"] == -32601);
-        assert_eq!(
-            again,
-            is_refusal || matches!(fault, Fault::Body("{}")),
-            "{fault:?}"
-        );
+        assert_eq!(again, is_refusal, "{fault:?}");
         // With no other, it is asked again, unless it wants to be left alone.
         bad.script().fault = None;
         let alone = endpoints(&[&bad]);
@@ -97,7 +93,7 @@ async fn an_endpoint_of_another_chain_is_never_believed() {
     // A good one that becomes another is found out when it is doubted.
     good.script().chain_id = 6;
     block().await;
-    both.doubt();
+    both.servers().for_each(|it| it.doubt());
     let block = both.ask::<serde_json::Value>("eth_getBlockByNumber", json!(["latest", false]));
     let why = block.await.unwrap_err().to_string();
     assert!(why.contains("chain 5") && why.contains("chain 6"), "{why}");
@@ -126,6 +122,8 @@ async fn limits_and_lag_are_not_verdicts_on_a_call() {
         (-32016, "over rate limit", false, false),
         (-32600, "Monthly capacity limit exceeded.", false, false),
         (-32000, "header not found", false, false),
+        (-32603, "Internal error", false, false),
+        (-32000, "upstream failed, please try again", false, false),
         (
             -32005,
             "query returned more than 10000 results",
@@ -143,8 +141,10 @@ async fn limits_and_lag_are_not_verdicts_on_a_call() {
         (-32015, "VM execution error.", true, true),
     ] {
         let node = Node::start().await;
+        let alone = endpoints(&[&node]);
+        alone.check_network().await.unwrap();
         node.script().fault = Some(Fault::Error(json!({"code": code, "message": message})));
-        let error = chain_id(&endpoints(&[&node])).await.unwrap_err();
+        let error = chain_id(&alone).await.unwrap_err();
         let found = (
             matches!(error, RpcError::Refused { .. }),
             error.is_verdict(),
@@ -157,7 +157,7 @@ async fn limits_and_lag_are_not_verdicts_on_a_call() {
 #[tokio::test]
 async fn requests_carry_a_user_agent_and_the_credentials_and_never_show_them() {
     // This endpoint repeats the headers in an error.
-    let echo = async |headers: http::HeaderMap| {
+    let echo = async |headers: axum::http::HeaderMap| {
         let header = |name| {
             headers
                 .get(name)
@@ -187,7 +187,7 @@ async fn requests_carry_a_user_agent_and_the_credentials_and_never_show_them() {
         let expected = format!("quorate/{} {expected}", env!("CARGO_PKG_VERSION"));
         assert_eq!(
             error.unwrap_err().to_string(),
-            format!("refused with code 1: {expected}")
+            format!("endpoint {place} refuses eth_chainId with code 1: {expected}")
         );
     }
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
-use quorate_chain::ChainTransaction;
+use quorate_chain::ChainError;
+use quorate_chain::history::Kept;
 use quorate_engine::Engine;
 use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::board_op::Op;
@@ -169,24 +170,22 @@ impl Found {
         Self { payment, observed }
     }
 
-    pub(super) async fn add_details(&mut self, viewer: &Viewer<'_>) -> Result<(), String> {
+    pub(super) async fn add_details(
+        &mut self,
+        viewer: &Viewer<'_>,
+    ) -> Result<Kept<()>, ChainError> {
         let (chain, block) = (viewer.node.payments.chain(), self.payment.block_number);
         let Ok(observed) = <[u8; 32]>::try_from(&*self.observed) else {
-            return Ok(());
+            return Ok(Ok(()));
         };
-        let found = match viewer.rules.settlement().is_immediate() {
-            true => Some(ChainTransaction::direct(observed, block)),
-            false => chain.transaction(&observed, block).await,
+        let found = match chain.books()?.transaction(&observed, block).await? {
+            Ok(found) => found,
+            Err(why) => return Ok(Err(format!("no endpoint shows its transaction ({why})"))),
         };
-        let found = found.ok_or_else(|| match block {
-            0 => "no endpoint shows its transaction".to_owned(),
-            _ => format!("no endpoint shows its transaction in block {block}"),
-        })?;
         self.payment.transaction_hash = chain.hash_text(&found.chain_tx_hash);
         self.payment.block_number = found.block_number;
-        let time_ms = chain.block_time_ms(found.block_number).await;
-        self.payment.block_time_ms = time_ms.map_err(|error| error.to_string())?;
-        Ok(())
+        let time_ms = chain.books()?.block_time_ms(found.block_number).await?;
+        Ok(time_ms.map(|it| self.payment.block_time_ms = it))
     }
 }
 
@@ -244,6 +243,7 @@ pub(super) async fn page(
                 found
                     .add_details(viewer)
                     .await
+                    .unwrap_or_else(|error| Err(error.to_string()))
                     .map_err(|why| ApiError::Unavailable {
                         reason: "CHAIN_UNAVAILABLE",
                         why: format!("cannot read the details of {}: {why}", found.payment.tx_id),

@@ -6,8 +6,8 @@
 mod payments;
 mod period;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_chain::history::{History, Movement};
 use quorate_invoice::amount;
@@ -121,9 +121,12 @@ struct Making<'a> {
     sums: BTreeMap<Token, Sums>,
     /// Some movements are not listed.
     has_gaps: bool,
+    /// The largest loss that fees which are not listed may explain.
+    plausible_fees: u128,
+    began_ms: u64,
     /// The tokens of payments that may be in the period's blocks without being counted, or the
-    /// reverse. The native asset is the empty text.
-    unsettled: BTreeSet<String>,
+    /// reverse. The native asset is the empty text. The flag says that an endpoint lacks a block.
+    unsettled: BTreeMap<String, bool>,
 }
 
 async fn make(
@@ -133,8 +136,10 @@ async fn make(
     progress: &watch::Sender<String>,
 ) -> Result<AccountSummary, ApiError> {
     let viewer = Viewer::new(&api.assessor)?;
-    let mut past = api.payments.chain().history().await.map_err(failure)?;
-    let last = past.last_final().await.map_err(failure)?;
+    let books = api.payments.chain().books().map_err(failure)?;
+    let mut past = patiently!(books.history());
+    let began_ms = UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as u64);
+    let last = patiently!(past.last_final());
     let until_ms = Some(period.until_ms).filter(|it| *it > 0);
     let opening = Bound::find(&mut *past, period.from_ms, last).await?;
     let closing = Bound::find(&mut *past, until_ms.unwrap_or(u64::MAX), last).await?;
@@ -165,7 +170,9 @@ async fn make(
         tokens: tokens.clone(),
         sums: BTreeMap::new(),
         has_gaps: false,
-        unsettled: BTreeSet::new(),
+        plausible_fees: 0,
+        began_ms,
+        unsettled: BTreeMap::new(),
     };
     for token in &tokens {
         let (opening, line) = making
@@ -316,8 +323,17 @@ impl Making<'_> {
         let (closing, last) = self.balance(token, "closing", self.closing.clone()).await?;
         let mut sums = self.sums.get(token).copied().unwrap_or_default();
         let mut rest = sums.rest(closing);
+        // A missing deposit cannot explain that money has left.
+        let fees = if token.is_none() {
+            self.plausible_fees
+        } else {
+            0
+        };
+        let incomplete = self.unsettled.get(&last.token) == Some(&true)
+            || rest.is_none_or(|(is_loss, units)| self.has_gaps && (!is_loss || units <= fees));
         if let Some((is_negative, units @ 1..)) = rest {
-            let is_sure = !(is_negative || self.has_gaps || self.unsettled.contains(&last.token));
+            let is_sure =
+                !(is_negative || self.has_gaps || self.unsettled.contains_key(&last.token));
             let (kind, description) = match is_sure && !self.past.lists_deposits() {
                 true => {
                     (sums.deposits, rest) = (units, Some((false, 0)));
@@ -325,6 +341,10 @@ impl Making<'_> {
                                  less anything that has left without a line";
                     ("deposit", words)
                 }
+                false if incomplete => (
+                    "unexplained",
+                    "the endpoints lack a part of the history, which may explain this amount",
+                ),
                 false => (
                     "unexplained",
                     "the chain's closing balance differs by this amount from the other lines",
@@ -347,6 +367,7 @@ impl Making<'_> {
             fees: plain(Some(sums.fees)),
             unexplained: write(rest),
             closing: plain(closing),
+            incomplete,
             reconciled: rest.is_some_and(|it| it.1 == 0) && !self.has_gaps,
         };
         self.send(last).await?;

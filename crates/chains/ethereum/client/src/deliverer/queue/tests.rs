@@ -44,6 +44,8 @@ struct Node(Queue, Option<RpcError>);
 fn refusal(message: &str) -> RpcError {
     let (code, message, data) = (-32000, message.to_owned(), None);
     RpcError::Refused {
+        meaning: quorate_chain::rpc::Meaning::NotUnderstood,
+        what: "refused".into(),
         code,
         message,
         data,

@@ -7,10 +7,14 @@ use quorate_protocol::wire::{AccountLine, BallotState, ListPaymentsRequest, Paym
 use super::super::history::{self, Found};
 use super::super::list::Filter;
 use super::Making;
+use super::period::patiently;
 use crate::shared::status::ApiError;
 
 /// How far a block's time can be from the real time. Bitcoin allows two hours.
 const SLACK_MS: u64 = 3 * 3_600_000;
+
+/// How far the trustees' clocks can be from that of a chain whose ballots name no block.
+const CLOCKS_MS: u64 = 120_000;
 
 /// What all lines of a payment have in common.
 fn line_of(kind: &str, payment: &Payment) -> AccountLine {
@@ -35,6 +39,7 @@ impl Making<'_> {
             ..ListPaymentsRequest::default()
         });
         let (mut after, mut read, mut undated) = (None, 0_u64, 0_u64);
+        let mut lacks = String::new();
         loop {
             self.progress
                 .send_replace(format!("reading the payments ({read} so far)"));
@@ -51,11 +56,13 @@ impl Making<'_> {
                 }
                 match payment.ballot_state() {
                     BallotState::Confirmed => {
-                        undated += u64::from(self.list_payment(found).await?);
+                        if let Some(why) = self.list_payment(found).await? {
+                            (undated, lacks) = (undated + 1, why);
+                        }
                         read += 1;
                     }
                     BallotState::Submitted if payment.opened_ms < self.closing.time_ms => {
-                        self.unsettled.insert(payment.token.clone());
+                        self.unsettled.entry(payment.token.clone()).or_default();
                         let mut line = line_of("pending", payment);
                         line.description += ". It is not counted, because it is not confirmed yet. \
                             If the chain has made it in this period, its amount is unexplained.";
@@ -69,36 +76,42 @@ impl Making<'_> {
                 break;
             }
         }
+        let cost = self.viewer.node.payments.chain().cost(read as usize + 1);
+        self.plausible_fees = cost.map_or(0, |it| it.fee.saturating_mul(10));
         if undated > 0 {
             self.send_missing(format!(
                 "No endpoint shows the transaction or the block of some payments ({undated}). They \
-                 are counted, and have the time at which they were confirmed."
+                 are counted, and have the time at which they were confirmed. For the last of \
+                 them, {lacks}."
             ))
             .await?;
         }
         Ok(())
     }
 
-    /// Lists a confirmed payment if it is in the period. Returns true if it lacks its details.
-    async fn list_payment(&mut self, mut found: Found) -> Result<bool, ApiError> {
+    /// Lists a confirmed payment if it is in the period. Returns why it lacks its details.
+    async fn list_payment(&mut self, mut found: Found) -> Result<Option<String>, ApiError> {
         let (opening, closing) = (self.opening.clone(), self.closing.clone());
         let is_within =
             |block, time_ms| !opening.is_after(block, time_ms) && closing.is_after(block, time_ms);
         // Most ballots name their block, which saves the requests for those outside the period.
         let (block, ended_ms) = (found.payment.block_number, found.payment.ended_ms);
         if block > 0 && !is_within(block, ended_ms) {
-            return Ok(false);
+            return Ok(None);
         }
         self.past.spare_turn().await;
-        let is_undated = found.add_details(&self.viewer).await.is_err();
+        let lacks = patiently!(found.add_details(&self.viewer)).err();
         let mut payment = found.payment;
         let time_ms = Some(payment.block_time_ms).filter(|it| *it > 0);
         let time_ms = time_ms.unwrap_or(ended_ms);
-        if payment.block_number == 0 {
-            self.unsettled.insert(payment.token.clone());
+        // Without its block, only a payment that was under way at an end of the period is in doubt.
+        let under_way = payment.opened_ms.saturating_sub(CLOCKS_MS)..ended_ms + CLOCKS_MS;
+        let ends = [opening.time_ms, closing.time_ms.min(self.began_ms)];
+        if payment.block_number == 0 && ends.iter().any(|it| under_way.contains(it)) {
+            self.unsettled.insert(payment.token.clone(), true);
         }
         if !is_within(payment.block_number, time_ms) {
-            return Ok(false);
+            return Ok(None);
         }
         self.viewer
             .add_people(std::slice::from_mut(&mut payment))
@@ -147,6 +160,6 @@ impl Making<'_> {
             }
             self.send(line).await?;
         }
-        Ok(is_undated)
+        Ok(lacks)
     }
 }

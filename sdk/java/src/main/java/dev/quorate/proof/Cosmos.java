@@ -32,7 +32,7 @@ final class Cosmos extends Multisig {
         "the threshold must be more than half of the members");
     require(chain.getChainId().matches("[A-Za-z0-9._-]{1,50}"), "chain_id is not valid");
     CosmosNetwork network = chain.getCosmos();
-    require(network.getPrefix().matches("[a-z]{1,20}"), "the prefix is not valid");
+    require(network.getPrefix().matches("[a-z0-9:@_-]{1,20}"), "the prefix is not valid");
     require(network.getSymbol().matches("[A-Za-z]{1,12}"), "the symbol is not valid");
     within("decimals", network.getDecimals(), 0, 18);
     List<String> assets = chain.getHandoverAssetsList();

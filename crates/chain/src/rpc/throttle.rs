@@ -1,6 +1,7 @@
 //! Decides when the next request may be sent: to one endpoint that has a rate limit
 //! ([`Throttle`]), and to all endpoints under the operator's daily budget ([`Budget`]).
 
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 /// The first and the longest pause after a rate limit that names no time. It doubles for as
@@ -16,6 +17,10 @@ const SPACING: (Duration, Duration) = (Duration::from_millis(50), Duration::from
 /// How long a limit is still reported after it was last met.
 const REPORTED: Duration = Duration::from_secs(60);
 
+/// A limit that lasts this long is taken to count by the minute.
+const LONG: Duration = Duration::from_secs(12);
+
+const MINUTE: Duration = Duration::from_secs(60);
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// Adapts to one endpoint's rate limit. Each refusal doubles the time between two requests,
@@ -23,6 +28,10 @@ const DAY: Duration = Duration::from_secs(86_400);
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     spacing: Duration,
+    /// The spacing that a limit by the minute needs. It shrinks ten times more slowly.
+    floor: Duration,
+    /// The times of the last minute's answers.
+    answers: VecDeque<Instant>,
     next: Option<Instant>,
     /// The last limit: until when nothing is sent, and what the endpoint said.
     limit: Option<(Instant, String)>,
@@ -31,11 +40,14 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    /// Reserves the time at which a request is sent.
-    pub(super) fn turn(&mut self, now: Instant) -> Instant {
-        let at = self.next.map_or(now, |next| next.max(now));
-        self.next = Some(at + self.spacing);
-        at
+    /// Until when the next request must wait, so that requests are evenly spaced.
+    pub(super) fn due(&self, now: Instant) -> Option<Instant> {
+        self.next.filter(|next| *next > now)
+    }
+
+    /// Records that a request is sent.
+    pub(super) fn sent(&mut self, now: Instant) {
+        self.next = Some(now + self.spacing.max(self.floor));
     }
 
     /// Until when the endpoint must be left alone, and what it said.
@@ -64,14 +76,33 @@ impl Throttle {
         let own = PAUSE.0.saturating_mul(1 << times.min(16)).min(PAUSE.1);
         let until = now + wish.map_or(own, |wish| wish.clamp(PAUSE.0, LONGEST_PAUSE));
         self.streak = Some((since, times + 1));
-        self.spacing = (self.spacing * 2).clamp(SPACING.0, SPACING.1);
+        // A limit that outlasts a pause counts over a longer time, which says nothing new about its rate.
+        if times == 0 {
+            self.spacing = (self.spacing * 2).clamp(SPACING.0, SPACING.1);
+        }
         self.limit = Some((until, said.to_owned()));
         until
     }
 
+    pub(super) fn has_answered(&self) -> bool {
+        !self.answers.is_empty()
+    }
+
     /// Records any answer other than a rate limit.
-    pub(super) fn answered(&mut self) {
-        self.streak = None;
+    pub(super) fn answered(&mut self, now: Instant) {
+        // Simulations and blockhashes would expire between one burst and the next.
+        if self
+            .streak
+            .take()
+            .is_some_and(|(since, _)| now >= since + LONG)
+            && self.has_answered()
+        {
+            self.floor = (MINUTE * 11 / 10 / self.answers.len() as u32).min(SPACING.1);
+        }
+        let old = self.answers.partition_point(|at| *at + MINUTE < now);
+        self.answers.drain(..old);
+        self.answers.push_back(now);
+        self.floor = self.floor * 499 / 500;
         self.spacing = self.spacing * 49 / 50;
     }
 }
@@ -96,17 +127,18 @@ impl Budget {
         }
     }
 
-    /// Reserves the time at which a request is sent.
-    pub(super) fn turn(&mut self, now: Instant) -> Instant {
+    /// Counts one request, or says how long it must wait. A caller that gives up has used nothing.
+    pub(super) fn take(&mut self, now: Instant) -> Result<(), Duration> {
         let gap = DAY.div_f64(self.per_day.max(1) as f64 * 0.8);
         let paid = self.paid.map_or(now, |paid| paid.max(now)) + gap;
-        self.paid = Some(paid);
         // The even share of six hours is a fifth of the budget.
         let wait = (paid - now).saturating_sub(DAY / 4);
         if !wait.is_zero() {
             self.delayed = Some(now + wait);
+            return Err(wait);
         }
-        now + wait
+        self.paid = Some(paid);
+        Ok(())
     }
 
     /// How long work that can wait must do so, to leave payments half of what may be sent at once.
@@ -131,7 +163,14 @@ mod tests {
             let (start, mut budget) = (Instant::now(), Budget::new(per_day));
             let (mut now, mut sent) = (start, Vec::new());
             while now < start + Duration::from_secs(86_400) {
-                now = budget.turn(now);
+                while let Err(wait) = budget.take(now) {
+                    assert_eq!(
+                        budget.take(now),
+                        Err(wait),
+                        "a request that waits uses nothing"
+                    );
+                    now += wait;
+                }
                 sent.push(now);
             }
             let at_once = sent.iter().filter(|at| **at == start).count() as u64;
@@ -148,9 +187,35 @@ mod tests {
         let (mut now, mut budget) = (Instant::now(), Budget::new(1_000));
         for _ in 0..5_000 {
             now += budget.until_spare(now);
-            assert_eq!(budget.turn(now), now);
+            assert_eq!(budget.take(now), Ok(()));
         }
-        assert!((0..98).all(|_| budget.turn(now) == now));
+        assert!((0..98).all(|_| budget.take(now).is_ok()));
+    }
+
+    #[test]
+    fn a_limit_by_the_minute_is_spread_over_the_minute() {
+        let (mut throttle, start) = (Throttle::default(), Instant::now());
+        let (mut now, mut served) = (start, Vec::<Instant>::new());
+        while now < start + 30 * MINUTE {
+            now = throttle.due(now).unwrap_or(now);
+            throttle.sent(now);
+            if served.iter().filter(|at| **at + MINUTE > now).count() < 100 {
+                throttle.answered(now);
+                served.push(now);
+            } else {
+                now = throttle.limited(now, "slow down", None);
+            }
+        }
+        let longest = served[101..]
+            .windows(2)
+            .map(|it| it[1] - it[0])
+            .max()
+            .unwrap();
+        assert!(
+            served.len() > 2_400 && longest.as_secs() < 20,
+            "{} {longest:?}",
+            served.len()
+        );
     }
 
     #[test]
@@ -163,7 +228,7 @@ mod tests {
         };
         let pauses: Vec<_> = (0..8).map(|_| pause(&mut throttle)).collect();
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);
-        throttle.answered();
+        throttle.answered(Instant::now());
         assert_eq!(pause(&mut throttle), 1);
     }
 }

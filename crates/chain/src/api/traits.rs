@@ -1,0 +1,205 @@
+//! Defines [`Chain`] and its optional [`Parts`]. No check has a default, so a chain that forgets one
+//! does not compile. A method fails with [`ChainError::Unavailable`] if no endpoint can answer now.
+
+use async_trait::async_trait;
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
+use quorate_protocol::payment::{Address, Token, Transfer};
+use quorate_protocol::{TxId, Value};
+
+use super::history::{History, Kept};
+use super::{
+    Block, ChainError, ChainTransaction, Cost, Doubt, Inspection, Ownership, Report, Trial,
+};
+
+/// A chain, as one node reaches it. Many tasks may use it at once.
+#[async_trait]
+pub trait Chain: Send + Sync + 'static {
+    /// Answers an engine's request, which is to look up the transaction at an account and nonce,
+    /// or to deliver one. A lookup needs no key and changes nothing.
+    async fn ask(&self, ask: ChainAsk) -> ChainAnswer;
+
+    /// Runs [`Self::ask`] for each request, in any order. The answers are in the order of the
+    /// requests.
+    async fn ask_all(&self, asks: Vec<ChainAsk>) -> Vec<ChainAnswer> {
+        futures_util::future::join_all(asks.into_iter().map(|ask| self.ask(ask))).await
+    }
+
+    /// The latest blocks, newest first, at most `limit`.
+    async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError>;
+
+    /// What else it can do.
+    fn parts(&self) -> Parts<'_>;
+
+    /// Which kind this is, such as "ledger", "ethereum" or "none".
+    fn kind(&self) -> &'static str;
+}
+
+/// What only some chains can do. A chain on a network names every field.
+pub struct Parts<'a> {
+    /// A local file has none.
+    pub monitor: Option<&'a dyn Monitor>,
+    /// Without it, no payment is checked against the chain.
+    pub preview: Option<&'a dyn Preview>,
+    /// Without it, there are no balances and no statements.
+    pub books: Option<&'a dyn Books>,
+    /// Only an account that is a contract has one.
+    pub contract: Option<&'a dyn ContractAccount>,
+}
+
+impl Parts<'_> {
+    /// The parts of a cluster without a chain.
+    pub const NONE: Self = Self {
+        monitor: None,
+        preview: None,
+        books: None,
+        contract: None,
+    };
+}
+
+/// Follows an account on a network. No method asks an endpoint.
+pub trait Monitor: Sync {
+    /// The health of the chain and of the connection to it.
+    fn report(&self) -> Report;
+
+    /// The transactions of the account that were found since the last call.
+    fn take_transactions(&self) -> Vec<ChainTransaction>;
+
+    /// A transaction's hash as the chain's own tools write it.
+    fn hash_text(&self, hash: &[u8]) -> String;
+
+    /// What so many payments would cost now, if the account pays its own fees.
+    fn cost(&self, payments: usize) -> Option<Cost>;
+
+    /// The ids of recent transactions that have spent the account's money, and that no
+    /// [`ChainAsk::Plan`] has named.
+    fn unknown_spends(&self) -> Vec<[u8; 32]>;
+
+    /// Says who must own the paying account from now on.
+    fn expect_owners(&self, owners: Ownership);
+}
+
+/// Examines payments before anybody approves them.
+#[async_trait]
+pub trait Preview: Sync {
+    /// Inspects the payees and tokens of many payments with few requests. The answer is empty if only
+    /// a simulation can tell.
+    async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError>;
+
+    /// Simulates a value, and returns what speaks against it.
+    async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError>;
+}
+
+/// Reads the account's balances and its past.
+#[async_trait]
+pub trait Books: Sync {
+    /// The balance at the latest block, in the smallest unit of an asset, and at most `u128::MAX`. It
+    /// fails with [`ChainError::Settings`] if the address is not a token.
+    async fn balance(&self, token: Token) -> Result<u128, ChainError>;
+
+    /// The chain's own transaction that carried the account's transaction `hash` in a final block. The
+    /// block is 0 if observations name none.
+    async fn transaction(
+        &self,
+        hash: &[u8; 32],
+        block: u64,
+    ) -> Result<Kept<ChainTransaction>, ChainError>;
+
+    /// The time of a final block in milliseconds since the Unix epoch, or 0 if the block has no time.
+    async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError>;
+
+    /// Begins to read the account's past for one statement.
+    async fn history(&self) -> Result<Box<dyn History>, ChainError>;
+}
+
+/// An account that is a contract, which checks its owners' approvals and calls other contracts.
+#[async_trait]
+pub trait ContractAccount: Sync {
+    /// Signs a message of the chain's `Settlement` with this trustee's chain key. It fails with
+    /// [`ChainError::Key`] without a key, and with [`ChainError::Account`] unless the account matches
+    /// the rules.
+    async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError>;
+
+    /// Simulates a contract call, or a batch with its `calls`. With `tokens`, it also compares the
+    /// account's balances of them, and of the contracts that are called.
+    async fn try_calls(
+        &self,
+        value: &Value,
+        calls: &[u8],
+        tokens: Option<&[Address]>,
+    ) -> Result<Trial, ChainError>;
+
+    /// Whether an earlier cluster that owned the account has used the payment marker of this id.
+    async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError>;
+
+    /// The gas limit with which any wallet can send an approval to the account.
+    async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError>;
+}
+
+/// What a missing part means for its callers.
+impl dyn Chain {
+    /// [`Monitor::report`], or `None` for a local file.
+    pub fn report(&self) -> Option<Report> {
+        Some(self.parts().monitor?.report())
+    }
+
+    /// [`Monitor::hash_text`], or hexadecimal digits for a local file.
+    pub fn hash_text(&self, hash: &[u8]) -> String {
+        let own = self.parts().monitor.map(|it| it.hash_text(hash));
+        own.unwrap_or_else(|| format!("0x{}", hex::encode(hash)))
+    }
+
+    /// [`Monitor::cost`]. A local file has no fees.
+    pub fn cost(&self, payments: usize) -> Option<Cost> {
+        self.parts().monitor?.cost(payments)
+    }
+
+    /// [`Monitor::expect_owners`]. The account of a local file has no owners.
+    pub fn expect_owners(&self, owners: Ownership) {
+        if let Some(monitor) = self.parts().monitor {
+            monitor.expect_owners(owners);
+        }
+    }
+
+    /// [`Preview::inspect`]. A local file finds nothing.
+    pub async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
+        match self.parts().preview {
+            Some(preview) => preview.inspect(transfers).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// [`Preview::simulate`]. A local file finds nothing.
+    pub async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
+        match self.parts().preview {
+            Some(preview) => preview.simulate(value).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Its [`Books`], or an error for the user.
+    pub fn books(&self) -> Result<&dyn Books, ChainError> {
+        let none = || ChainError::Settings("this chain does not have balances".into());
+        self.parts().books.ok_or_else(none)
+    }
+
+    /// [`Books::balance`].
+    pub async fn balance(&self, token: Token) -> Result<u128, ChainError> {
+        self.books()?.balance(token).await
+    }
+
+    /// Its [`ContractAccount`], or an error for the user.
+    pub fn contract(&self) -> Result<&dyn ContractAccount, ChainError> {
+        let none = || ChainError::Settings("this chain has no approvals or contract calls".into());
+        self.parts().contract.ok_or_else(none)
+    }
+
+    /// [`ContractAccount::try_calls`].
+    pub async fn try_calls(
+        &self,
+        value: &Value,
+        calls: &[u8],
+        tokens: Option<&[Address]>,
+    ) -> Result<Trial, ChainError> {
+        self.contract()?.try_calls(value, calls, tokens).await
+    }
+}

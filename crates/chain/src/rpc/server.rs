@@ -1,0 +1,407 @@
+//! Sends requests to one endpoint of a pool: it verifies the network, paces, repeats and splits.
+
+use std::fmt;
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::HeaderMap;
+use http::header::AUTHORIZATION;
+use quorate_http::Endpoint;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::time::{sleep, sleep_until};
+
+use super::reply::{Meaning, Miss, RpcError, WORDS, result_in};
+use super::throttle::Throttle;
+use super::{NODE_PATIENCE, Pool};
+use crate::locked;
+
+/// How long an endpoint that has failed is asked after the others.
+const LAST: Duration = Duration::from_secs(30);
+
+/// How often one request may be sent and meet a rate limit. Other requests may succeed meanwhile,
+/// because some providers limit each method separately.
+const TRIES: u32 = 7;
+
+/// The pauses before a request is repeated after "not now", in milliseconds.
+pub const REPEATS_MS: [u64; 2] = [100, 400];
+
+/// The lengths of lists that providers' plans allow in one request.
+const PARTS: [usize; 7] = [100, 50, 20, 10, 5, 2, 1];
+
+/// After this time longer lists are tried again, because the plan may have changed.
+const SPLIT: Duration = Duration::from_secs(3_600);
+
+/// Parsing a larger answer would hold up the node's other tasks.
+const LARGE_BYTES: usize = 128 << 10;
+
+/// What a pool keeps for each endpoint.
+pub(super) struct Member {
+    endpoint: Endpoint,
+    /// Requests wait here in order, so a caller that gives up uses no turn.
+    queue: tokio::sync::Mutex<()>,
+    standing: Mutex<Standing>,
+}
+
+#[derive(Default)]
+struct Standing {
+    /// Its network was verified since it last failed.
+    is_verified: bool,
+    /// Until when it is asked after the others, and the failure that has caused that.
+    last: Option<(Instant, Option<RpcError>)>,
+    left_out: Option<RpcError>,
+    /// The longest list that it takes, and when that was found.
+    part: Option<(usize, Instant)>,
+    throttle: Throttle,
+}
+
+impl Member {
+    pub(super) fn new(endpoint: Endpoint) -> Self {
+        Self {
+            endpoint,
+            queue: Default::default(),
+            standing: Mutex::default(),
+        }
+    }
+}
+
+/// One endpoint of a pool. It is displayed as its host.
+#[derive(Clone, Copy)]
+pub struct Server<'a> {
+    pool: &'a Pool,
+    index: usize,
+    /// Whether a request waits for the end of a rate limit.
+    waits: bool,
+}
+
+impl fmt::Display for Server<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.member().endpoint.fmt(f)
+    }
+}
+
+impl<'a> Server<'a> {
+    pub(super) fn new(pool: &'a Pool, index: usize) -> Self {
+        Self {
+            pool,
+            index,
+            waits: true,
+        }
+    }
+
+    fn member(self) -> &'a Member {
+        &self.pool.members[self.index]
+    }
+
+    fn standing(self) -> MutexGuard<'a, Standing> {
+        locked(&self.member().standing)
+    }
+
+    /// Its position in the configuration.
+    pub fn index(self) -> usize {
+        self.index
+    }
+
+    /// The same endpoint, for requests that fail at once on a rate limit.
+    #[must_use]
+    pub fn hasty(self) -> Self {
+        Self {
+            waits: false,
+            ..self
+        }
+    }
+
+    /// "Not now", from this endpoint.
+    pub fn unavailable(self, why: impl fmt::Display) -> RpcError {
+        RpcError::Unavailable(format!("endpoint {self}: {why}"))
+    }
+
+    /// A refusal that this endpoint has sent inside a result.
+    pub fn refusal(self, meaning: Meaning, why: &str) -> RpcError {
+        let (what, message) = (format!("endpoint {self}"), self.quoted(why));
+        RpcError::Refused {
+            meaning,
+            what,
+            code: 0,
+            message,
+            data: None,
+        }
+    }
+
+    /// A text from this endpoint, without secrets and without control characters.
+    pub fn quoted(self, text: &str) -> String {
+        self.member().endpoint.hide(text, WORDS)
+    }
+
+    /// Asks it after the others for a while.
+    pub fn put_last(self, failure: Option<RpcError>) {
+        self.standing().last = Some((Instant::now() + LAST, failure));
+    }
+
+    /// Verifies its network again before its next answer is used.
+    pub fn doubt(self) {
+        self.standing().is_verified = false;
+    }
+
+    pub(super) fn is_last(self) -> bool {
+        self.standing()
+            .last
+            .as_ref()
+            .is_some_and(|it| it.0 > Instant::now())
+    }
+
+    pub(super) fn failure(self) -> Option<RpcError> {
+        self.standing()
+            .last
+            .clone()
+            .filter(|it| it.0 > Instant::now())?
+            .1
+    }
+
+    pub(super) fn left_out(self) -> Option<RpcError> {
+        self.standing().left_out.clone()
+    }
+
+    pub(super) fn leave_out(self, why: Option<RpcError>) {
+        self.standing().left_out = why;
+    }
+
+    pub(super) fn paused_until(self) -> Option<Instant> {
+        Some(self.standing().throttle.paused(Instant::now())?.0)
+    }
+
+    pub(super) fn complaint(self) -> Option<String> {
+        self.standing()
+            .throttle
+            .complaint(Instant::now())
+            .map(str::to_owned)
+    }
+
+    /// Fails unless the network that this endpoint has named is the pool's.
+    pub fn check_network(self, found: &str) -> Result<(), RpcError> {
+        let expected = self.pool.network.clone().filter(|it| it != found);
+        self.standing().is_verified = expected.is_none();
+        expected.map_or(Ok(()), |expected| {
+            let (endpoint, found) = (self.to_string(), self.quoted(found));
+            Err(RpcError::OtherNetwork {
+                endpoint,
+                found,
+                expected,
+            })
+        })
+    }
+
+    /// The network that it serves.
+    pub async fn network(self) -> Result<String, RpcError> {
+        let (method, params) = (self.pool.dialect.identify)();
+        let read = |it: Value| (self.pool.dialect.network_in)(&it);
+        self.repeat(method, &params, read).await
+    }
+
+    pub(super) async fn verify(self) -> Result<(), RpcError> {
+        if self.pool.network.is_none() || self.standing().is_verified {
+            return Ok(());
+        }
+        // A refusal of this question says nothing about the request that waits for it.
+        let found = self
+            .network()
+            .await
+            .map_err(|it| RpcError::Unavailable(it.advised()))?;
+        self.check_network(&found)
+            .inspect_err(|why| self.put_last(Some(why.clone())))
+    }
+
+    /// Calls a method.
+    pub async fn ask<T: DeserializeOwned>(
+        self,
+        method: &str,
+        params: &Value,
+    ) -> Result<T, RpcError> {
+        self.verify().await?;
+        self.repeat(method, params, Some).await
+    }
+
+    /// Calls a method, and converts its result with `read`.
+    pub async fn call<T>(
+        self,
+        method: &str,
+        params: Value,
+        read: impl Fn(Value) -> Option<T>,
+    ) -> Result<T, RpcError> {
+        self.verify().await?;
+        self.repeat(method, &params, read).await
+    }
+
+    /// Asks about a list in parts of the length that the endpoint takes.
+    pub async fn in_parts<'l, I, T, F: Future<Output = Result<Vec<T>, RpcError>>>(
+        self,
+        mut list: &'l [I],
+        ask: impl Fn(&'l [I]) -> F,
+    ) -> Result<Vec<T>, RpcError> {
+        let known = self.standing().part.filter(|it| it.1.elapsed() < SPLIT);
+        let (mut most, mut is_cut, mut all) =
+            (known.map_or(PARTS[0], |it| it.0), false, Vec::new());
+        while !list.is_empty() {
+            let (part, rest) = list.split_at(most.min(list.len()));
+            match (
+                ask(part).await,
+                PARTS.into_iter().find(|it| *it < part.len()),
+            ) {
+                (Err(why), Some(shorter)) if why.meaning() == Some(Meaning::NotUnderstood) => {
+                    (most, is_cut) = (shorter, true);
+                }
+                (answer, _) => {
+                    all.extend(answer?);
+                    list = rest;
+                    if is_cut {
+                        self.standing().part = Some((most, Instant::now()));
+                    }
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    async fn repeat<R: DeserializeOwned, T>(
+        self,
+        method: &str,
+        params: &Value,
+        read: impl Fn(R) -> Option<T>,
+    ) -> Result<T, RpcError> {
+        let (mut tries, mut pauses) = (0, REPEATS_MS.into_iter());
+        let is_patient = !self.pool.patience.is_zero();
+        loop {
+            let paused = self.standing().throttle.paused(Instant::now());
+            if let Some((until, said)) = paused {
+                let since = self.standing().throttle.limited_since();
+                let patience = match is_patient && self.standing().throttle.has_answered() {
+                    true => NODE_PATIENCE,
+                    false => self.pool.patience,
+                };
+                let end = since.unwrap_or_else(Instant::now) + patience;
+                if !self.waits || tries >= TRIES || until > end {
+                    return Err(self.unavailable(format!(
+                        "its rate limit is reached ({said}). Wait, or add another endpoint"
+                    )));
+                }
+                sleep_until(until.into()).await;
+            }
+            let result = match self.post(method, params, &read).await {
+                None => continue,
+                Some(Err(Miss::Limited(said, wish))) => {
+                    self.standing()
+                        .throttle
+                        .limited(Instant::now(), &said, wish);
+                    self.put_last(None);
+                    tries += 1;
+                    continue;
+                }
+                Some(Err(Miss::NotNow(_) | Miss::Faltered(_)))
+                    if is_patient && pauses.len() > 0 =>
+                {
+                    sleep(Duration::from_millis(pauses.next().unwrap_or(0))).await;
+                    continue;
+                }
+                Some(Err(Miss::Faltered(why) | Miss::Failed(why))) => {
+                    self.doubt();
+                    self.put_last(Some(self.unavailable(&why)));
+                    return Err(self.unavailable(why));
+                }
+                Some(Err(Miss::NotNow(why))) => Err(self.unavailable(why)),
+                Some(Err(Miss::Refused(error))) => Err(error),
+                Some(Ok(result)) => result.ok_or_else(|| {
+                    self.unavailable(format!("it returned no valid result for {method}"))
+                }),
+            };
+            let mut standing = self.standing();
+            standing.throttle.answered(Instant::now());
+            standing.last.take_if(|it| it.1.is_some());
+            return result;
+        }
+    }
+
+    /// Sends a request when its turn has come, unless a rate limit has begun by then.
+    async fn post<R: DeserializeOwned, T>(
+        self,
+        method: &str,
+        params: &Value,
+        read: impl Fn(R) -> Option<T>,
+    ) -> Option<Result<Option<T>, Miss>> {
+        let (
+            pool,
+            Member {
+                endpoint, queue, ..
+            },
+        ) = (self.pool, self.member());
+        let first = queue.lock().await;
+        let due = self.standing().throttle.due(Instant::now());
+        if let Some(due) = due {
+            sleep_until(due.into()).await;
+        }
+        let _turn = pool.turns.acquire().await;
+        if self.paused_until().is_some() {
+            return None;
+        }
+        let take = || locked(pool.budget.as_ref()?).take(Instant::now()).err();
+        while let Some(wait) = take() {
+            sleep(wait).await;
+        }
+        self.standing().throttle.sent(Instant::now());
+        drop(first);
+        let sent = async {
+            let cookie = self.cookie().await.map_err(Miss::Failed)?;
+            let basic = cookie
+                .as_ref()
+                .and_then(|it| format!("Basic {it}").parse().ok());
+            let headers = HeaderMap::from_iter(basic.map(|it| (AUTHORIZATION, it)));
+            *locked(&pool.requests).entry(method.to_owned()).or_default() += 1;
+            let body = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
+            let limits = (pool.dialect.bytes, (pool.dialect.time)(method));
+            let posted = pool
+                .http
+                .post_repeatable(endpoint, headers, body.to_string(), limits);
+            let answer = posted.await.map_err(Miss::Failed)?;
+            let hide = |text: &str, most| match &cookie {
+                Some(cookie) => endpoint.hide(&text.replace(cookie, "…"), most),
+                None => endpoint.hide(text, most),
+            };
+            let parse = || {
+                let what = format!("endpoint {self} refuses {method}");
+                let result = result_in(&answer, &pool.dialect, &what, hide)?;
+                Ok(serde_json::from_str(result).ok().and_then(read))
+            };
+            match Handle::current().runtime_flavor() {
+                RuntimeFlavor::MultiThread if answer.body.len() > LARGE_BYTES => {
+                    tokio::task::block_in_place(parse)
+                }
+                _ => parse(),
+            }
+        };
+        Some(sent.await)
+    }
+
+    /// The server writes a new cookie whenever it starts, so the file is read for every request.
+    async fn cookie(self) -> Result<Option<String>, String> {
+        let Some(path) = self.pool.cookie.as_ref().filter(|_| self.index == 0) else {
+            return Ok(None);
+        };
+        let text = tokio::fs::read_to_string(path).await.map_err(|why| {
+            let home = match ["/home", "/root", "/run/user"].iter().any(|it| path.starts_with(it)) {
+                true => {
+                    ". Quorate's systemd unit hides home directories (ProtectHome), so for a \
+                     service, move the cookie with -rpccookiefile"
+                }
+                false => "",
+            };
+            format!(
+                "cannot read the cookie file {}: {why}. Check that the endpoint runs, and that this \
+                 user may read the file (see -rpccookieperms){home}",
+                path.display()
+            )
+        })?;
+        Ok(Some(STANDARD.encode(text.trim())))
+    }
+}
