@@ -24,7 +24,7 @@ SLOW := gossip_network:: two_hundred_members
 #: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate vectors descriptor
 #: For changes to pages, monitoring and packaging: browser trace scrape deploy-test
 #: For maintainers who make a release: nightly test-full upgrade-test deny sbom release
-#: To measure performance: bench bench-against bench-sizes bench-peers bench-keys bench-chain bench-bitcoin bench-chains bench-accounts bench-idle bench-requests bench-policy bench-signals bench-sdk
+#: To measure performance: bench bench-against bench-sizes bench-peers bench-keys bench-chain bench-bitcoin bench-chains bench-provider bench-history bench-accounts bench-idle bench-requests bench-policy bench-signals bench-sdk
 .PHONY: help
 help: ## List all targets
 	@awk -F ':.*## |: ' ' \
@@ -110,7 +110,7 @@ limits: ## Check that PBFT orders 10,000 notes a second, and that a member catch
 .PHONY: nightly
 nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
 	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 limits scrape deploy-test spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
-		bench-bitcoin bench-chains upgrade-test spec-full mutants spec-mutants
+		bench-bitcoin bench-chains bench-provider upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
 # starts at HUNT_SEED, or at a random seed. `make soak` runs for SOAK_MINUTES.
@@ -328,6 +328,16 @@ solana-validator: ## Run Solana's tests on the `solana-test-validator` in PATH i
 bench-chains: ## Measure the payments a minute, the memory and the idle requests on Cosmos and Solana (10 minutes)
 	@tools/setup cosmos solana
 	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 multisig::bench
+
+.PHONY: bench-history
+bench-history: ## Compare an idle node's CPU time before and after 10,000 payments on Solana (15 minutes)
+	@tools/setup solana
+	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture multisig::history
+
+.PHONY: bench-provider
+bench-provider: ## Pay 120 invoices on each chain under the limits of providers' free plans (8 minutes)
+	@tools/setup chain bitcoin cosmos solana
+	$(MORE_FILES) cargo test $(WORKSPACE) --test cli -- --ignored --nocapture --test-threads 6 providers::bench
 
 .PHONY: bench-accounts
 bench-accounts: ## Measure the inbox of four accounts with 10,000 open requests, and the memory of an idle account
