@@ -25,7 +25,7 @@ const NONCE = { bytes: 80, state: 4, value: 40, end: 72 };
 const now = () => Math.floor(Date.now() / 1000);
 
 /** What a token account holds, or null for any other account. @param {Account | null} account */
-function unitsOf(account) {
+export function unitsOf(account) {
   if (!account || !TOKEN_PROGRAMS.includes(account.owner)) return null;
   const data = Buffer.from(account.data, "base64");
   return data.length === 165 || data[165] === 2 ? `${data.readBigUInt64LE(64)}` : null;

@@ -91,6 +91,10 @@ test("the chain describes itself, and its clock has the wall time", async () => 
   for (const seconds of [Buffer.from(value.data[0], "base64").readBigInt64LE(), await rpc.getBlockTime(slot).send()]) {
     assert.ok(Math.abs(Number(seconds) - Date.now() / 1000) < 120);
   }
+  const block = (number) => rpc.getBlock(number, { commitment: "finalized", transactionDetails: "none" }).send();
+  const { parentSlot, previousBlockhash } = await block(slot);
+  assert.deepEqual([parentSlot, previousBlockhash], [slot - 1n, (await block(slot - 1n)).blockhash]);
+  await fails(block(slot + 1n), kit.SOLANA_ERROR__JSON_RPC__SERVER_ERROR_BLOCK_NOT_AVAILABLE);
   await fails(rpc.getBlockTime(slot + 3n).send(), kit.SOLANA_ERROR__JSON_RPC__SERVER_ERROR_BLOCK_NOT_AVAILABLE);
 });
 
@@ -192,6 +196,10 @@ test("the controls create, mint, freeze and thaw tokens of both programs", async
     await control("freeze", mint, payer.address);
     const { data, programAddress } = await token.fetchToken(rpc, account);
     assert.equal(data.state, token.AccountState.Frozen);
+    const owner = await fresh();
+    const own = await control("thaw", mint, owner);
+    const listed = await rpc.getTokenAccountsByOwner(owner, { programId: token.TOKEN_PROGRAM_ADDRESS }, { encoding: "base64" }).send();
+    assert.deepEqual(listed.value.map((it) => it.pubkey), programAddress === token.TOKEN_PROGRAM_ADDRESS ? [own] : []);
     assert.equal(programAddress === token.TOKEN_PROGRAM_ADDRESS, Object.keys(options).length === 0);
     assert.equal((await call("test_mintTo", mint, payer.address, 1)).error.code, -32002);
   }

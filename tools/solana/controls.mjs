@@ -1,5 +1,5 @@
-// The methods with which tests control the chain. The methods for tokens add slots until their
-// result is final. A restart resets the least price, the hold and the counts of requests.
+// The methods with which tests control the chain. On LiteSVM, the methods for tokens add slots until
+// their result is final. A restart resets the least price, the hold and the counts of requests.
 import { invalidParams } from "./errors.mjs";
 import { addressOf, integerOf } from "./params.mjs";
 
@@ -18,6 +18,9 @@ export function controlsOf(chain, faucet, requests) {
     test_mintTo: (mint, owner, amount) => faucet.mintTo(addressOf(mint), addressOf(owner), integerOf(amount)),
     test_freeze: (mint, owner) => faucet.setFrozen(addressOf(mint), addressOf(owner), true),
     test_thaw: (mint, owner) => faucet.setFrozen(addressOf(mint), addressOf(owner), false),
+
+    /** Fails until the results of those methods are final. A validator can need longer than a client waits for an answer. */
+    test_checkFinal: () => ("checkFinal" in chain ? chain.checkFinal() : null),
 
     /** Drops transactions that offer less than this price, in lamports for a million compute units. */
     test_setLeastPrice(price) {

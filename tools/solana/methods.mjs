@@ -1,7 +1,7 @@
 // Imitates the JSON-RPC methods of Agave 4.2.2. The shapes, limits and errors follow its crate
 // `solana-rpc`. Inner instructions and the encoding `jsonParsed` are left out, and of a transaction's
 // token balances it has only the earlier amounts.
-import { BLOCKHASH_BLOCKS } from "./chain.mjs";
+import { BLOCKHASH_BLOCKS, unitsOf } from "./chain.mjs";
 import { RpcError, describe, invalidParams } from "./errors.mjs";
 import { TOKEN_PROGRAMS } from "./faucet.mjs";
 import { addressOf, integerOf, listOf, signatureOf } from "./params.mjs";
@@ -115,8 +115,7 @@ export function methodsOf(chain, faucet) {
         const account = chain.account(addressOf(address), slot);
         if (!account) throw invalidParams("Invalid param: could not find account");
         const data = Buffer.from(account.data, "base64");
-        const isToken = TOKEN_PROGRAMS.includes(account.owner) && (data.length === 165 || data[165] === 2);
-        const mint = isToken && chain.account(toBase58(data.subarray(0, 32)), slot);
+        const mint = unitsOf(account) && chain.account(toBase58(data.subarray(0, 32)), slot);
         if (!mint) throw invalidParams("Invalid param: not a Token account");
         const [amount, decimals] = [`${data.readBigUInt64LE(64)}`, Buffer.from(mint.data, "base64")[44]];
         const digits = amount.padStart(decimals + 1, "0");
@@ -125,10 +124,33 @@ export function methodsOf(chain, faucet) {
         return { amount, decimals, uiAmount: Number(uiAmountString), uiAmountString };
       }),
 
+    getTokenAccountsByOwner(address, filter, config) {
+      if (filter?.mint) throw invalidParams("this test chain filters only by programId");
+      const [owner, program] = [addressOf(address), addressOf(filter?.programId)];
+      if (!TOKEN_PROGRAMS.includes(program)) throw invalidParams("Invalid param: unrecognized Token program id");
+      return at(config, (slot) =>
+        [...chain.byAddress.keys()].flatMap((pubkey) => {
+          const it = chain.account(pubkey, slot);
+          if (it?.owner !== program || !unitsOf(it) || toBase58(Buffer.from(it.data, "base64").subarray(32, 64)) !== owner) return [];
+          return [{ pubkey, account: encodeAccount(it, config?.encoding ?? "binary", config?.dataSlice) }];
+        }),
+      );
+    },
+
     getRecentPrioritizationFees(list) {
       listOf(list ?? [], 128).forEach(addressOf);
       const length = Math.min(150, chain.slot);
       return Array.from({ length }, (_, age) => ({ slot: chain.slot - age, prioritizationFee: Number(chain.leastPrice) }));
+    },
+
+    getBlock(number, config) {
+      const slot = Number(integerOf(number));
+      if (config?.transactionDetails !== "none") throw invalidParams("this test chain shows blocks only without their transactions");
+      if (slot > historySlotOf(config)) throw new RpcError(-32004, `Block not available for slot ${slot}`);
+      const parentSlot = Math.max(0, slot - 1);
+      const [blockhash, previousBlockhash] = [slot, parentSlot].map((it) => chain.blockhash(it));
+      const rewards = config.rewards === false ? undefined : [];
+      return { blockhash, previousBlockhash, parentSlot, rewards, blockTime: chain.time(slot), blockHeight: slot };
     },
 
     getBlockTime(number) {

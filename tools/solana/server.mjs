@@ -6,7 +6,8 @@
 // methods are our imitation of Agave. controls.mjs has the methods that tests use.
 //
 // If SOLANA_TEST_VALIDATOR names the program `solana-test-validator`, that validator is the chain
-// instead, and answers Solana's own methods.
+// instead, with its own slots and finality. It listens on all interfaces, so this server starts it
+// only where loopback is the only interface. The script `on-validator` arranges that.
 import { createServer } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { parseArgs } from "node:util";
@@ -47,7 +48,7 @@ server.on("error", (error) => die(`cannot listen on port ${flags.port}: ${error.
 await new Promise((resolve) => server.listen(flags.port, "127.0.0.1", () => resolve(null)));
 
 const program = process.env.SOLANA_TEST_VALIDATOR;
-const chain = program ? new Validator(program, flags.home, flags.slotMs, die) : new Chain(flags.home, flags.finality);
+const chain = program ? new Validator(program, flags.home, die) : new Chain(flags.home, flags.finality);
 const faucet = new Faucet(chain);
 /** @type {Record<string, number>} */
 const requests = {};

@@ -1,9 +1,10 @@
 // Runs `solana-test-validator` in the place of LiteSVM. The validator answers Solana's own methods.
-// Only the faucet, and the dropping of transactions that tests ask for, remain ours.
+// Only the faucet, and the fee spikes and lost transactions that tests ask for, remain ours.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
+import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { RpcError } from "./errors.mjs";
@@ -14,12 +15,13 @@ import { decode, parse, toBase58 } from "./transaction.mjs";
 
 /** @typedef {import("./transaction.mjs").Transaction} Transaction */
 
-/** A slot of 400 ms has 64 ticks. */
-const TICK_MS = 400 / 64;
+/**
+ * This gives slots of 100 ms, because tests often wait for finality, which takes 32 slots. Agave
+ * requires a power of two, and its debug build panics at any other number.
+ */
+const TICKS = 16;
 /** How long the start, or one of the faucet's transactions, may take. */
 const PATIENCE_MS = 180_000;
-/** Tests wait 15 s for an answer, so after this time the faucet is content with a confirmed transaction. */
-const FINALITY_MS = 12_000;
 /** The bytes before the code in a program's data account. */
 const PROGRAM_HEADER = 45;
 
@@ -47,24 +49,35 @@ function token2022() {
   return data(toBase58(data(TOKEN_2022).subarray(4))).subarray(PROGRAM_HEADER);
 }
 
-/** @param {string} program @param {string} home @param {number} slotMs @param {(why: string) => never} die */
-async function start(program, home, slotMs, die) {
+/** @param {string} program @param {string} home @param {(why: string) => never} die */
+async function start(program, home, die) {
+  if (Object.values(networkInterfaces()).some((all) => all?.some((it) => !it.internal))) {
+    die("the validator would listen on this machine's network, so run the command with tools/solana/on-validator");
+  }
   const [rpc, faucet, gossip] = await Promise.all([freePort(), freePort(), freePort()]);
   const token = join(home, "token-2022.so");
   mkdirSync(home, { recursive: true });
   writeFileSync(token, token2022());
   const flags = [
-    ["--quiet", "--ledger", join(home, "ledger"), "--mint", FAUCET, "--bpf-program", TOKEN_2022, token],
+    ["--log", "--ledger", join(home, "ledger"), "--mint", FAUCET, "--bpf-program", TOKEN_2022, token],
     ["--rpc-port", rpc, "--faucet-port", faucet, "--gossip-port", gossip, "--faucet-sol", 0],
     // Tests read the whole history.
-    ["--ticks-per-slot", Math.ceil(slotMs / TICK_MS), "--limit-ledger-size", 100_000_000],
+    ["--ticks-per-slot", TICKS, "--limit-ledger-size", 100_000_000],
   ];
+  // The validator shares this server's log output, and a failed test prints only the end of it.
+  const env = { ...process.env, RUST_LOG: "warn", RUST_BACKTRACE: "0" };
   // Tests end this server with SIGKILL, and the validator must end with it.
-  spawn("setpriv", ["--pdeathsig", "KILL", program, ...flags.flat().map(String)], { stdio: "inherit" })
+  spawn("setpriv", ["--pdeathsig", "KILL", program, ...flags.flat().map(String)], { stdio: "inherit", env })
     .on("error", (error) => die(`cannot start ${program}: ${error.message}`))
     .on("exit", (code, signal) => die(`${program} has ended with ${signal ?? code}`));
   const url = `http://127.0.0.1:${rpc}`;
-  await until("a final slot", async () => (await post(url, { jsonrpc: "2.0", id: 1, method: "getSlot" })).result);
+  const slot = async (/** @type {string} */ commitment) => (await post(url, { jsonrpc: "2.0", id: 1, method: "getSlot", params: [{ commitment }] })).result;
+  // After a restart, the validator answers from its snapshot until it has voted again.
+  const fresh = await until("a confirmed slot", async () => {
+    const confirmed = await slot("confirmed");
+    return confirmed > (await slot("finalized")) && confirmed;
+  });
+  await until("a final slot", async () => (await slot("finalized")) >= fresh);
   return url;
 }
 
@@ -79,6 +92,8 @@ export class Validator {
   leastPrice = 0n;
   isHeld = false;
   #url;
+  /** The slot of the latest transaction that `finish` has sent. */
+  #finished = 0;
 
   /** @param {Parameters<typeof start>} options */
   constructor(...options) {
@@ -101,6 +116,11 @@ export class Validator {
   methods(faucet) {
     return {
       requestAirdrop: (address, lamports) => faucet.airdrop(addressOf(address), integerOf(lamports)),
+      getRecentPrioritizationFees: async (...params) => {
+        /** @type {{slot: number, prioritizationFee: number}[]} */
+        const all = await this.#call("getRecentPrioritizationFees", ...params);
+        return all.map((it) => ({ ...it, prioritizationFee: Math.max(it.prioritizationFee, Number(this.leastPrice)) }));
+      },
       sendTransaction: (text, config) => {
         const { price, signatures } = decode(text, config?.encoding);
         return this.isHeld || price < this.leastPrice ? signatures[0] : this.#call("sendTransaction", text, config);
@@ -129,14 +149,19 @@ export class Validator {
     await this.#call("sendTransaction", transaction.bytes.toString("base64"), { encoding: "base64", preflightCommitment: "confirmed" });
   }
 
-  /** Sends a transaction, and waits until it is final. @param {Buffer} bytes */
+  async checkFinal() {
+    await this.#call("getSlot", { commitment: "finalized", minContextSlot: this.#finished });
+  }
+
+  /** Sends a transaction, and waits until it is confirmed. @param {Buffer} bytes */
   async finish(bytes) {
-    const [transaction, end] = [parse(bytes), Date.now() + FINALITY_MS];
+    const transaction = parse(bytes);
     await this.send(transaction);
-    return until("a final transaction", async () => {
+    const { slot, err } = await until("a confirmed transaction", async () => {
       const [status] = (await this.#call("getSignatureStatuses", [transaction.signatures[0]])).value;
-      const enough = Date.now() < end ? ["finalized"] : ["finalized", "confirmed"];
-      return enough.includes(status?.confirmationStatus) ? { err: status.err, logs: [] } : null;
+      return status?.confirmationStatus === "processed" ? null : status;
     });
+    this.#finished = Math.max(this.#finished, slot);
+    return { err, logs: [] };
   }
 }
