@@ -321,8 +321,8 @@ bench-bitcoin: ## Measure the size of 500 payments in bitcoin, and a node's memo
 .PHONY: solana-validator
 solana-validator: ## Run Solana's tests on the `solana-test-validator` in PATH instead of LiteSVM
 	@tools/setup test
-	program=$$(command -v solana-test-validator) || { echo "Install solana-test-validator 4.2 or later." >&2; exit 1; }; \
-		SOLANA_TEST_VALIDATOR=$$program cargo test $(WORKSPACE) --test cli -- --ignored --skip at_full_size --skip bench --test-threads 1 on_solana multisig::solana::
+	cargo test $(WORKSPACE) --test cli --no-run
+	$(MORE_FILES) tools/solana/on-validator cargo test $(WORKSPACE) --test cli -- --ignored --skip at_full_size --skip bench --test-threads 1 on_solana multisig::solana::
 
 .PHONY: bench-chains
 bench-chains: ## Measure the payments a minute, the memory and the idle requests on Cosmos and Solana (10 minutes)

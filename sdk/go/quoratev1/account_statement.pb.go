@@ -412,7 +412,10 @@ type AssetSummary struct {
 	// The chain's balance at the end of the period. It is empty if it is not known.
 	Closing string `protobuf:"bytes,8,opt,name=closing,proto3" json:"closing,omitempty"`
 	// True if both balances are known, no line is missing, and nothing is unexplained.
-	Reconciled    bool `protobuf:"varint,9,opt,name=reconciled,proto3" json:"reconciled,omitempty"`
+	Reconciled bool `protobuf:"varint,9,opt,name=reconciled,proto3" json:"reconciled,omitempty"`
+	// True if the endpoints lack something that could explain `unexplained`. That amount then does not
+	// show a difference from the chain.
+	Incomplete    bool `protobuf:"varint,10,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -510,6 +513,13 @@ func (x *AssetSummary) GetReconciled() bool {
 	return false
 }
 
+func (x *AssetSummary) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
 var File_quorate_v1_account_statement_proto protoreflect.FileDescriptor
 
 const file_quorate_v1_account_statement_proto_rawDesc = "" +
@@ -545,7 +555,7 @@ const file_quorate_v1_account_statement_proto_rawDesc = "" +
 	"\ropening_block\x18\x02 \x01(\x04R\fopeningBlock\x12#\n" +
 	"\rclosing_block\x18\x03 \x01(\x04R\fclosingBlock\x120\n" +
 	"\x06assets\x18\x04 \x03(\v2\x18.quorate.v1.AssetSummaryR\x06assets\x12\x14\n" +
-	"\x05notes\x18\x05 \x03(\tR\x05notes\"\xfc\x01\n" +
+	"\x05notes\x18\x05 \x03(\tR\x05notes\"\x9c\x02\n" +
 	"\fAssetSummary\x12\x14\n" +
 	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x18\n" +
@@ -557,7 +567,11 @@ const file_quorate_v1_account_statement_proto_rawDesc = "" +
 	"\aclosing\x18\b \x01(\tR\aclosing\x12\x1e\n" +
 	"\n" +
 	"reconciled\x18\t \x01(\bR\n" +
-	"reconciledB\x9d\x01\n" +
+	"reconciled\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\n" +
+	" \x01(\bR\n" +
+	"incompleteB\x9d\x01\n" +
 	"\x0ecom.quorate.v1B\x15AccountStatementProtoP\x01Z+github.com/quorate/quorate/sdk/go/quoratev1\xa2\x02\x03QXX\xaa\x02\n" +
 	"Quorate.V1\xca\x02\n" +
 	"Quorate\\V1\xe2\x02\x16Quorate\\V1\\GPBMetadata\xea\x02\vQuorate::V1b\x06proto3"

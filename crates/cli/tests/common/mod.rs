@@ -277,6 +277,12 @@ impl Dev {
 
 impl Drop for Dev {
     fn drop(&mut self) {
+        let log = self
+            .ready
+            .with_file_name("cluster/solana-node/solana-node.log");
+        if std::thread::panicking() {
+            print!("{}", std::fs::read_to_string(log).unwrap_or_default());
+        }
         // Its nodes end with it: they watch their standard input.
         let _ = self.child.kill();
         let _ = self.child.wait();
