@@ -202,7 +202,7 @@ fn choose(tables: &[Table], options: &Options) -> Result<(usize, usize), Note> {
             (None, ..) => format!(
                 "the file has no header that names the columns id, payee, amount and asset, or the \
              columns id and value.{} Add such a row, or name your own headings, as in --column \
-             payee=Vendor. For a list of only addresses and amounts, add --asset",
+             payee=Vendor. With --asset, the file needs no asset column",
                 widest
                     .map(|it| format!(" Row {} is {}.", it.number, it.excerpt()))
                     .unwrap_or_default()

@@ -244,7 +244,13 @@ pub(super) fn result_in<'a>(
     let quoted = hide(message, WORDS);
     let said = match (error.is_null(), status.is_success()) {
         (true, true) => "its answer is not JSON-RPC".to_owned(),
-        (true, false) => format!("it answered HTTP {status}"),
+        (true, false) => match std::str::from_utf8(&answer.body).map(str::trim) {
+            // A page of HTML would only hide the status.
+            Ok(text) if (1..WORDS).contains(&text.len()) && !text.starts_with('<') => {
+                format!("it answered HTTP {status}, \"{}\"", hide(text, WORDS))
+            }
+            _ => format!("it answered HTTP {status}"),
+        },
         (false, true) => format!("it answered \"{quoted}\" (code {code})"),
         (false, false) => format!("it answered HTTP {status}, \"{quoted}\" (code {code})"),
     };

@@ -363,7 +363,9 @@ impl<'a> Server<'a> {
             let posted = pool
                 .http
                 .post_repeatable(endpoint, headers, body.to_string(), limits);
-            let answer = posted.await.map_err(Miss::Failed)?;
+            let answer = posted
+                .await
+                .map_err(|why| Miss::Failed(format!("{why}. Check its URL, and that it runs")))?;
             let hide = |text: &str, most| match &cookie {
                 Some(cookie) => endpoint.hide(&text.replace(cookie, "…"), most),
                 None => endpoint.hide(text, most),

@@ -274,8 +274,12 @@ fn chain_of(name: &str, kind: &str, chain: &ChainStatus, findings: &mut Findings
             _ => Level::Warn,
         };
         let found = format!("{}: {}", trouble.trouble, trouble.detail);
-        let advice =
-            format!("docs/chains/{kind}.md lists what a payment can wait for and what to do");
+        let advice = match trouble.trouble.as_str() {
+            "endpoint_left_out" | "endpoints_disagree" | "rate_limited" => {
+                "docs/chains/endpoints.md explains how a node uses its endpoints".to_owned()
+            }
+            _ => format!("docs/chains/{kind}.md lists what a payment can wait for and what to do"),
+        };
         findings.add(level, "chain", (name, found), &advice);
     }
     if chain.troubles.is_empty() {

@@ -124,7 +124,8 @@ fn refuse_a_wrong_account(kind: fn(u16) -> Devnet, why: &str) {
         has(&said, &[why, "Nothing was signed"]);
     }
     has(&ui.page(&page), &["Not verified", why]);
-    has(&carol.until_ready_says("destination_unverified"), &[why]);
+    // Her first check may have come before the account was created.
+    has(&carol.until_ready_says(why), &["destination_unverified"]);
     assert_eq!(
         bob.run("rules diff")["proposals"][0]["voters"],
         json!(["mallory"])

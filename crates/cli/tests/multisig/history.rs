@@ -47,11 +47,16 @@ fn later_payments_do_not_slow_a_node_whose_first_payment_waits() {
         .expect("a mint");
     let few = serde_json::json!([mint, club.account(), 1]);
     club.chain.ask("test_mintTo", few).expect("tokens");
-    alice.run(&format!(
-        "vote big --pay {} --amount 1000_{} --yes",
-        payee(0),
-        super::text(&mint)
-    ));
+    let amount = format!("1000 {}", super::text(&mint));
+    alice.home.vote(&[
+        "vote",
+        "big",
+        "--pay",
+        &payee(0),
+        "--amount",
+        &amount,
+        "--yes",
+    ]);
     alice.until("status big", "send a deposit");
     let (without, began) = (idle_cpu(node), Instant::now());
     println!("without history: {without:.1} ms of CPU time a second");

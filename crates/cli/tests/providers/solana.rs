@@ -25,6 +25,23 @@ fn five_accounts_in_a_call_are_enough(stage: &mut Stage<'_>, _: &Dialect) {
     assert!(stage.provider(ALICE).counts().refused > 0);
 }
 
+fn a_refused_send_is_named_and_a_refused_price_stops_nothing(stage: &mut Stage<'_>, _: &Dialect) {
+    for provider in &stage.club.endpoints {
+        provider.script(|it| {
+            ["sendTransaction", "getRecentPrioritizationFees"]
+                .contains(&&*it.method)
+                .then_some(UNKNOWN)
+        });
+    }
+    stage.order(1);
+    stage.until_reports(ALICE, &["no_fee_estimate", "chain.priority_fee"]);
+    stage.until("the proposer's report", || {
+        (0..2).any(|at| stage.reports(at, &["endpoint_refuses", "sendTransaction"]))
+    });
+    stage.reset(UNLIMITED);
+    stage.confirm();
+}
+
 fn a_slot_without_a_time_is_not_pruned_history(stage: &mut Stage<'_>, _: &Dialect) {
     // The search for the period's beginning asks for slot 2, in which nothing was paid.
     stage
@@ -92,6 +109,7 @@ fn nodes_cope_with_their_providers() {
         &dialect,
         &[
             five_accounts_in_a_call_are_enough,
+            a_refused_send_is_named_and_a_refused_price_stops_nothing,
             a_slot_without_a_time_is_not_pruned_history,
             an_unanswered_simulation_does_not_condemn_token_2022,
             a_fall_of_the_rent_changes_no_statement,

@@ -344,7 +344,8 @@ impl Cosmos {
             (Some((_, attempt, _)), Admission::Underpriced) => {
                 state.planner.underpriced(attempt, height)
             }
-            (Some((sequence, ..)), Admission::Refused(why)) => {
+            (Some((sequence, attempt, _)), Admission::Refused(why)) => {
+                state.planner.unsent(attempt);
                 state.refusal = Some(format!(
                     "the transaction with sequence {sequence} was not accepted ({why}). It is sent again \
                      and may still be executed, so do not pay it in another way"

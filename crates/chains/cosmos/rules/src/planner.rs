@@ -139,6 +139,11 @@ impl Planner {
         self.too_low = Some((price_of(attempt).max(before), height));
     }
 
+    /// Notes that no mempool has taken an attempt, so its wait says nothing about its fee.
+    pub fn unsent(&mut self, attempt: &Attempt) {
+        self.oldest.take_if(|it| it.0 == attempt.built.id);
+    }
+
     fn is_stale(&self, attempt: &Attempt) -> bool {
         self.too_low
             .is_some_and(|(price, _)| price_of(attempt) <= price)

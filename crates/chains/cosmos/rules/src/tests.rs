@@ -292,6 +292,22 @@ fn the_fee_doubles_after_twenty_blocks() {
 }
 
 #[test]
+fn the_fee_stays_while_no_mempool_takes_the_transaction() {
+    let (mut work, mut planner) = (payments(&["1 ATOM"]), Planner::default());
+    let first = proposal(&mut planner, &work, &view());
+    add(&mut work, &first, 3).unwrap();
+    for height in 0..50 {
+        assert_eq!(
+            planner
+                .plan(&work, &View { height, ..view() }, TERMS)
+                .propose,
+            []
+        );
+        planner.unsent(&work.attempts[0]);
+    }
+}
+
+#[test]
 fn a_handover_moves_everything_and_survives_padding() {
     let rules = rules(4, 3).unwrap();
     let next = successor(&rules, "2/0", &["uatom".into(), "uusdc".into()]);

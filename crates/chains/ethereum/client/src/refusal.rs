@@ -54,6 +54,7 @@ impl Refusal {
                 &[
                     "method",
                     "forbidden",
+                    "your plan",
                     "not allowed",
                     "unauthorized",
                     "read-only",

@@ -102,7 +102,8 @@ impl Follower for Solana {
         for wait in plan.waits.iter_mut().filter(|it| it.cause == Cause::Block) {
             let own = state.outbox.iter().filter(|it| it.0.0 == wait.nonces.start);
             let refusal = own.filter_map(|it| it.1.refusal.as_ref()).next_back();
-            wait.detail.extend(refusal.map(|why| format!(" ({why})")));
+            wait.detail
+                .extend(refusal.map(|why| format!(", but no endpoint has taken it ({why})")));
         }
         plan
     }
@@ -167,11 +168,21 @@ impl Follower for Solana {
                     it.address, it.payments
                 )
             });
+        // A verdict is about one transaction, such as one whose blockhash has expired.
+        let mut refusals = state.outbox.values().filter_map(|it| it.refusal.clone());
+        let refusal = refusals.find(|it| !it.is_verdict()).map(Trouble::from);
         let troubles = (state
             .left_behind
             .iter()
             .map(|it| Trouble::new(TroubleKind::MoneyLeftBehind, it)))
         .chain(wrong.map(|it| Trouble::new(TroubleKind::AccountWrong, it.0.advice())))
+        .chain(refusal)
+        .chain(
+            state
+                .unpriced
+                .iter()
+                .map(|it| Trouble::new(TroubleKind::NoFeeEstimate, it)),
+        )
         .chain(low.map(|it| Trouble::new(TroubleKind::WalletLow, it)));
         let open = work
             .items

@@ -9,7 +9,7 @@ use quorate_solana_rules::{
 
 use crate::account::Checked;
 use crate::account::{account_of, verify};
-use crate::node::{Commitment, MOST_UNITS, Node, key_of};
+use crate::node::{Commitment, MOST_UNITS, key_of};
 use crate::settings::SolanaSettings;
 
 pub(crate) async fn check_chain(
@@ -18,7 +18,7 @@ pub(crate) async fn check_chain(
     all: &mut Vec<Finding>,
 ) -> Result<(), ChainError> {
     let rules = setup.rules;
-    let node = Node::new(&settings.remote, &rules.chain().chain_id)?;
+    let node = settings.connect(rules).await?;
     let (slot, account) = (node.final_slot().await?, account_of(rules)?);
     all.extend(
         node.endpoints
@@ -54,10 +54,8 @@ pub(crate) async fn check_chain(
             Ok(sol(node.balance(account.address, rent, None).await?)),
         ));
     }
-    let price = match settings.priority_fee {
-        Some(price) => price,
-        None => node.price(&[Account::marker_mint(rules).1]).await?,
-    };
+    let (price, doubt) = node.price(&[Account::marker_mint(rules).1]).await?;
+    all.extend(doubt.map(|it| Finding::warning("priority fee", it)));
     let (ceilings, one) = (
         settings.ceilings(rules)?,
         fee_at(price, rules.threshold()) + 2 * rent.of(TOKEN_ACCOUNT_BYTES),

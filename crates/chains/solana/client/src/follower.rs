@@ -48,7 +48,7 @@ pub(crate) struct Outgoing {
     pub(crate) wanted: Instant,
     pub(crate) sent: Option<Instant>,
     /// Why no endpoint has taken it.
-    pub(crate) refusal: Option<String>,
+    pub(crate) refusal: Option<RpcError>,
 }
 
 /// What an inspection has found and when, by payee, mint and amount.
@@ -87,6 +87,8 @@ pub(crate) struct State {
     pub(crate) inspected: Inspected,
     pub(crate) simulated: BTreeMap<(u64, bool), Instant>,
     priced: Option<Instant>,
+    /// Says that the price is not an estimate.
+    pub(crate) unpriced: Option<String>,
     seldom: Option<(RulesDigest, Instant)>,
 }
 
@@ -115,8 +117,6 @@ pub(crate) struct Solana {
     pub(crate) own: NodeId,
     pub(crate) ceilings: Ceilings,
     pub(crate) wallet: Option<AccountKey>,
-    /// The operator's own price.
-    price: Option<u64>,
     pub(crate) is_command: bool,
     pub(crate) began: Instant,
     pub(crate) state: Mutex<State>,
@@ -134,13 +134,14 @@ impl Solana {
     ) -> Result<Polled<Self>, ChainError> {
         let (remote, is_command) = (&settings.remote, setup.data_dir.is_none());
         let mut node = Node::new(remote, &setup.rules.chain().chain_id)?;
+        node.own_price = settings.priority_fee;
         node.endpoints = remote.for_node(node.endpoints, is_command);
         let follower = Self {
             node: node.into(),
             own: setup.node_id.clone(),
             ceilings: settings.ceilings(setup.rules)?,
             wallet: setup.wallet.clone(),
-            price: settings.priority_fee,
+
             is_command,
             began: Instant::now(),
             state: Mutex::default(),
@@ -317,15 +318,12 @@ impl Solana {
                 .filter_map(|((nonce, _), it)| Some((nonce, it.marker()?))),
         );
         if !is_priced {
-            let price = match self.price {
-                Some(price) => price,
-                None => {
-                    self.node
-                        .price(&[Account::marker_mint(&work.rules).1])
-                        .await?
-                }
-            };
+            let (price, doubt) = self
+                .node
+                .price(&[Account::marker_mint(&work.rules).1])
+                .await?;
             let state = &mut *locked(&self.state);
+            state.unpriced = doubt;
             (state.view.price, state.priced) = (price, Some(Instant::now()));
         }
         if !is_idle {

@@ -81,6 +81,8 @@ pub(crate) struct Landed {
 
 pub(crate) struct Node {
     pub(crate) endpoints: Pool,
+    /// The operator's own price.
+    pub(crate) own_price: Option<u64>,
 }
 
 /// The address of a chain key or a wallet.
@@ -170,6 +172,7 @@ impl Node {
     pub(crate) fn new(remote: &Remote, genesis: &str) -> Result<Self, ChainError> {
         Ok(Self {
             endpoints: remote.pool(DIALECT, genesis)?,
+            own_price: None,
         })
     }
 
@@ -268,8 +271,14 @@ impl Node {
     }
 
     /// A price that was enough in three of four recent blocks, for a transaction that writes these
-    /// accounts.
-    pub(crate) async fn price(&self, written: &[Pubkey]) -> Result<u64, RpcError> {
+    /// accounts. If the endpoints refuse that question, it is the lowest price, with a warning.
+    pub(crate) async fn price(
+        &self,
+        written: &[Pubkey],
+    ) -> Result<(u64, Option<String>), RpcError> {
+        if let Some(price) = self.own_price {
+            return Ok((price, None));
+        }
         let read = |it: Value| {
             let mut all = it
                 .as_array()?
@@ -284,12 +293,20 @@ impl Node {
                     .max(LEAST_PRICE),
             )
         };
-        self.ask(
-            "getRecentPrioritizationFees",
-            json!([Vec::from_iter(written.iter().map(Pubkey::to_string))]),
-            read,
-        )
-        .await
+        let params = json!([Vec::from_iter(written.iter().map(Pubkey::to_string))]);
+        let asked = self
+            .endpoints
+            .in_order(|it| it.call("getRecentPrioritizationFees", params.clone(), read));
+        match asked.await.map_err(RpcError::combined) {
+            Err(why) if why.meaning().is_some() => {
+                let why = format!(
+                    "no endpoint estimates fees ({why}), so transactions start at the lowest priority \
+                     fee and can be slow. Set chain.priority_fee, or add another endpoint"
+                );
+                Ok((LEAST_PRICE, Some(why)))
+            }
+            price => Ok((price?, None)),
+        }
     }
 
     /// Simulates a message without signatures. The inner error says why it fails.
@@ -450,7 +467,7 @@ impl Node {
     ) -> Result<String, ChainError> {
         let (payer, priority_fee) = (
             key_of(wallet),
-            self.price(&[]).await?.min(1_000_000) * u64::from(MOST_UNITS) / 1_000_000,
+            self.price(&[]).await?.0.min(1_000_000) * u64::from(MOST_UNITS) / 1_000_000,
         );
         let message = Message::new(
             payer,

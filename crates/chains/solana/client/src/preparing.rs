@@ -94,7 +94,7 @@ impl Solana {
         };
         due.sort();
         let sends = Vec::from_iter(due.into_iter().map(|(_, key, raw)| async move {
-            let refusal = self.node.send(&raw).await.err().map(String::from);
+            let refusal = self.node.send(&raw).await.err();
             if let Some(it) = locked(&self.state).outbox.get_mut(&key) {
                 (it.sent, it.refusal) = (Some(Instant::now()), refusal);
             }

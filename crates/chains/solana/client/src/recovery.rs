@@ -160,6 +160,7 @@ impl Recovery for NonceRecovery<'_> {
                 "priority_fee",
                 node.price(&[])
                     .await?
+                    .0
                     .saturating_mul(2)
                     .min(self.0.ceilings(rules)?.max_fee / 2)
                     .to_string(),

@@ -25,7 +25,10 @@ impl SolanaSettings {
     }
 
     pub(crate) async fn connect(&self, rules: &Rules) -> Result<Node, ChainError> {
-        Node::connect(&self.remote, &rules.chain().chain_id).await
+        Ok(Node {
+            own_price: self.priority_fee,
+            ..Node::connect(&self.remote, &rules.chain().chain_id).await?
+        })
     }
 }
 

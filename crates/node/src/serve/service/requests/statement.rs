@@ -124,9 +124,8 @@ struct Making<'a> {
     /// The largest loss that fees which are not listed may explain.
     plausible_fees: u128,
     began_ms: u64,
-    /// The tokens of payments that may be in the period's blocks without being counted, or the
-    /// reverse. The native asset is the empty text. The flag says that an endpoint lacks a block.
-    unsettled: BTreeMap<String, bool>,
+    /// The sums of the payments that may be in the period's blocks without being counted, or the reverse.
+    unsettled: BTreeMap<Token, u128>,
 }
 
 async fn make(
@@ -323,17 +322,17 @@ impl Making<'_> {
         let (closing, last) = self.balance(token, "closing", self.closing.clone()).await?;
         let mut sums = self.sums.get(token).copied().unwrap_or_default();
         let mut rest = sums.rest(closing);
-        // A missing deposit cannot explain that money has left.
-        let fees = if token.is_none() {
-            self.plausible_fees
-        } else {
-            0
+        // A missing deposit explains no loss, and a payment explains no more than its amount.
+        let unsettled = self.unsettled.get(token).copied().unwrap_or(0);
+        let fees = self.plausible_fees * u128::from(token.is_none() && self.has_gaps);
+        let incomplete = match rest {
+            None => true,
+            Some((_, 0)) => self.has_gaps,
+            Some((true, units)) => units <= unsettled.saturating_add(fees),
+            Some((false, _)) => self.has_gaps || unsettled > 0 && !self.past.lists_deposits(),
         };
-        let incomplete = self.unsettled.get(&last.token) == Some(&true)
-            || rest.is_none_or(|(is_loss, units)| self.has_gaps && (!is_loss || units <= fees));
         if let Some((is_negative, units @ 1..)) = rest {
-            let is_sure =
-                !(is_negative || self.has_gaps || self.unsettled.contains_key(&last.token));
+            let is_sure = !(is_negative || self.has_gaps || self.unsettled.contains_key(token));
             let (kind, description) = match is_sure && !self.past.lists_deposits() {
                 true => {
                     (sums.deposits, rest) = (units, Some((false, 0)));
@@ -343,7 +342,7 @@ impl Making<'_> {
                 }
                 false if incomplete => (
                     "unexplained",
-                    "the endpoints lack a part of the history, which may explain this amount",
+                    "missing lines or pending payments may explain this amount",
                 ),
                 false => (
                     "unexplained",

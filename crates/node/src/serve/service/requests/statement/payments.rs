@@ -62,7 +62,7 @@ impl Making<'_> {
                         read += 1;
                     }
                     BallotState::Submitted if payment.opened_ms < self.closing.time_ms => {
-                        self.unsettled.entry(payment.token.clone()).or_default();
+                        self.unsettle(payment);
                         let mut line = line_of("pending", payment);
                         line.description += ". It is not counted, because it is not confirmed yet. \
                             If the chain has made it in this period, its amount is unexplained.";
@@ -89,6 +89,22 @@ impl Making<'_> {
         Ok(())
     }
 
+    fn action(&self, payment: &Payment) -> Option<Action> {
+        let value = Value::try_from(payment.value.as_ref()?).ok()?;
+        self.viewer
+            .rules
+            .payment_with(&value, payment.attachment.as_ref())
+    }
+
+    /// Notes that the chain may or may not have made a payment in the period.
+    fn unsettle(&mut self, payment: &Payment) {
+        let action = self.action(payment);
+        for it in action.iter().flat_map(|it| self.viewer.rules.movements(it)) {
+            let sum = self.unsettled.entry(it.transfer.token).or_default();
+            *sum = sum.saturating_add(it.transfer.units);
+        }
+    }
+
     /// Lists a confirmed payment if it is in the period. Returns why it lacks its details.
     async fn list_payment(&mut self, mut found: Found) -> Result<Option<String>, ApiError> {
         let (opening, closing) = (self.opening.clone(), self.closing.clone());
@@ -108,7 +124,7 @@ impl Making<'_> {
         let under_way = payment.opened_ms.saturating_sub(CLOCKS_MS)..ended_ms + CLOCKS_MS;
         let ends = [opening.time_ms, closing.time_ms.min(self.began_ms)];
         if payment.block_number == 0 && ends.iter().any(|it| under_way.contains(it)) {
-            self.unsettled.insert(payment.token.clone(), true);
+            self.unsettle(&payment);
         }
         if !is_within(payment.block_number, time_ms) {
             return Ok(None);
@@ -116,12 +132,7 @@ impl Making<'_> {
         self.viewer
             .add_people(std::slice::from_mut(&mut payment))
             .await?;
-        let value = payment
-            .value
-            .as_ref()
-            .and_then(|it| Value::try_from(it).ok());
-        let rules = &self.viewer.rules;
-        let action = value.and_then(|it| rules.payment_with(&it, payment.attachment.as_ref()));
+        let action = self.action(&payment);
         // A plain number moves nothing, but a batch whose calls are not known still gets a line.
         let unknown = [Action::plain(Kind::Call)];
         let parts = action.as_ref().map_or(&[][..], |it| match it.parts() {
