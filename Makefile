@@ -330,7 +330,7 @@ bench-chains: ## Measure the payments a minute, the memory and the idle requests
 	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 multisig::bench
 
 .PHONY: bench-history
-bench-history: ## Compare an idle node's CPU time before and after 10,000 payments on Solana (15 minutes)
+bench-history: ## Compare an idle node's CPU time before and after 10,000 payments on Solana (8 minutes)
 	@tools/setup solana
 	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture multisig::history
 

@@ -35,7 +35,9 @@ pub struct Endpoint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadEndpoint {
     /// It is not an HTTP URL with a host.
-    #[error("an endpoint must be a URL, such as https://ethereum.example/KEY")]
+    #[error(
+        "an endpoint must be a URL that begins with https:// or http://, such as https://rpc.example/KEY"
+    )]
     Form,
     /// Others could read and change the requests and the answers.
     #[error(

@@ -413,7 +413,7 @@ type AssetSummary struct {
 	Closing string `protobuf:"bytes,8,opt,name=closing,proto3" json:"closing,omitempty"`
 	// True if both balances are known, no line is missing, and nothing is unexplained.
 	Reconciled bool `protobuf:"varint,9,opt,name=reconciled,proto3" json:"reconciled,omitempty"`
-	// True if the endpoints lack something that could explain `unexplained`. That amount then does not
+	// True if missing lines or pending payments could explain `unexplained`. That amount then does not
 	// show a difference from the chain.
 	Incomplete    bool `protobuf:"varint,10,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -823,7 +823,7 @@ func (x *CosmosPayment) GetChainId() string {
 // How a Cosmos SDK chain writes addresses, and in which asset it takes fees.
 type CosmosNetwork struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The Bech32 prefix: 1 to 20 lower-case letters.
+	// The Bech32 prefix: 1 to 20 characters from a-z, 0-9 and ":@_-".
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// The denomination of the fees, such as "uatom". It is the account's native asset.
 	Denom string `protobuf:"bytes,2,opt,name=denom,proto3" json:"denom,omitempty"`

@@ -37,6 +37,8 @@ pub struct Stretch {
     pub movements: Vec<Movement>,
     /// A sentence that says which movements of these blocks cannot be listed, and why.
     pub missing: Option<String>,
+    /// The account has sent a transaction outside the cluster, so a difference is real.
+    pub has_outside_spend: bool,
 }
 
 impl Stretch {

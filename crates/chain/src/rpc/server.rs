@@ -313,7 +313,7 @@ impl<'a> Server<'a> {
                 Some(Err(Miss::NotNow(why))) => Err(self.unavailable(why)),
                 Some(Err(Miss::Refused(error))) => Err(error),
                 Some(Ok(result)) => result.ok_or_else(|| {
-                    self.unavailable(format!("it returned no valid result for {method}"))
+                    self.unavailable(format!("it returned no valid result for {method}. If that lasts, add another endpoint"))
                 }),
             };
             let mut standing = self.standing();

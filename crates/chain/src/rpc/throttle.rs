@@ -17,8 +17,9 @@ const SPACING: (Duration, Duration) = (Duration::from_millis(50), Duration::from
 /// How long a limit is still reported after it was last met.
 const REPORTED: Duration = Duration::from_secs(60);
 
-/// A limit that lasts this long is taken to count by the minute.
+/// A limit that lasts this long is taken to count by the minute, if so many requests have caused it.
 const LONG: Duration = Duration::from_secs(12);
+const BUSY: usize = 50;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const DAY: Duration = Duration::from_secs(86_400);
@@ -95,7 +96,7 @@ impl Throttle {
             .streak
             .take()
             .is_some_and(|(since, _)| now >= since + LONG)
-            && self.has_answered()
+            && self.answers.len() >= BUSY
         {
             self.floor = (MINUTE * 11 / 10 / self.answers.len() as u32).min(SPACING.1);
         }

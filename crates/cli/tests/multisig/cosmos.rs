@@ -292,6 +292,12 @@ fn whoever_sees_the_signatures_can_fail_a_payment_once_but_never_double_it() {
             .stderr,
         &["ACCOUNT_BLOCKED"],
     );
+    let statement = Statement::of(&alice.home, ALL);
+    has(
+        &statement.lines("missing")[0].to_string(),
+        &["outside the cluster"],
+    );
+    assert_eq!(statement.0["summary"]["assets"][0]["incomplete"], false);
     alice.run("give-up lost");
     has(
         &club.until_state("lost", "FAILED").to_string(),

@@ -110,8 +110,16 @@ impl Geth {
     pub fn execute(&self, mut transaction: Value) -> Value {
         transaction["from"] = FAUCET.into();
         let hash = self.ask("eth_sendTransaction", json!([transaction]));
-        let begun = Instant::now();
+        let (begun, mut nudges) = (Instant::now(), 0);
         loop {
+            // Just after its start, geth can miss a transaction or its block until another one comes.
+            if begun.elapsed().as_secs() / 15 > nudges {
+                nudges += 1;
+                self.ask(
+                    "eth_sendTransaction",
+                    json!([{"from": FAUCET, "to": FAUCET}]),
+                );
+            }
             // geth refuses this request for as long as it indexes transactions.
             match self.try_ask("eth_getTransactionReceipt", json!([hash])) {
                 Ok(receipt) if self.has_reached(&receipt["blockNumber"]) => return receipt,

@@ -1,6 +1,6 @@
 //! Reads the account's earlier balances, and finds its fees by following its sequence numbers.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -18,12 +18,14 @@ pub(crate) struct Past {
     node: Arc<Node>,
     format: Payments,
     /// The addresses of all epochs.
-    addresses: BTreeSet<String>,
+    addresses: BTreeMap<String, Arc<Rules>>,
 }
 
 impl Past {
     pub(crate) fn new(node: Arc<Node>, rules: &Arc<Rules>) -> Self {
-        let addresses = rules.history().map(|it| it.chain().account.clone());
+        let addresses = rules
+            .history()
+            .map(|it| (it.chain().account.clone(), it.clone()));
         Self {
             node,
             format: Payments::of(rules.chain()),
@@ -82,7 +84,7 @@ impl Past {
 impl History for Past {
     async fn last_final(&mut self) -> Result<u64, ChainError> {
         // The application's state can be a block behind the latest header.
-        let address = self.addresses.first().map_or("", String::as_str);
+        let address = self.addresses.keys().next().map_or("", String::as_str);
         Ok(self.node.account(address).await?.0)
     }
 
@@ -94,7 +96,7 @@ impl History for Past {
     async fn balance(&mut self, token: &Token, block: u64) -> Result<Kept<u128>, ChainError> {
         let (endpoints, mut sum) = (&self.node.endpoints, 0_u128);
         let denom = self.format.denom(token.as_ref());
-        for address in self.addresses.iter().filter(|_| block > 0) {
+        for address in self.addresses.keys().filter(|_| block > 0) {
             let found = endpoints.shown(|it| balance_at(it, address, denom, block));
             match found.await? {
                 Ok(units) => sum = sum.saturating_add(units),
@@ -111,9 +113,25 @@ impl History for Past {
     ) -> Result<Stretch, ChainError> {
         self.spare_turn().await;
         let ((from, mut last), mut sent) = (blocks.into_inner(), Vec::new());
-        for address in &self.addresses {
+        for (address, rules) in &self.addresses {
             match self.first_sent(address, (from, last)).await? {
-                Ok(found) => sent.extend(found.into_values()),
+                Ok(found) if found.is_empty() => {}
+                Ok(found) => {
+                    let number = self
+                        .node
+                        .account(address)
+                        .await?
+                        .1
+                        .map_or(0, |it| it.number);
+                    for (sequence, mut used) in found {
+                        // A recovery between the account's own addresses costs only its fee.
+                        used.content.take_if(|it| {
+                            (it.account_number, it.sequence) = (number, sequence);
+                            it.is_recovery(rules) && !self.addresses.contains_key(&it.to)
+                        });
+                        sent.push(used);
+                    }
+                }
                 Err(why) => {
                     let missing = Some(format!(
                         "The fees in the blocks {from} to {last} are not listed, because no \
@@ -129,7 +147,7 @@ impl History for Past {
         }
         let mut stretch = Stretch::empty(last);
         for it in sent.into_iter().filter(|it| it.height == last) {
-            match it.fee {
+            match it.content.map(|it| it.fee.into()) {
                 Some(units) => stretch.movements.push(Movement {
                     is_fee: true,
                     token: None,
@@ -139,6 +157,7 @@ impl History for Past {
                     block: last,
                 }),
                 None => {
+                    stretch.has_outside_spend = true;
                     stretch.missing = Some(format!(
                         "The account has sent the transaction {} in block {last} outside the \
                          cluster, so its amounts and its fee are not listed.",

@@ -45,7 +45,7 @@ impl Cosmos {
             locked(&self.history)
                 .used
                 .get(&(account.into(), sequence))
-                .copied()
+                .cloned()
         };
         if let Some(used) = known() {
             return Ok(used);
@@ -98,7 +98,7 @@ impl Cosmos {
                 .used
                 .range((account.to_owned(), 0)..=(account.to_owned(), u64::MAX));
             own.rfind(|(key, it)| it.height == height && is_it(key.1, it))
-                .map(|(_, it)| *it)
+                .map(|(_, it)| it.clone())
         };
         let is_known = {
             let history = locked(&self.history);
@@ -152,7 +152,7 @@ impl Cosmos {
             locked(&self.history)
                 .used
                 .get(&(account.clone(), it))
-                .copied()
+                .cloned()
         });
         let used = match (sequence, hint.concluded) {
             // Otherwise a mistyped start would block every payment and change of rules for ever.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_chain::locked;
 use quorate_chain::rpc::{Meaning, RpcError, Server};
-use quorate_cosmos_rules::{fee_in, tag_in};
+use quorate_cosmos_rules::{Transaction, tag_in};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -14,14 +14,14 @@ use crate::node::{Node, account_at, bytes, number};
 const REMEMBERED: usize = 1_024;
 
 /// A transaction of the account in a block.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct Used {
     pub(crate) tag: u64,
     pub(crate) hash: [u8; 32],
     pub(crate) height: u64,
     pub(crate) has_succeeded: bool,
-    /// The fee in the native asset, if a cluster has built the transaction.
-    pub(crate) fee: Option<u128>,
+    /// Its content, if Quorate has built it.
+    pub(crate) content: Option<Transaction>,
 }
 
 /// Transactions by their sequence.
@@ -52,7 +52,7 @@ fn used(raw: &Value, code: u64, height: u64) -> Option<Used> {
         tag: tag_in(&raw)?,
         hash: Sha256::digest(&raw).into(),
         height,
-        fee: fee_in(&raw),
+        content: Transaction::read(&raw),
         has_succeeded: code == 0,
     })
 }
@@ -136,7 +136,7 @@ impl Node {
             true => search(server, account, sequence).await,
             false => None,
         };
-        if let Some(it) = hit {
+        if let Some(it) = &hit {
             (low, high) = (it.height, it.height);
         }
         let mut refusal = None;

@@ -21,4 +21,4 @@ pub use account::{Account, MAX_KEYS};
 pub use payments::Payments;
 pub use planner::{Planner, Terms, View, account_trouble, fee_for, next_nonce};
 pub use settlement::{CosmosRules, MAX_DENOMS};
-pub use transaction::{Transaction, coin, fee_in, is_cancellation, sequence_of, tag_in, tag_of};
+pub use transaction::{Transaction, coin, is_cancellation, sequence_of, tag_in, tag_of};

@@ -79,14 +79,6 @@ pub fn tag_in(raw: &[u8]) -> Option<u64> {
     Some(body.ok()?.timeout_height)
 }
 
-/// The fee of a transaction in a block, if it has a tag. Others may pay in any denomination.
-pub fn fee_in(raw: &[u8]) -> Option<u128> {
-    tag_in(raw).filter(|it| it / TAGGED == 1)?;
-    let auth_info = Two::decode(raw).ok()?.second;
-    let fee = Fee::decode(&*Two::decode(&*auth_info).ok()?.second).ok()?;
-    fee.amount.first()?.amount.parse().ok()
-}
-
 fn coins_json(coins: &[CosmosCoin]) -> String {
     let all = coins
         .iter()
@@ -95,6 +87,38 @@ fn coins_json(coins: &[CosmosCoin]) -> String {
 }
 
 impl Transaction {
+    /// Reads a transaction in a block, if Quorate has built it. The account number and the sequence stay 0.
+    pub fn read(raw: &[u8]) -> Option<Self> {
+        let Two { first, second } = Two::decode(raw).ok()?;
+        let body = TxBody::decode(&*first)
+            .ok()
+            .filter(|it| it.timeout_height / TAGGED == 1)?;
+        let send = MsgSend::decode(&*Two::decode(&**body.messages.first()?).ok()?.second).ok()?;
+        let fee = Fee::decode(&*Two::decode(&*second).ok()?.second).ok()?;
+        Some(Self {
+            to: send.to,
+            coins: send.amount,
+            memo: String::from_utf8(body.memo).ok()?,
+            tag: body.timeout_height,
+            gas: fee.gas_limit,
+            fee: fee.amount.first()?.amount.parse().ok()?,
+            ..Self::default()
+        })
+    }
+
+    /// Whether it is a recovery, whose tag follows from its own content and not from a ballot.
+    pub fn is_recovery(&self, rules: &Rules) -> bool {
+        self.tag
+            == tag_of(
+                &Self {
+                    tag: 0,
+                    ..self.clone()
+                }
+                .digest(rules),
+                false,
+            )
+    }
+
     /// The transaction for a nonce. An error is a human-readable reason.
     pub fn of(
         work: &Work,

@@ -329,7 +329,7 @@ async fn send(args: SendArgs, out: Out) -> Outcome {
     }
     let page = procedure.page;
     out.line(format!(
-        "Until its block is final, repeat this command to check it. Pending payments can survive a recovery, so \
+        "It is safe to repeat this command to check the result. Pending payments can survive a recovery, so \
          read {page} before you refill the account or pay them by other means."
     ));
     let mut report = rest::added_to(report(&file), &rest, rules);

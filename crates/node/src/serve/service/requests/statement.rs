@@ -121,6 +121,7 @@ struct Making<'a> {
     sums: BTreeMap<Token, Sums>,
     /// Some movements are not listed.
     has_gaps: bool,
+    has_outside_spend: bool,
     /// The largest loss that fees which are not listed may explain.
     plausible_fees: u128,
     began_ms: u64,
@@ -169,6 +170,7 @@ async fn make(
         tokens: tokens.clone(),
         sums: BTreeMap::new(),
         has_gaps: false,
+        has_outside_spend: false,
         plausible_fees: 0,
         began_ms,
         unsettled: BTreeMap::new(),
@@ -288,6 +290,7 @@ impl Making<'_> {
                 let line = self.count(it, dated.1);
                 self.send(line).await?;
             }
+            self.has_outside_spend |= stretch.has_outside_spend;
             if let Some(missing) = stretch.missing {
                 self.has_gaps = true;
                 self.send_missing(missing).await?;
@@ -328,6 +331,7 @@ impl Making<'_> {
         let incomplete = match rest {
             None => true,
             Some((_, 0)) => self.has_gaps,
+            Some(_) if self.has_outside_spend => false,
             Some((true, units)) => units <= unsettled.saturating_add(fees),
             Some((false, _)) => self.has_gaps || unsettled > 0 && !self.past.lists_deposits(),
         };
