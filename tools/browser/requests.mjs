@@ -66,7 +66,7 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await page.getByLabel("Id, such as").fill("inv-17");
     await page.getByLabel(/^Payee/).fill("acme");
     await page.getByLabel(/^Amount/).fill("1,250");
-    await page.getByLabel(/^Asset/).selectOption("USDC");
+    await page.getByRole("combobox", { name: /^Asset/ }).selectOption("USDC");
     await page.getByLabel(/^Memo/).fill(MARKUP);
     await press("Review");
     await sees(".notice.bad", "1,250");
