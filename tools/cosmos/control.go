@@ -3,10 +3,13 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 
+	"cosmossdk.io/math"
 	abci "github.com/cometbft/cometbft/abci/types"
 	sdk "github.com/cosmos/cosmos-sdk/types"
 	bankkeeper "github.com/cosmos/cosmos-sdk/x/bank/keeper"
+	marketkeeper "github.com/skip-mev/feemarket/x/feemarket/keeper"
 )
 
 // The module account that mints coins.
@@ -20,6 +23,8 @@ type order struct {
 	Freeze string
 	// The mempool demands this gas price from now on, and evicts what pays less.
 	Price string
+	// With -market, the next block enables the fee market at this price in uatom, such as "0.05".
+	Market *math.LegacyDec
 	// Whether blocks leave all transactions in the mempool.
 	Hold *bool
 }
@@ -28,6 +33,7 @@ type order struct {
 type control struct {
 	abci.Application
 	coins   bankkeeper.Keeper
+	market  *marketkeeper.Keeper
 	waiting []func(sdk.Context) error
 	price   sdk.DecCoins
 	holds   bool
@@ -68,6 +74,15 @@ func (c *control) obey(data []byte) (err error) {
 			return nil
 		})
 	}
+	if it.Market != nil {
+		if c.market == nil || !it.Market.IsPositive() {
+			return errors.New("a market price must be positive, and needs the flag -market")
+		}
+		c.waiting = append(c.waiting, func(ctx sdk.Context) error {
+			c.setMarket(ctx, *it.Market, true)
+			return nil
+		})
+	}
 	if it.Hold != nil {
 		c.holds = *it.Hold
 	}
@@ -92,7 +107,7 @@ func (c *control) beginBlock(ctx sdk.Context) (sdk.BeginBlock, error) {
 	return sdk.BeginBlock{}, nil
 }
 
-// priced applies the ordered gas price, as a fee market does.
+// priced applies the ordered gas price, which no query reveals.
 func (c *control) priced(next sdk.AnteHandler) sdk.AnteHandler {
 	return func(ctx sdk.Context, tx sdk.Tx, simulate bool) (sdk.Context, error) {
 		if c.price != nil {

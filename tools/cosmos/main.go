@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"cosmossdk.io/log"
+	"cosmossdk.io/math"
 	pruning "cosmossdk.io/store/pruning/types"
 	store "cosmossdk.io/store/types"
 	"cosmossdk.io/x/tx/signing"
@@ -43,6 +44,8 @@ import (
 	bank "github.com/cosmos/cosmos-sdk/x/bank/types"
 	consensus "github.com/cosmos/cosmos-sdk/x/consensus/keeper"
 	"github.com/cosmos/gogoproto/proto"
+	marketkeeper "github.com/skip-mev/feemarket/x/feemarket/keeper"
+	market "github.com/skip-mev/feemarket/x/feemarket/types"
 )
 
 const chainID = "quorate-test-1"
@@ -53,6 +56,7 @@ var (
 	block   = flag.Duration("block", time.Second, "the time between blocks")
 	keep    = flag.Uint64("keep", 0, "how many blocks and states to keep; 0 keeps all")
 	noIndex = flag.Bool("no-index", false, "keep neither a transaction index nor block results")
+	asHub   = flag.Bool("market", false, "add the fee market module, which is disabled until an order sets its price")
 )
 
 func check(err error) {
@@ -88,13 +92,17 @@ func newApp() abci.Application {
 	app := baseapp.NewBaseApp(chainID, quiet, db, txs.TxDecoder(), options...)
 	app.SetInterfaceRegistry(registry)
 	keys := store.NewKVStoreKeys("acc", "bank", "consensus")
+	modules := map[string][]string{auth.FeeCollectorName: nil, faucet: {auth.Minter}}
+	if *asHub {
+		keys[market.StoreKey], modules[market.FeeCollectorName] = store.NewKVStoreKey(market.StoreKey), nil
+	}
 	app.MountKVStores(keys)
 
 	kv, gov := runtime.NewKVStoreService, auth.NewModuleAddress("gov").String()
 	messages, queries := app.MsgServiceRouter(), app.GRPCQueryRouter()
 	blocked := map[string]bool{auth.NewModuleAddress(auth.FeeCollectorName).String(): true}
 	accounts := authkeeper.NewAccountKeeper(cdc, kv(keys["acc"]), auth.ProtoBaseAccount,
-		map[string][]string{auth.FeeCollectorName: nil, faucet: {auth.Minter}}, addresses, "cosmos", gov)
+		modules, addresses, "cosmos", gov)
 	coins := bankkeeper.NewBaseKeeper(cdc, kv(keys["bank"]), accounts, blocked, gov, quiet)
 	app.SetParamStore(consensus.NewKeeper(cdc, kv(keys["consensus"]), gov, runtime.EventService{}).ParamsStore)
 
@@ -105,14 +113,22 @@ func newApp() abci.Application {
 	nodeservice.RegisterNodeService(client.Context{}, queries, *serverconfig.DefaultConfig())
 
 	tests := &control{Application: server.NewCometABCIWrapper(app), coins: coins}
-	app.SetAnteHandler(tests.priced(must(ante.NewAnteHandler(ante.HandlerOptions{
-		AccountKeeper: accounts, BankKeeper: coins, SignModeHandler: txs.SignModeHandler(),
-	}))))
+	checks := ante.HandlerOptions{AccountKeeper: accounts, BankKeeper: coins, SignModeHandler: txs.SignModeHandler()}
+	if *asHub {
+		tests.market = marketkeeper.NewKeeper(cdc, keys[market.StoreKey], accounts, nil, gov)
+		tests.addMarket(app, accounts, checks)
+	} else {
+		app.SetAnteHandler(tests.priced(must(ante.NewAnteHandler(checks))))
+	}
 	app.SetBeginBlocker(tests.beginBlock)
 	app.SetInitChainer(func(ctx sdk.Context, request *abci.RequestInitChain) (*abci.ResponseInitChain, error) {
 		accounts.InitGenesis(ctx, *auth.DefaultGenesisState())
 		accounts.GetModuleAccount(ctx, faucet)
 		coins.InitGenesis(ctx, bank.DefaultGenesisState())
+		if *asHub {
+			accounts.GetModuleAccount(ctx, market.FeeCollectorName)
+			tests.setMarket(ctx, math.LegacyOneDec(), false)
+		}
 		return &abci.ResponseInitChain{Validators: request.Validators}, nil
 	})
 	check(app.LoadLatestVersion())
