@@ -2,6 +2,7 @@
 
 mod bench;
 mod cosmos;
+mod cosmos_market;
 mod faults;
 mod handover;
 mod history;

@@ -53,9 +53,9 @@ fn respond(
     {
         let mut state = lock(state);
         state.calls += 1;
-        state
-            .sent
-            .extend(sent.and_then(|it| BASE64_STANDARD.decode(it).ok()));
+        // On Cosmos, `chain check` sends a single byte.
+        let raw = sent.and_then(|it| BASE64_STANDARD.decode(it).ok());
+        state.sent.extend(raw.filter(|it| it.len() > 1));
         let swallowed = (state.swallows && sent.is_some()).then_some(&accepted);
         if let Some(result) = swallowed.or(state.answers.get(&question).filter(|_| state.lags)) {
             return (

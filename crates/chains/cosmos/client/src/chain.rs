@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use quorate_chain::history::{History, Kept};
@@ -71,13 +71,15 @@ impl Follower for Cosmos {
         let state = &mut *locked(&self.state);
         state.expire(work);
         let terms = Terms {
-            price: state.price,
+            price: state.prices.current().0,
+            least: state.prices.least(),
             ..self.terms
         };
         let mut plan = state.planner.plan(work, &state.view, terms);
         state
             .outbox
             .retain(|_, it| plan.send.contains(&it.attempt.built.id));
+        state.planned = Some(Instant::now());
         // The follower repeats deliveries itself, so the engine seldom needs to.
         plan.height /= 10;
         if let Some((nonce, why)) = state.unsimulated.clone() {
@@ -148,12 +150,16 @@ impl Follower for Cosmos {
                 .wrong_since
                 .is_some_and(|it| it.elapsed() >= CATCHING_UP);
         let wrong = account_trouble(work, &state.view).filter(|_| is_lasting);
-        let refusal = state.refusal.as_ref().filter(|_| !state.outbox.is_empty());
+        let refusal = state.planner.refusal();
+        let unpriced = state.prices.failure().map(|why| format!(
+"the current price of gas is unknown ({why}), so transactions start at the usual price. If \
+                 that lasts, add another endpoint"));
         let troubles = (state
             .left_behind
             .iter()
             .map(|it| Trouble::new(TroubleKind::MoneyLeftBehind, it)))
         .chain(wrong.map(|it| Trouble::new(TroubleKind::AccountWrong, it)))
+        .chain(unpriced.map(|it| Trouble::new(TroubleKind::NoFeeEstimate, it)))
         .chain(refusal.map(|it| Trouble::new(TroubleKind::Refused, it)));
         let next_nonce =
             next_nonce(work, state.view.sequence).filter(|_| work.next_nonce < u64::MAX);
@@ -185,7 +191,8 @@ impl Follower for Cosmos {
     fn cost(&self, payments: usize) -> Option<Cost> {
         let state = locked(&self.state);
         let padding = (state.view.byte_gas << 20) * u64::from(self.terms.pads_all);
-        let fee = u128::from(fee_for(USUAL_GAS + padding, state.price)) * payments as u128;
+        let fee =
+            u128::from(fee_for(USUAL_GAS + padding, state.prices.current().0)) * payments as u128;
         state.rules.map(|_| Cost { fee, reserve: 0 })
     }
 

@@ -1,14 +1,14 @@
 //! Tests what a payment needs, for `quorate chain check`, and tests the start of proposed rules.
 
 use quorate_chain::polled::stale;
-use quorate_chain::{ChainError, Finding};
+use quorate_chain::{ChainError, Finding, Setup};
 use quorate_cosmos_rules::{Payments, Transaction, coin, fee_for, tag_of};
 use quorate_protocol::Rules;
 use quorate_protocol::multisig::start_number;
 use quorate_protocol::payment::{Address, Transfer};
 
 use crate::follower::USUAL_GAS;
-use crate::node::Node;
+use crate::node::{Node, broadcast};
 use crate::results::in_block;
 use crate::settings::CosmosSettings;
 
@@ -89,9 +89,32 @@ fn handover_fee(byte_gas: u64, price: u64) -> u64 {
     )
 }
 
+/// Offers each endpoint one byte, which is not a valid transaction. Any answer from a mempool shows
+/// that the provider passes transactions on.
+async fn check_sending(node: &Node) -> Finding {
+    let answers = node.endpoints.each(|it| broadcast(it, &[0], 0)).await;
+    let errors = Vec::from_iter(
+        answers
+            .iter()
+            .filter_map(|it| Some(it.as_ref().err()?.to_string())),
+    );
+    if errors.is_empty() {
+        return Finding::new("sending", Ok("the endpoints take transactions".into()));
+    }
+    // Other nodes can send, and a provider may refuse only what is not a valid transaction.
+    Finding::warning(
+        "sending",
+        format!(
+            "a test did not reach the mempool ({}). Check that your key for this provider may send \
+         transactions",
+            errors.join("; ")
+        ),
+    )
+}
+
 pub(crate) async fn check_chain(
     settings: &CosmosSettings,
-    rules: &Rules,
+    &Setup { rules, submits, .. }: &Setup<'_>,
     all: &mut Vec<Finding>,
 ) -> Result<(), ChainError> {
     let (chain, format) = (rules.chain(), Payments::of(rules.chain()));
@@ -224,6 +247,9 @@ pub(crate) async fn check_chain(
         ),
         () => Finding::new("fee ceilings", Ok(is)),
     });
+    if submits {
+        all.push(check_sending(&node).await);
+    }
     all.extend(
         node.endpoints
             .limits()

@@ -1,23 +1,23 @@
-//! Keeps the view of the account current, simulates what is to be signed, and sends what is complete.
+//! Keeps the view of the account current, and simulates what is to be signed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
-use quorate_chain::polled::{Polled, SLICE, sliced};
-use quorate_chain::rpc::{RpcError, Server};
+use quorate_chain::polled::{Polled, sliced};
+use quorate_chain::rpc::RpcError;
 use quorate_chain::{ChainError, Setup, locked};
 use quorate_cosmos_rules::{
-    Payments, Planner, Terms, Transaction, View, account_trouble, fee_for, next_nonce, sequence_of,
+    Payments, Planner, Terms, Transaction, View, account_trouble, fee_for, next_nonce,
 };
 use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::{Rules, RulesDigest};
 
-use crate::networks::least_price;
-use crate::node::{Admission, Node, Tip, broadcast};
+use crate::node::{LAG, Node, Tip};
+use crate::price::Prices;
 use crate::results::Used;
-use crate::settings::{CosmosSettings, USUAL_PRICE};
+use crate::settings::CosmosSettings;
 
 /// How long a simulation's success is relied on, and its failure.
 const SIMULATED: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(5)];
@@ -25,22 +25,17 @@ const SIMULATED: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(5
 /// How often the chain's parameters and the earlier addresses are read.
 const SELDOM: Duration = Duration::from_secs(3_600);
 
-/// A mempool can evict a transaction, so it is offered again after so many blocks.
-const OFFER_BLOCKS: u64 = 5;
-
 /// The gas that a payment is assumed to need before it is simulated, with the planner's margin.
 pub(crate) const USUAL_GAS: u64 = 225_000;
 
 /// A complete attempt that the engine wants to be sent.
+#[derive(Clone)]
 pub(crate) struct Outgoing {
     pub(crate) attempt: Arc<Attempt>,
     pub(crate) raw: Arc<[u8]>,
     /// The height at which the endpoints last had it.
     pub(crate) held: Option<u64>,
 }
-
-/// A sequence, its attempt, and the signed transaction.
-type Due = (u64, Arc<Attempt>, Arc<[u8]>);
 
 /// What the last polls have shown.
 #[derive(Default)]
@@ -49,13 +44,13 @@ pub(crate) struct State {
     pub(crate) rules: Option<RulesDigest>,
     pub(crate) view: View,
     pub(crate) block_seconds: f64,
-    pub(crate) price: u64,
+    pub(crate) prices: Prices,
     /// The nonce whose simulation no endpoint has answered, and why.
     pub(crate) unsimulated: Option<(u64, String)>,
     /// Since when the account has been in a state that the log does not explain.
     pub(crate) wrong_since: Option<Instant>,
-    /// Why the mempool refuses the next transaction.
-    pub(crate) refusal: Option<String>,
+    /// When a plan has last confirmed the outbox.
+    pub(crate) planned: Option<Instant>,
     pub(crate) left_behind: Vec<String>,
     pub(crate) modules: BTreeSet<String>,
     pub(crate) planner: Planner,
@@ -100,7 +95,6 @@ pub(crate) struct History {
 /// The account, as one node follows it.
 pub(crate) struct Cosmos {
     pub(crate) node: Arc<Node>,
-    settings: CosmosSettings,
     pub(crate) terms: Terms,
     pub(crate) is_command: bool,
     pub(crate) state: Mutex<State>,
@@ -119,14 +113,17 @@ impl Cosmos {
         node.endpoints = remote.for_node(node.endpoints, is_command);
         let follower = Self {
             node: node.into(),
-            settings: settings.clone(),
             terms: Terms {
                 price: 0,
+                least: 0,
                 pads_all: settings.pad_gas,
                 ceilings: settings.ceilings(setup.rules)?,
             },
             is_command,
-            state: Mutex::default(),
+            state: Mutex::new(State {
+                prices: Prices::new(settings.gas_price, setup.rules),
+                ..State::default()
+            }),
             history: Mutex::default(),
             searching: Arc::default(),
         };
@@ -135,6 +132,12 @@ impl Cosmos {
 
     pub(crate) async fn read_account(&self, work: &Work, tip: Tip) -> Result<(), RpcError> {
         let (rules, address) = (&work.rules, &work.rules.chain().account);
+        let mut prices = locked(&self.state).prices.clone();
+        // Payments go on without a price, because a mempool refuses a fee that is too low.
+        prices
+            .refresh(&self.node, tip.height, !work.items.is_empty())
+            .await;
+        locked(&self.state).prices = prices;
         let seldom = locked(&self.state).seldom;
         if seldom.is_none_or(|(of, at)| of != rules.digest() || at.elapsed() > SELDOM) {
             self.read_seldom(rules).await?;
@@ -158,7 +161,7 @@ impl Cosmos {
         let state = &mut *locked(&self.state);
         if state.rules.replace(rules.digest()) != Some(rules.digest()) {
             state.view.foreign = None;
-        } else if height < state.view.height && state.view.height - height <= OFFER_BLOCKS {
+        } else if height < state.view.height && state.view.height - height <= LAG {
             // A provider's servers can be a few blocks apart.
             return Ok(());
         }
@@ -188,14 +191,7 @@ impl Cosmos {
             self.node.params().await?.byte_gas,
             self.node.modules().await?,
         );
-        // The endpoint's price is only a hint, and its mempool refuses a fee that is too low.
-        let price = match (
-            self.settings.price(&self.node, rules).await,
-            locked(&self.state).price,
-        ) {
-            (Ok((price, _)), _) | (_, price @ 1..) => price,
-            _ => least_price(&rules.chain().chain_id).unwrap_or(USUAL_PRICE),
-        };
+        let price = locked(&self.state).prices.current().0;
         let format = Payments::of(rules.chain());
         let mut left_behind = Vec::new();
         for next in rules.history() {
@@ -231,12 +227,7 @@ impl Cosmos {
             }
         }
         let state = &mut *locked(&self.state);
-        (
-            state.view.byte_gas,
-            state.modules,
-            state.price,
-            state.left_behind,
-        ) = (byte_gas, modules, price, left_behind);
+        (state.view.byte_gas, state.modules, state.left_behind) = (byte_gas, modules, left_behind);
         state.seldom = Some((rules.digest(), Instant::now()));
         Ok(())
     }
@@ -247,11 +238,18 @@ impl Cosmos {
             let state = &mut *locked(&self.state);
             state.expire(work);
             let mut wanted = state.planner.to_simulate(work, &state.view);
-            // Later payments wait behind a failure anyway.
-            let failed = wanted
-                .iter()
-                .position(|(key, _)| matches!(state.view.gas.get(key), Some(Err(_))));
-            wanted.truncate(failed.map_or(usize::MAX, |at| at + 1));
+            // Later payments wait behind a failure anyway, and all cancellations fail alike.
+            let mut failed = None;
+            wanted.retain(|(key @ (_, cancels), _)| {
+                let is_wanted =
+                    failed.is_none_or(|was_cancellation: bool| *cancels && !was_cancellation);
+                if is_wanted && matches!(state.view.gas.get(key), Some(Err(_))) {
+                    failed = Some(*cancels);
+                }
+                is_wanted
+            });
+            // A failure ends the round, so repeating one must not come before a cancellation.
+            wanted.sort_by_key(|(key, _)| matches!(state.view.gas.get(key), Some(Err(_))));
             wanted.retain(|(key, _)| !state.simulated.contains_key(key));
             wanted
         };
@@ -300,77 +298,4 @@ impl Cosmos {
         }
         Ok(gas)
     }
-
-    /// Offers the outbox to every endpoint, because each mempool has a price of its own. Returns whether
-    /// more is due.
-    pub(crate) async fn send(&self, work: &Work) -> bool {
-        let (height, due) = {
-            let state = locked(&self.state);
-            let (height, next) = (
-                state.view.height,
-                next_nonce(work, state.view.sequence).unwrap_or(0),
-            );
-            let due = state
-                .outbox
-                .range(next..)
-                .filter(|(_, it)| it.held.is_none_or(|at| at + OFFER_BLOCKS <= height));
-            let due = due.filter_map(|(nonce, it)| {
-                Some((
-                    sequence_of(work, *nonce)?,
-                    it.attempt.clone(),
-                    it.raw.clone(),
-                ))
-            });
-            (height, Vec::from_iter(due))
-        };
-        let answers = self.node.endpoints.each(|it| offer(it, &due)).await;
-        let (held, end) = match answers
-            .into_iter()
-            .max_by_key(|it| it.as_ref().ok().map(|it| it.0))
-        {
-            Some(Ok(best)) => best,
-            Some(Err(why)) => (0, Admission::Refused(why.to_string())),
-            None => return false,
-        };
-        let state = &mut *locked(&self.state);
-        for (_, attempt, _) in &due[..held] {
-            let known = state.outbox.get_mut(&attempt.draft.nonces.start);
-            if let Some(it) = known.filter(|it| it.attempt.built.id == attempt.built.id) {
-                it.held = Some(height);
-            }
-        }
-        state.refusal = None;
-        match (due.get(held), end) {
-            (Some((_, attempt, _)), Admission::Underpriced) => {
-                state.planner.underpriced(attempt, height)
-            }
-            (Some((sequence, attempt, _)), Admission::Refused(why)) => {
-                state.planner.unsent(attempt);
-                state.refusal = Some(format!(
-                    "the transaction with sequence {sequence} was not accepted ({why}). It is sent again \
-                     and may still be executed, so do not pay it in another way"
-                ));
-            }
-            // An earlier transaction was evicted, so all are offered again.
-            (_, Admission::Early) => state.outbox.values_mut().for_each(|it| it.held = None),
-            (Some(_), Admission::Held) => return true,
-            _ => {}
-        }
-        false
-    }
-}
-
-/// Offers transactions in order until one is not held, or until the time is up. Returns how many were
-/// held, and the last answer.
-async fn offer(server: Server<'_>, all: &[Due]) -> Result<(usize, Admission), RpcError> {
-    let began = Instant::now();
-    for (at, (sequence, _, raw)) in all.iter().enumerate() {
-        match broadcast(server, raw, *sequence).await {
-            Ok(Admission::Held) if began.elapsed() < SLICE => {}
-            Ok(Admission::Held) => return Ok((at + 1, Admission::Held)),
-            Err(_) if at > 0 => return Ok((at, Admission::Held)),
-            other => return Ok((at, other?)),
-        }
-    }
-    Ok((all.len(), Admission::Held))
 }

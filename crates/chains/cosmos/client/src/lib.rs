@@ -6,7 +6,9 @@
 //! |-|-|
 //! | `provider`, `networks` | read the configuration, and know the public networks |
 //! | `node` | ask the endpoints |
-//! | `follower` | keep the account's view current, simulate, and send in order |
+//! | `follower` | keep the account's view current, and simulate |
+//! | `price` | find the current price of gas |
+//! | `outbox` | send in order |
 //! | `results`, `outcome` | find what has used a sequence |
 //! | `chain` | answer the engine and the node |
 //! | `history` | find earlier balances and fees for a statement |
@@ -23,7 +25,9 @@ mod follower;
 mod history;
 mod networks;
 mod node;
+mod outbox;
 mod outcome;
+mod price;
 mod provider;
 mod recovery;
 mod results;

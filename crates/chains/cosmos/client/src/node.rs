@@ -13,11 +13,12 @@ use quorate_chain::{ChainError, Remote, Trouble};
 use quorate_cosmos_rules::sdk::{List, One, Two, one, two};
 use quorate_cosmos_rules::{Payments, Transaction, coin};
 use quorate_protocol::Rules;
+use quorate_protocol::sends::Sent;
 use quorate_protocol::wire::CosmosCoin;
 use serde_json::{Value, json};
 
 /// An endpoint may be so many blocks behind another.
-const LAG: u64 = 5;
+pub(crate) const LAG: u64 = 5;
 
 /// The SDK's codes for a low fee, a transaction that the mempool has, an account that does not
 /// exist, and a wrong sequence.
@@ -25,9 +26,6 @@ const LOW_FEE: u64 = 13;
 const IN_MEMPOOL: u64 = 19;
 const NOT_FOUND: i64 = 22;
 const WRONG_SEQUENCE: u64 = 32;
-
-/// Fees are numbers of 64 bits, and so is the price of a million gas.
-const HIGHEST_PRICE: f64 = 1.8e13;
 
 /// Words of CometBFT and the SDK for a height that a server has not reached, and for one that is pruned.
 const LAG_WORDS: &[&str] = &[
@@ -98,15 +96,8 @@ pub(crate) struct Tip {
     pub(crate) time_ms: u64,
 }
 
-/// What a mempool says to a transaction.
-pub(crate) enum Admission {
-    /// It has this transaction or a rival, or the sequence is used already.
-    Held,
-    Underpriced,
-    /// An earlier sequence is missing.
-    Early,
-    Refused(String),
-}
+/// Why a mempool refuses a transaction that follows a gap.
+pub(crate) const EARLY: &str = "the endpoint has not seen the account's previous transaction";
 
 pub(crate) struct Node {
     pub(crate) endpoints: Pool,
@@ -135,7 +126,7 @@ fn time_ms(value: &Value) -> Option<u64> {
 }
 
 /// Decodes the message in field 1.
-fn inner<M: Message + Default>(bytes: &[u8]) -> Option<M> {
+pub(crate) fn inner<M: Message + Default>(bytes: &[u8]) -> Option<M> {
     M::decode(&*One::decode(bytes).ok()?.value).ok()
 }
 
@@ -170,14 +161,19 @@ fn expected_in(log: &str) -> Option<u64> {
 }
 
 /// Runs a query at a height, where 0 is the latest. Returns the height too. The inner error is a fact,
-/// which is a missing account or a failed simulation.
+/// which is a missing account or a failed simulation. A path without a leading slash is one of the SDK.
 async fn query<T>(
     server: Server<'_>,
     (path, data): (&str, &[u8]),
     height: u64,
     read: impl Fn(&[u8]) -> Option<T>,
 ) -> Result<(u64, Result<T, String>), RpcError> {
-    let params = json!({ "path": format!("/cosmos.{path}"), "data": hex::encode(data), "height": height.to_string() });
+    let root = if path.starts_with('/') {
+        ""
+    } else {
+        "/cosmos."
+    };
+    let params = json!({ "path": format!("{root}{path}"), "data": hex::encode(data), "height": height.to_string() });
     let read = |it: Value| {
         let it = &it["response"];
         let log = it["log"].as_str().unwrap_or_default();
@@ -256,19 +252,25 @@ pub(crate) async fn broadcast(
     server: Server<'_>,
     raw: &[u8],
     sequence: u64,
-) -> Result<Admission, RpcError> {
+) -> Result<Sent, RpcError> {
     let read = |it: Value| {
         let (log, is_sdk) = (
             it["log"].as_str().unwrap_or_default(),
             it["codespace"] == "sdk",
         );
-        Some(match it["code"].as_u64()? {
-            0 => Admission::Held,
-            IN_MEMPOOL if is_sdk => Admission::Held,
-            LOW_FEE if is_sdk => Admission::Underpriced,
-            WRONG_SEQUENCE if is_sdk && expected_in(log) > Some(sequence) => Admission::Held,
-            WRONG_SEQUENCE if is_sdk => Admission::Early,
-            code => Admission::Refused(format!("code {code}: {}", server.quoted(log))),
+        let code = it["code"].as_u64()?;
+        let why = format!(
+            "endpoint {server} answered with code {code}: {}",
+            server.quoted(log)
+        );
+        Some(match code {
+            0 => Sent::Held,
+            IN_MEMPOOL if is_sdk => Sent::Held,
+            // The fee markets of the Hub and of Osmosis use this code too.
+            LOW_FEE if is_sdk => Sent::TooCheap(why),
+            WRONG_SEQUENCE if is_sdk && expected_in(log) > Some(sequence) => Sent::RivalHeld(why),
+            WRONG_SEQUENCE if is_sdk => Sent::Failed(EARLY.into()),
+            _ => Sent::Failed(why),
         })
     };
     match server
@@ -279,8 +281,7 @@ pub(crate) async fn broadcast(
         )
         .await
     {
-        Err(why) if why.mentions(&["already exists in cache"]) => Ok(Admission::Held),
-        Err(why @ RpcError::Refused { .. }) => Ok(Admission::Refused(why.to_string())),
+        Err(why) if why.mentions(&["already exists in cache"]) => Ok(Sent::Held),
         other => other,
     }
 }
@@ -427,24 +428,6 @@ impl Node {
             .await
     }
 
-    /// The price of a million gas that the endpoint's operator demands, if it says so.
-    pub(crate) async fn price(&self, denom: &str) -> Result<Option<u64>, RpcError> {
-        let read = |it: &[u8]| String::from_utf8(One::decode(it).ok()?.value).ok();
-        let asked = ("base.node.v1beta1.Service/Config", &[][..]);
-        let all = self
-            .endpoints
-            .shown(|it| fact(it, asked, 0, read))
-            .await?
-            .unwrap_or_default();
-        let price = all
-            .split(',')
-            .find_map(|it| it.strip_suffix(denom)?.trim().parse::<f64>().ok());
-        // A price that is too high becomes the highest one, so that the ceilings report it.
-        Ok(price
-            .filter(|it| *it > 0.0)
-            .map(|it| ((it * 1e6).round() as u64).max(1)))
-    }
-
     /// The gas that a transaction uses, or why it fails.
     pub(crate) async fn simulate(
         &self,
@@ -511,23 +494,4 @@ fn cause_of(log: &str) -> String {
         .filter_map(|it| log.find(it))
         .min();
     log[..end.unwrap_or(log.len())].into()
-}
-
-/// Reads the price of one gas, and returns that of a million.
-pub(crate) fn read_price(text: &str) -> Option<u64> {
-    let price = text
-        .trim()
-        .parse::<f64>()
-        .ok()
-        .filter(|it| (1e-6..=HIGHEST_PRICE).contains(it))?;
-    Some((price * 1e6).round() as u64)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_gas_prices_of_assets_with_18_decimals_are_read() {
-        assert_eq!(super::read_price("5000000000000"), Some(5 * 10_u64.pow(18)));
-        assert_eq!(super::read_price("50000000000000"), None);
-    }
 }

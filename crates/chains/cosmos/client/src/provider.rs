@@ -107,7 +107,7 @@ impl NetworkProvider for CosmosSettings {
 
     async fn check(&self, setup: Setup<'_>) -> Result<Vec<Finding>, ChainError> {
         let mut all = Vec::new();
-        if let Err(error) = check::check_chain(self, setup.rules, &mut all).await {
+        if let Err(error) = check::check_chain(self, &setup, &mut all).await {
             all.push(Finding::new("endpoints", Err(error.to_string())));
         }
         all.push(Finding::of_chain_key(&self.remote, &setup).await);

@@ -12,12 +12,14 @@ use quorate_chain::recovery::{
     Plan, Procedure, Recovery, RecoveryError, Rest, Scope, Signatures, Unsigned, Wish,
     check_recipient,
 };
+use quorate_chain::rpc::RpcError;
 use quorate_cosmos_rules::{Account, Payments, Transaction, coin, tag_of};
 use quorate_protocol::Rules;
 use quorate_protocol::rules::Member;
+use quorate_protocol::sends::Sent;
 use quorate_signer::{AccountKey, SignError};
 
-use crate::node::{Admission, Node, broadcast};
+use crate::node::{Node, broadcast};
 use crate::settings::CosmosSettings;
 
 /// How many seconds `send` waits for a block.
@@ -194,14 +196,15 @@ impl Recovery for BankRecovery<'_> {
                 let why = match node
                     .endpoints
                     .first(|it| broadcast(it, &raw, tx.sequence))
-                    .await?
+                    .await
                 {
-                    Admission::Held => None,
-                    Admission::Underpriced => Some(
-                        "its fee is too low: write a new plan with a higher chain.gas_price".into(),
-                    ),
-                    Admission::Early => Some("the account has not reached its sequence".into()),
-                    Admission::Refused(why) => Some(why),
+                    Ok(Sent::Held | Sent::RivalHeld(_)) => None,
+                    Ok(Sent::TooCheap(why)) => Some(format!(
+                        "its fee is too low ({why}): write a new plan with a higher chain.gas_price"
+                    )),
+                    Ok(Sent::Failed(why)) => Some(why),
+                    Err(why @ RpcError::Refused { .. }) => Some(why.to_string()),
+                    Err(why) => return Err(why.into()),
                 };
                 why.map_or(Ok(()), |why| {
                     Err(RecoveryError::NotSent(format!(

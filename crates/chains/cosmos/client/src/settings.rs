@@ -2,17 +2,13 @@
 
 use quorate_chain::rpc::RpcError;
 use quorate_chain::{ChainError, Remote};
-use quorate_cosmos_rules::Payments;
 use quorate_protocol::Rules;
 use quorate_protocol::attempt::Ceilings;
 use quorate_settings::de;
 use serde::{Deserialize, Deserializer};
 
-use crate::networks;
-use crate::node::{Node, read_price};
-
-/// The price of a million gas if nothing says another.
-pub(crate) const USUAL_PRICE: u64 = 5_000;
+use crate::node::Node;
+use crate::price::{Prices, read_price};
 
 /// The settings of a node whose cluster pays on a Cosmos SDK chain.
 #[derive(Clone, Debug, Deserialize)]
@@ -39,26 +35,15 @@ impl CosmosSettings {
         Ok(self.remote.ceilings(rules, [5_000, 100_000])?)
     }
 
-    /// The usual price of a million gas, and where it comes from.
+    /// The current price of a million gas, and where it comes from.
     pub(crate) async fn price(
         &self,
         node: &Node,
         rules: &Rules,
     ) -> Result<(u64, &'static str), RpcError> {
-        if let Some(price) = self.gas_price {
-            return Ok((price, "from chain.gas_price"));
-        }
-        let asked = node.price(Payments::of(rules.chain()).denom(None)).await?;
-        Ok(
-            match (asked, networks::least_price(&rules.chain().chain_id)) {
-                (Some(price), known) if Some(price) > known => (price, "as the endpoint demands"),
-                (_, Some(price)) => (price, "which is usual on this network"),
-                _ => (
-                    USUAL_PRICE,
-                    "which is a guess: set chain.gas_price if payments are slow to start",
-                ),
-            },
-        )
+        let mut prices = Prices::new(self.gas_price, rules);
+        prices.refresh(node, 0, true).await;
+        prices.failure().cloned().map_or(Ok(prices.current()), Err)
     }
 
     pub(crate) async fn connect(&self, rules: &Rules) -> Result<Node, ChainError> {

@@ -1,5 +1,7 @@
 //! Tests what a node refuses to sign. The command's tests run the same code on a real chain.
 
+mod fees;
+
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -39,14 +41,23 @@ fn work_of(rules: &Arc<Rules>, payloads: Vec<(Task, Vec<u8>)>) -> Work {
     }
 }
 
-/// Adds an attempt of member 0, which the first members have signed.
+/// Adds an attempt of member 0 for nonce 0, which the first members have signed.
 fn add(
     work: &mut Work,
-    parameters: &impl prost::Message,
+    parameters: &CosmosAttempt,
+    signatures: usize,
+) -> Result<AttemptId, String> {
+    add_at(work, 0, parameters, signatures)
+}
+
+fn add_at(
+    work: &mut Work,
+    nonce: u64,
+    parameters: &CosmosAttempt,
     signatures: usize,
 ) -> Result<AttemptId, String> {
     let draft = Draft {
-        nonces: 0..1,
+        nonces: nonce..nonce + 1,
         parameters: parameters.encode_to_vec(),
     };
     let built = work
@@ -61,7 +72,7 @@ fn add(
         built,
         by: id(0),
         rules: work.rules.clone(),
-        cancelled: Default::default(),
+        cancelled: parameters.cancels.then_some(nonce).into_iter().collect(),
         is_handover: false,
         segment: 0,
         time_ms: 0,
@@ -191,6 +202,7 @@ fn view() -> View {
 
 const TERMS: Terms = Terms {
     price: 5_000,
+    least: 5_000,
     pads_all: false,
     ceilings: CEILINGS,
 };
@@ -223,7 +235,13 @@ fn no_attempt_is_signed_that_would_fail_or_waste_money() {
             ..good.clone()
         },
         CosmosAttempt {
-            fee: 300,
+            fee: 749,
+            ..good.clone()
+        },
+        // This total is within twice the usual, but its price is not.
+        CosmosAttempt {
+            gas: 135_000,
+            fee: 1_500,
             ..good.clone()
         },
         CosmosAttempt {
@@ -266,45 +284,6 @@ fn the_balance_must_cover_earlier_payments_and_all_fees() {
             .cause,
         Cause::Funds
     );
-}
-
-#[test]
-fn the_fee_doubles_after_twenty_blocks() {
-    let (mut work, mut planner) = (payments(&["1 ATOM"]), Planner::default());
-    let first = proposal(&mut planner, &work, &view());
-    let attempt = add(&mut work, &first, 3).unwrap();
-    for height in [0, 19] {
-        let plan = planner.plan(&work, &View { height, ..view() }, TERMS);
-        assert!(plan.propose.is_empty() && plan.send == [attempt]);
-    }
-    assert_eq!(
-        proposal(
-            &mut planner,
-            &work,
-            &View {
-                height: 20,
-                ..view()
-            }
-        )
-        .fee,
-        2 * first.fee
-    );
-}
-
-#[test]
-fn the_fee_stays_while_no_mempool_takes_the_transaction() {
-    let (mut work, mut planner) = (payments(&["1 ATOM"]), Planner::default());
-    let first = proposal(&mut planner, &work, &view());
-    add(&mut work, &first, 3).unwrap();
-    for height in 0..50 {
-        assert_eq!(
-            planner
-                .plan(&work, &View { height, ..view() }, TERMS)
-                .propose,
-            []
-        );
-        planner.unsent(&work.attempts[0]);
-    }
 }
 
 #[test]
