@@ -280,6 +280,8 @@ methods! {
     unban: UnbanRequest -> UnbanResponse;
     /// Asks to cancel a payment.
     give_up: GiveUpRequest -> GiveUpResponse;
+    /// Lists the payments that are related to a cancellation, or chooses what becomes of them.
+    resolve_related: ResolveRelatedRequest -> ResolveRelatedResponse;
     /// Puts the next rules up for a vote.
     propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
     /// Asks to move the replicated log to another store.

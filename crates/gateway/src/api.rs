@@ -27,7 +27,7 @@ use crate::error::Problem;
 use crate::node::Node;
 
 /// HTTP method, path, and the node's method.
-pub(crate) const ROUTES: [(&str, &str, &str); 24] = [
+pub(crate) const ROUTES: [(&str, &str, &str); 25] = [
     ("get", "/v1/ballots", "VoteService/List"),
     ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
     ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
@@ -40,6 +40,11 @@ pub(crate) const ROUTES: [(&str, &str, &str); 24] = [
         "post",
         "/v1/ballots/{tx_id}/give-up",
         "OperatorService/GiveUp",
+    ),
+    (
+        "post",
+        "/v1/ballots/{tx_id}/related",
+        "OperatorService/ResolveRelated",
     ),
     ("get", "/v1/rules", "VoteService/GetRules"),
     ("get", "/v1/trustees", "OperatorService/Reputation"),

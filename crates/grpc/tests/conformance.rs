@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 298] = messages![
+const MESSAGES: [(&str, Again); 301] = messages![
     Person,
     InvitePersonRequest,
     InvitePersonResponse,
@@ -143,6 +143,9 @@ const MESSAGES: [(&str, Again); 298] = messages![
     GiveUpRequest,
     GiveUpResponse,
     GivenUp,
+    RelatedPayment,
+    ResolveRelatedRequest,
+    ResolveRelatedResponse,
     Goodbye,
     Graft,
     HeadStatement,

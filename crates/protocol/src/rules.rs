@@ -9,6 +9,7 @@ mod change;
 mod file;
 pub mod multisig;
 mod read;
+pub mod sends;
 mod settings;
 pub mod settlement;
 

@@ -165,6 +165,16 @@ pub fn read_duration(text: &str) -> Option<u64> {
     })
 }
 
+/// How a payment is related to one that is given up.
+pub fn relation(it: &crate::wire::RelatedPayment) -> &'static str {
+    match (it.comes_before, it.shares_transaction) {
+        (true, true) => "comes before it in the same transaction",
+        (false, _) => "comes after it in the same transaction",
+        _ if it.signed => "comes before it, and is signed",
+        _ => "comes before it, and is not signed yet",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -43,6 +43,15 @@ pub enum OperatorAct {
         /// Which.
         tx_id: TxId,
     },
+    /// Give a submission up, and choose what becomes of [related payments](crate::Engine::related).
+    ResolveRelated {
+        /// The submission.
+        tx_id: TxId,
+        /// The related payments to give up too.
+        give_up: Vec<TxId>,
+        /// The related payments for which this node may sign replacements during its pause.
+        let_pay: Vec<TxId>,
+    },
     /// Put rules for the next epoch up for a vote.
     Propose {
         /// Their document.

@@ -7,8 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_protocol::TxId;
 use quorate_protocol::attempt::{
-    Attempt, AttemptId, Cause, Ceilings, Draft, Exclusion, Plan, Waiting,
+    Attempt, AttemptId, Cause, Ceilings, Draft, Exclusion, Plan, Slot, Waiting,
 };
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::{AttemptBody, AttemptSignatureBody};
@@ -64,6 +65,8 @@ pub(super) struct Attempts {
     number: u64,
     /// The last starting point that the endpoint has shown.
     start: Option<String>,
+    /// The payments that the operator lets be paid during the pause, by their nonces.
+    pub(super) let_pay: BTreeMap<u64, TxId>,
     ceilings: Ceilings,
     waits: Vec<Waiting>,
     /// The last step that has failed, and why.
@@ -84,9 +87,16 @@ impl Attempts {
 impl Engine {
     /// What a reserved nonce waits for, on a chain with attempts.
     pub fn attempt_wait(&self, nonce: u64) -> Option<&Waiting> {
-        let failure = self.attempts.failure.iter().map(|(_, wait)| wait);
+        let Attempts { failure, waits, .. } = &self.attempts;
+        // The plan explains a failed send better, unless the chain's client has never seen that send.
+        let is_explained = |step| {
+            matches!(step, Step::Send(..)) && waits.iter().any(|it| it.cause == Cause::Unsent)
+        };
         failure
-            .chain(&self.attempts.waits)
+            .iter()
+            .filter(|it| !is_explained(it.0))
+            .map(|it| &it.1)
+            .chain(waits)
             .find(|it| it.nonces.contains(&nonce))
     }
 
@@ -123,6 +133,9 @@ impl Engine {
             PLAN_MS.0
         };
         self.timers.wake_at(Timer::Attempts, now.mono_ms + pause_ms);
+        self.attempts
+            .let_pay
+            .retain(|nonce, _| work.items.contains_key(nonce));
         let ready = &mut self.attempts.ready;
         ready.retain(|nonce, _| work.items.contains_key(nonce));
         for (nonce, item) in work.items.iter_mut().filter(|(_, it)| it.is_ready) {
@@ -133,6 +146,12 @@ impl Engine {
             work.absent = self.absent(now);
             work.absent
                 .extend(members.filter(|it| self.state.is_banned(it)).cloned());
+            work.submits = self.config.submits;
+            let allowed = work.items.keys().copied().filter(|it| self.lets_pay(*it));
+            work.pause = self.paused().map(|_| allowed.collect());
+            if !work.items.is_empty() {
+                work.daily_fees = self.daily_fees(now, None);
+            }
             self.ask_chain(now, Step::Plan, ChainAsk::Plan(Arc::new(work)));
         }
     }
@@ -237,9 +256,8 @@ impl Engine {
 
     /// Why this trustee would not sign an attempt whose parameters are right.
     fn objection(&self, now: Now, attempt: &Attempt) -> Option<(Cause, String)> {
-        if self.paused().is_some() && !attempt.only_cancels() {
-            let detail = "this trustee has paused, so its node signs only cancellations";
-            return Some((Cause::Pause, detail.into()));
+        if self.paused().is_some() && !self.pause_allows(attempt) {
+            return Some((Cause::Pause, self.pause_advice(attempt)));
         }
         if attempt.is_handover
             && let Some(wait) = self.handover_objection(now, attempt.draft.nonces.start)
@@ -256,11 +274,12 @@ impl Engine {
             max_daily_fees,
         } = self.attempts.ceilings;
         let is_exempt = attempt.only_cancels() || attempt.is_handover;
+        let today = || self.daily_fees(now, Some(attempt)).into_values();
         if !attempt.concerns(&self.config.node_id) {
             None
         } else if attempt.built.fee > max_fee {
             Some("the fee would exceed chain.max_fee: wait until fees fall, or raise that setting")
-        } else if !is_exempt && self.daily_fees(now, attempt) > max_daily_fees {
+        } else if !is_exempt && today().fold(0, u64::saturating_add) > max_daily_fees {
             Some(
                 "the fees of the last 24 h would exceed chain.max_daily_fees: wait, or raise that setting",
             )
@@ -269,13 +288,13 @@ impl Engine {
         }
     }
 
-    /// The fees of the last day together with a further attempt. They follow from the log, so a
-    /// lost disk does not reset them. A parent counts even if the store has hidden its signatures.
-    fn daily_fees(&self, now: Now, next: &Attempt) -> u64 {
+    /// The dearest fee of each slot of the last day, perhaps with a further attempt. They follow from the
+    /// log, so a lost disk does not reset them. A parent counts even if the store has hidden its signatures.
+    fn daily_fees(&self, now: Now, next: Option<&Attempt>) -> BTreeMap<Slot, u64> {
         let skew_ms = self.state.rules().clock_skew_ms();
         let from_ms = now.wall_ms.saturating_sub(DAY_MS + skew_ms);
-        let mut dearest = BTreeMap::from([(next.slot(), next.built.fee)]);
-        let mut parents = BTreeSet::from_iter(next.built.parent);
+        let mut dearest = BTreeMap::from_iter(next.map(|it| (it.slot(), it.built.fee)));
+        let mut parents = BTreeSet::from_iter(next.and_then(|it| it.built.parent));
         let own = &self.config.node_id;
         for it in self
             .state
@@ -297,8 +316,8 @@ impl Engine {
                 }
             }
         }
-        let spent = self.state.spent_since(own, from_ms);
-        dearest.into_values().fold(spent, u64::saturating_add)
+        dearest.insert((u64::MAX, None), self.state.spent_since(own, from_ms));
+        dearest
     }
 
     fn propose_attempt(
@@ -311,11 +330,23 @@ impl Engine {
         let (own, first) = (&self.config.node_id, draft.nonces.start);
         // The log may have moved on since the plan was asked for.
         let attempt = self.state.build_attempt(own, draft).ok()?;
-        if let Some((cause, detail)) = self.objection(now, &attempt) {
+        if let Some((cause, mut detail)) = self.objection(now, &attempt) {
             let is_alone = self.state.rules().exclusion() == Some(Exclusion::Marker);
             let nonces = first..if is_alone { first + 1 } else { u64::MAX };
-            self.attempts.waits.insert(
-                0,
+            // The earliest nonce holds up the others, so its objection stays in front.
+            let waits = &mut self.attempts.waits;
+            let at = waits
+                .iter()
+                .take_while(|it| it.cause == cause && it.nonces.start < first)
+                .count();
+            if let Some(it) = waits
+                .iter()
+                .find(|it| it.cause == Cause::Unsent && it.nonces.contains(&first))
+            {
+                detail = format!("{}; it is not replaced, because {detail}", it.detail);
+            }
+            waits.insert(
+                at,
                 Waiting {
                     nonces,
                     cause,
@@ -330,7 +361,7 @@ impl Engine {
             .iter()
             .filter(|it| it.slot() == attempt.slot());
         let rivals: Vec<_> = rivals
-            .filter(|it| acceptable.contains(&it.built.id))
+            .filter(|it| acceptable.contains(&it.built.id) && self.objection(now, it).is_none())
             .collect();
         let patience = self.turn() * turn_ms
             + if rivals.is_empty() {

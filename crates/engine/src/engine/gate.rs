@@ -137,6 +137,8 @@ impl Engine {
     /// Begins or ends a pause. A pause also drops the approvals, because they may have come from
     /// the stolen certificate that is the reason for it.
     pub(super) fn set_paused(&mut self, now: Now, paused: Option<Paused>) {
+        // Whoever pauses again may know more than the operator who has let a payment be paid.
+        self.attempts.let_pay.clear();
         if paused.is_some() == self.paused().is_some() {
             return;
         }

@@ -40,6 +40,7 @@ impl Engine {
                 quorate_protocol::ballot::state_name(ballot.state)
             ));
         };
+        self.attempts.let_pay.remove(nonce);
         let body = OperatorActBody {
             kind: OperatorActKind::GiveUp,
             subject: tx_id.to_string(),

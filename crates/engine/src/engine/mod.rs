@@ -51,6 +51,7 @@ mod outcomes;
 mod own_vote;
 mod peers;
 mod presence;
+mod related;
 pub mod replacements;
 mod reports;
 mod requests;

@@ -81,6 +81,11 @@ impl Engine {
             } => self.operator_unban(now, node_id, pardoned, &acts),
             OperatorAct::KeepUnbans { acts } => self.keep_unbans(now, &acts),
             OperatorAct::GiveUp { tx_id } => self.operator_give_up(now, &tx_id),
+            OperatorAct::ResolveRelated {
+                tx_id,
+                give_up,
+                let_pay,
+            } => self.resolve_related(now, &tx_id, &give_up, &let_pay),
             OperatorAct::Propose { document } => self.operator_propose(now, document),
             OperatorAct::Request(said, client) => {
                 let result = self.client_says(now, said, client);

@@ -16,15 +16,15 @@ use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::submit_request::Vote;
 use quorate_protocol::wire::{
-    self, Abstention, Ballot, BallotState, BanRequest, BanResponse, DissentPolicy, GiveUpRequest,
-    GiveUpResponse, RequestItem, ResumeRequest, ResumeResponse, ReviewRequest, ReviewResponse,
-    SubmitRequest, SubmitResponse, UnbanRequest, UnbanResponse, Warning,
+    self, Abstention, Ballot, BallotState, BanRequest, BanResponse, DissentPolicy, RequestItem,
+    ResumeRequest, ResumeResponse, ReviewRequest, ReviewResponse, SubmitRequest, SubmitResponse,
+    UnbanRequest, UnbanResponse, Warning,
 };
 use quorate_protocol::{Choice, NodeId, Value};
 use serde::{Deserialize, Serialize};
 
 use super::words::{ballot_url, choice, warnings};
-use super::{Page, View, pause, rules, settlement_of};
+use super::{Page, View, give_up, pause, rules};
 use crate::error::Problem;
 use crate::node::{Caller, PATIENCE, within};
 
@@ -256,19 +256,7 @@ pub(super) async fn confirm(
                 "./trustees".to_owned(),
             )
         }
-        Act::GiveUp { tx_id } => {
-            let ballot = view.ballot(tx_id).await?;
-            let text = html! {
-                p { (own) " approves cancelling " strong { (choice(rules.encoding(), ballot.value.as_ref())) } ". That cannot be taken back." }
-                p .notice.warn {
-                    "When " (t) " trustees have approved, a cancellation competes with the payment for its nonce. "
-                    "Until the ballot is FAILED the payment may still come. "
-                    @if settlement_of(&view.rules).is_some_and(|it| it.shares_markers()) { "To repeat it, use only " code { "quorate vote --again" } ", which cannot pay twice." }
-                    @else { "Do not repeat it before then, and follow the advice on its page afterwards." }
-                }
-            };
-            (format!("Give up {tx_id}"), text, ballot_url(tx_id))
-        }
+        Act::GiveUp { tx_id } => return give_up::confirm(&mut view, tx_id).await,
     };
     let main = html! {
         (consequence)
@@ -372,17 +360,7 @@ pub(super) async fn carry_out(
             }
             "./trustees".to_owned()
         }
-        Act::GiveUp { tx_id } => {
-            let done: GiveUpResponse = node
-                .ask("OperatorService/GiveUp", GiveUpRequest { tx_id })
-                .await?;
-            // The ballot shows nothing of it before t have acted.
-            let main = html! {
-                p .notice { (done.acts_by.len()) " of the " (done.threshold) " trustees needed have given it up: " (done.acts_by.join(", ")) "." }
-                p { a href=(ballot_url(&done.tx_id)) { "Back to " (done.tx_id) } }
-            };
-            return Ok(view.show("Signed", &main).into_response());
-        }
+        Act::GiveUp { tx_id } => return give_up::carry_out(&view, tx_id, &body).await,
     };
     Ok(Redirect::to(&next).into_response())
 }

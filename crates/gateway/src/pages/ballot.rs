@@ -146,8 +146,8 @@ fn actions(view: &View, ballot: &Ballot) -> Markup {
         .trustees
         .iter()
         .find(|it| it.node_id == view.rules.node_id);
-    let hangs = ballot.state() == BallotState::Submitted
-        && ballot.submission.as_ref().is_some_and(|it| !it.given_up);
+    let hangs = ballot.state() == BallotState::Submitted && ballot.submission.is_some();
+    let is_given_up = ballot.submission.as_ref().is_some_and(|it| it.given_up);
     html! {
         @if own.is_some_and(|own| own.standing() == Standing::Missing) && !is_aborted(ballot.state()) {
             @for value in ballot.tally.iter().flat_map(|tally| &tally.value) {
@@ -156,7 +156,7 @@ fn actions(view: &View, ballot: &Ballot) -> Markup {
             a .button href={ "./vote?tx_id=" (tx_id) } { "Vote for another value…" }
         }
         @if hangs && view.node.is_operator && encoding != PayloadEncoding::QuorateV1 {
-            a .button href={ "./act?do=give-up&tx_id=" (tx_id) } { "Give up…" }
+            a .button href={ "./act?do=give-up&tx_id=" (tx_id) } { @if is_given_up { "Related payments…" } @else { "Give up…" } }
         }
     }
 }

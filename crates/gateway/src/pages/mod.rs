@@ -13,6 +13,7 @@ mod balances;
 mod ballot;
 mod calls;
 mod confirm;
+mod give_up;
 mod health;
 mod list;
 mod navigation;

@@ -28,6 +28,7 @@ pub(crate) fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) ->
         let planned = wait_of(engine, ballot).map(|(_, detail)| detail);
         for wait in waits
             .and_then(|it| it.of(ballot, state))
+            .filter(|it| planned.as_ref().is_none_or(|all| !all.contains(it)))
             .into_iter()
             .chain(planned)
             .chain(asked_to_cancel(engine, ballot))

@@ -15,6 +15,9 @@ use crate::ids::NodeId;
 /// Identifies a transaction without its signatures.
 pub type AttemptId = [u8; 32];
 
+/// The first nonce and the parent of an attempt.
+pub type Slot = (u64, Option<AttemptId>);
+
 /// How a chain lets only one attempt of a nonce execute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exclusion {
@@ -126,7 +129,7 @@ impl Attempt {
     }
 
     /// Attempts with the same slot are rivals.
-    pub fn slot(&self) -> (u64, Option<AttemptId>) {
+    pub fn slot(&self) -> Slot {
         (self.draft.nonces.start, self.built.parent)
     }
 }
@@ -174,6 +177,13 @@ pub struct Work {
     pub attempts: Vec<Arc<Attempt>>,
     /// The members that are banned, or that this node does not hear from. The engine sets this.
     pub absent: Vec<NodeId>,
+    /// Whether this node sends transactions. The engine sets this.
+    pub submits: bool,
+    /// While this trustee has paused, the nonces that its operator lets be paid. The engine sets this.
+    pub pause: Option<BTreeSet<u64>>,
+    /// What each slot counts towards this node's daily ceiling. The fees of dropped attempts are under
+    /// the nonce `u64::MAX`. The engine sets this.
+    pub daily_fees: BTreeMap<Slot, u64>,
 }
 
 impl Work {
@@ -187,6 +197,9 @@ impl Work {
             items: BTreeMap::new(),
             attempts: Vec::new(),
             absent: Vec::new(),
+            submits: true,
+            pause: None,
+            daily_fees: BTreeMap::new(),
         }
     }
 
@@ -263,6 +276,8 @@ pub enum Cause {
     Turn,
     /// Fewer than t members have signed.
     Signatures,
+    /// No endpoint of this node has accepted the transaction.
+    Unsent,
     /// The transaction was sent and is in no block yet.
     Block,
     /// Its block is not final yet.

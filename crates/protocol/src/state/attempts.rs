@@ -121,13 +121,12 @@ impl LogState {
 
     fn work_on(&self, items: BTreeMap<u64, Item>) -> Work {
         Work {
-            rules: self.rules.clone(),
             start_nonce: self.attempts.start_nonce,
             next_nonce: self.reserved_nonces().end,
             lost_nonce: self.attempts.lost_nonce,
             items,
             attempts: self.attempts.all.clone(),
-            absent: Vec::new(),
+            ..Work::unknown(self.rules.clone())
         }
     }
 

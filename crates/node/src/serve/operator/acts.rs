@@ -1,4 +1,4 @@
-//! Implements `Ban`, `Unban`, `GiveUp`, `ProposeRules` and `Send`. Each passes an
+//! Implements `Ban`, `Unban`, `ProposeRules` and `Send`. Each passes an
 //! operator's act to the engine, and then waits until the replicated log or the peer shows
 //! the result.
 
@@ -6,14 +6,13 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorate_engine::{Engine, Event, OperatorAct, RequestId};
-use quorate_protocol::ballot::{is_aborted, state_name};
+use quorate_protocol::NodeId;
+use quorate_protocol::ballot::is_aborted;
 use quorate_protocol::detector::proof_digest;
-use quorate_protocol::statement::{OperatorActBody, parse};
 use quorate_protocol::wire::{
-    BallotState, BanResponse, GiveUpResponse, RulesProposal, SendRequest, SendResponse,
-    SignedStatement, UnbanRequest, UnbanResponse,
+    BallotState, BanResponse, RulesProposal, SendRequest, SendResponse, SignedStatement,
+    UnbanRequest, UnbanResponse,
 };
-use quorate_protocol::{NodeId, TxId};
 
 use super::{Operators, node_id, relay};
 use crate::serve::service::proposals;
@@ -21,7 +20,7 @@ use crate::shared::mailbox::{Gone, Message};
 use crate::shared::status::{ApiError, invalid, unavailable};
 
 /// How long a call waits for the log to show an act. The act continues after that time.
-const SHOWN_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const SHOWN_WITHIN: Duration = Duration::from_secs(5);
 
 impl Operators {
     /// Passes an act to the engine and waits for the engine's answer.
@@ -163,101 +162,6 @@ fn lifted(engine: &Engine, whom: &NodeId, undelivered: bool) -> UnbanResponse {
         threshold: u32::try_from(state.rules().threshold()).unwrap_or(u32::MAX),
         lifted: ban.is_none(),
         undelivered: undelivered && ban.is_some(),
-    }
-}
-
-pub(super) async fn give_up(
-    node: &Operators,
-    by: &str,
-    tx_id: TxId,
-) -> Result<GiveUpResponse, ApiError> {
-    let wanted = tx_id.clone();
-    if let Some(error) = node
-        .look(move |engine| no_giving_up(engine, wanted))
-        .await?
-    {
-        return Err(error);
-    }
-    let act = OperatorAct::GiveUp {
-        tx_id: tx_id.clone(),
-    };
-    node.act(act, SHOWN_WITHIN).await?;
-    tracing::warn!(operator = by, %tx_id, "operator.give_up");
-    let wanted = tx_id.clone();
-    let said = move |engine: &Engine| {
-        let answer = given_up(engine, &wanted);
-        let complete = answer.acts_by.len() >= answer.threshold as usize;
-        Some(answer).filter(|answer| answer.given_up || (answer.act.is_some() && !complete))
-    };
-    if let Some(answer) = node.until(SHOWN_WITHIN, said).await? {
-        return Ok(answer);
-    }
-    let answer = node.look(move |engine| given_up(engine, &tx_id)).await?;
-    if answer.act.is_some() {
-        return Ok(answer);
-    }
-    Err(unavailable(
-        "CHAIN_KEY_AWAY",
-        "the act was not signed by the node key and the chain key: see /ready for the reason",
-    ))
-}
-
-/// Why this transaction cannot be given up, if it cannot.
-fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
-    let log_state = engine.state();
-    let refused = |why| {
-        let reason = "NOT_SUBMITTED";
-        Some(ApiError::NotPossible { reason, why })
-    };
-    let ended = log_state.collected(&tx_id);
-    let Some(state) = log_state
-        .ballot(&tx_id)
-        .map(|ballot| ballot.state)
-        .or(ended)
-    else {
-        return Some(ApiError::UnknownTransaction(tx_id));
-    };
-    let settlement = log_state.rules().settlement();
-    if !settlement.has_cancellations() {
-        return refused(format!(
-            "this cluster pays {}, where a transaction cannot get stuck, so there is nothing to \
-             give up",
-            settlement.place()
-        ));
-    }
-    let state_name = state_name(state);
-    match state {
-        BallotState::Submitted => None,
-        _ => refused(format!(
-            "{tx_id} is {state_name}: only a SUBMITTED ballot can be given up"
-        )),
-    }
-}
-
-fn given_up(engine: &Engine, tx_id: &TxId) -> GiveUpResponse {
-    let state = engine.state();
-    let ballot = state.ballot(tx_id);
-    let acts: Vec<(NodeId, SignedStatement)> = match ballot {
-        // Those that did it, also after a restart.
-        Some(ballot) if ballot.given_up => {
-            let acts = ballot.cancellation.iter();
-            let by = |act: &SignedStatement| parse::<OperatorActBody>(&act.statement).ok();
-            acts.filter_map(|act| Some((by(act)?.0.node_id, act.clone())))
-                .collect()
-        }
-        Some(ballot) => {
-            let acts = engine.give_up_acts(ballot).into_iter();
-            acts.map(|(by, act)| (by.clone(), act.clone())).collect()
-        }
-        None => Vec::new(),
-    };
-    let own = acts.iter().find(|(by, _)| by == engine.node_id());
-    GiveUpResponse {
-        tx_id: tx_id.to_string(),
-        act: own.map(|(_, act)| act.clone()),
-        acts_by: acts.iter().map(|(by, _)| by.to_string()).collect(),
-        threshold: u32::try_from(state.rules().threshold()).unwrap_or(u32::MAX),
-        given_up: ballot.is_some_and(|ballot| ballot.given_up),
     }
 }
 

@@ -3,6 +3,7 @@
 //! means.
 
 mod acts;
+mod give_up;
 mod info;
 mod members;
 mod moving;
@@ -178,7 +179,17 @@ impl OperatorService for Operators {
     ) -> Result<Response<GiveUpResponse>, Status> {
         let by = caller(&request);
         let tx_id = tx_id(&request.get_ref().tx_id)?;
-        Ok(Response::new(acts::give_up(self, &by, tx_id).await?))
+        Ok(Response::new(give_up::give_up(self, &by, tx_id).await?))
+    }
+
+    async fn resolve_related(
+        &self,
+        request: Request<wire::ResolveRelatedRequest>,
+    ) -> Result<Response<wire::ResolveRelatedResponse>, Status> {
+        let (by, tx_id) = (caller(&request), tx_id(&request.get_ref().tx_id)?);
+        Ok(Response::new(
+            give_up::resolve_related(self, &by, tx_id, request.into_inner()).await?,
+        ))
     }
 
     async fn send(&self, request: Request<SendRequest>) -> Result<Response<SendResponse>, Status> {

@@ -435,6 +435,7 @@ const METHODS: &[&str] = &[
     "Ban",
     "Unban",
     "GiveUp",
+    "ResolveRelated",
     "ProposeRules",
     "Send",
     "SetLogLevel",

@@ -110,7 +110,9 @@ impl Delays {
         let judge = |(delay, since): &(Delay, Instant)| {
             let is_stuck = match delay.cause {
                 Cause::Fee | Cause::Funds | Cause::Failure => true,
-                Cause::Signatures | Cause::Unavailable | Cause::Pause => now - *since >= UNSIGNED,
+                Cause::Signatures | Cause::Unsent | Cause::Unavailable | Cause::Pause => {
+                    now - *since >= UNSIGNED
+                }
                 // The chain reports a lost starting point itself. A new one only needs more blocks.
                 Cause::Account | Cause::Turn | Cause::Block | Cause::Finality => false,
             };

@@ -1,0 +1,190 @@
+//! Implements `GiveUp` and `ResolveRelated`.
+
+use quorate_engine::{Engine, OperatorAct};
+use quorate_protocol::ballot::state_name;
+use quorate_protocol::statement::{OperatorActBody, parse};
+use quorate_protocol::wire::{
+    BallotState, GiveUpResponse, RelatedChoice, RelatedPayment, ResolveRelatedRequest,
+    ResolveRelatedResponse, SignedStatement,
+};
+use quorate_protocol::{NodeId, TxId};
+
+use super::Operators;
+use super::acts::SHOWN_WITHIN;
+use crate::shared::status::{ApiError, invalid, unavailable};
+
+/// How many payments a warning names.
+const NAMED: usize = 5;
+
+pub(super) async fn give_up(
+    node: &Operators,
+    by: &str,
+    tx_id: TxId,
+) -> Result<GiveUpResponse, ApiError> {
+    check(node, tx_id.clone()).await?;
+    let act = OperatorAct::GiveUp {
+        tx_id: tx_id.clone(),
+    };
+    node.act(act, SHOWN_WITHIN).await?;
+    tracing::warn!(operator = by, %tx_id, "operator.give_up");
+    let wanted = tx_id.clone();
+    let said = move |engine: &Engine| {
+        let answer = given_up(engine, &wanted);
+        let complete = answer.acts_by.len() >= answer.threshold as usize;
+        Some(answer).filter(|answer| answer.given_up || (answer.act.is_some() && !complete))
+    };
+    if let Some(answer) = node.until(SHOWN_WITHIN, said).await? {
+        return Ok(answer);
+    }
+    let answer = node.look(move |engine| given_up(engine, &tx_id)).await?;
+    if answer.act.is_some() {
+        return Ok(answer);
+    }
+    Err(not_signed())
+}
+
+fn not_signed() -> ApiError {
+    unavailable(
+        "CHAIN_KEY_AWAY",
+        "the act was not signed by the node key and the chain key: see /ready for the reason",
+    )
+}
+
+async fn check(node: &Operators, tx_id: TxId) -> Result<(), ApiError> {
+    node.look(move |engine| no_giving_up(engine, tx_id))
+        .await?
+        .map_or(Ok(()), Err)
+}
+
+/// Why this transaction cannot be given up, if it cannot.
+fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
+    let log_state = engine.state();
+    let refused = |why| {
+        let reason = "NOT_SUBMITTED";
+        Some(ApiError::NotPossible { reason, why })
+    };
+    let ended = log_state.collected(&tx_id);
+    let Some(state) = log_state
+        .ballot(&tx_id)
+        .map(|ballot| ballot.state)
+        .or(ended)
+    else {
+        return Some(ApiError::UnknownTransaction(tx_id));
+    };
+    let settlement = log_state.rules().settlement();
+    if !settlement.has_cancellations() {
+        return refused(format!(
+            "this cluster pays {}, where a transaction cannot get stuck, so there is nothing to \
+             give up",
+            settlement.place()
+        ));
+    }
+    let state_name = state_name(state);
+    match state {
+        BallotState::Submitted => None,
+        _ => refused(format!(
+            "{tx_id} is {state_name}: only a SUBMITTED ballot can be given up"
+        )),
+    }
+}
+
+fn given_up(engine: &Engine, tx_id: &TxId) -> GiveUpResponse {
+    let state = engine.state();
+    let ballot = state.ballot(tx_id);
+    let acts: Vec<(NodeId, SignedStatement)> = match ballot {
+        // Those that did it, also after a restart.
+        Some(ballot) if ballot.given_up => {
+            let acts = ballot.cancellation.iter();
+            let by = |act: &SignedStatement| parse::<OperatorActBody>(&act.statement).ok();
+            acts.filter_map(|act| Some((by(act)?.0.node_id, act.clone())))
+                .collect()
+        }
+        Some(ballot) => {
+            let acts = engine.give_up_acts(ballot).into_iter();
+            acts.map(|(by, act)| (by.clone(), act.clone())).collect()
+        }
+        None => Vec::new(),
+    };
+    let own = acts.iter().find(|(by, _)| by == engine.node_id());
+    let related = engine.related(tx_id);
+    GiveUpResponse {
+        warning: warning(&related, engine.paused().is_some()),
+        related,
+        tx_id: tx_id.to_string(),
+        act: own.map(|(_, act)| act.clone()),
+        acts_by: acts.iter().map(|(by, _)| by.to_string()).collect(),
+        threshold: u32::try_from(state.rules().threshold()).unwrap_or(u32::MAX),
+        given_up: ballot.is_some_and(|ballot| ballot.given_up),
+    }
+}
+
+/// Says what the operator still has to choose.
+fn warning(related: &[RelatedPayment], is_paused: bool) -> String {
+    let names = |applies: fn(&RelatedPayment) -> bool| {
+        let mut all = related
+            .iter()
+            .filter(|it| applies(it))
+            .map(|it| it.tx_id.as_str());
+        let first = Vec::from_iter(all.by_ref().take(NAMED)).join(", ");
+        match all.count() {
+            0 => Some(first).filter(|it| !it.is_empty()),
+            more => Some(format!("{first} and {more} more")),
+        }
+    };
+    let open = names(|it| it.choice() == RelatedChoice::Unspecified).map(|it| format!(
+   "You have not chosen what becomes of {it}. Related payments can still be made, and the cancellation can make that happen sooner."));
+    let ahead = names(|it| it.choice() == RelatedChoice::Unspecified && it.comes_before && it.signed).map(|it| format!(
+   "Until you choose for {it}, the pause can hold up the cancellation, and the unwanted payment may be made."));
+    let unsigned = names(|it| it.choice() != RelatedChoice::GiveUp && !it.signed).map(|it| format!(
+   "This paused node signs no first transaction for {it}, so the cancellation may wait until you give that up too, or resume."));
+    Vec::from_iter(
+        open.into_iter()
+            .chain(ahead.into_iter().chain(unsigned).filter(|_| is_paused)),
+    )
+    .join(" ")
+}
+
+pub(super) async fn resolve_related(
+    node: &Operators,
+    by: &str,
+    tx_id: TxId,
+    request: ResolveRelatedRequest,
+) -> Result<ResolveRelatedResponse, ApiError> {
+    let read = |field, all: &[String]| {
+        all.iter()
+            .map(|it| TxId::new(it).map_err(|error| invalid(field, error)))
+            .collect::<Result<Vec<_>, _>>()
+    };
+    let (give_up, let_pay) = (
+        read("give_up", &request.give_up)?,
+        read("let_pay", &request.let_pay)?,
+    );
+    check(node, tx_id.clone()).await?;
+    let has_choice = !give_up.is_empty() || !let_pay.is_empty();
+    if has_choice {
+        node.act(
+            OperatorAct::ResolveRelated {
+                tx_id: tx_id.clone(),
+                give_up,
+                let_pay,
+            },
+            SHOWN_WITHIN,
+        )
+        .await?;
+        tracing::warn!(operator = by, %tx_id, also = ?request.give_up, let_pay = ?request.let_pay, "operator.give_up");
+    }
+    let signed = move |engine: &Engine| {
+        let answer = given_up(engine, &tx_id);
+        let is_missing = |it: &RelatedPayment| {
+            it.choice() != RelatedChoice::GiveUp && request.give_up.contains(&it.tx_id)
+        };
+        let is_done =
+            (answer.given_up || answer.act.is_some()) && !answer.related.iter().any(is_missing);
+        (is_done || !has_choice).then_some(ResolveRelatedResponse {
+            related: answer.related,
+        })
+    };
+    node.until(SHOWN_WITHIN, signed)
+        .await?
+        .ok_or_else(not_signed)
+}

@@ -1,0 +1,87 @@
+//! Records what a node's own endpoints have answered to its sends. Apart from the chain's price, this
+//! is the only evidence on which a node raises a fee.
+
+use std::collections::BTreeMap;
+
+use super::attempt::{AttemptId, Cause};
+
+/// The best answer of any endpoint to one send. A refusal comes with the endpoint's words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Sent {
+    /// An endpoint has accepted the transaction, or had it already.
+    Held,
+    /// The mempool has a rival that this transaction cannot replace.
+    RivalHeld(String),
+    /// The mempool demands a higher fee.
+    TooCheap(String),
+    /// It was not accepted for another reason, which says nothing about its fee.
+    Failed(String),
+}
+
+impl Sent {
+    fn is_in_mempool(&self) -> bool {
+        matches!(self, Self::Held | Self::RivalHeld(_))
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Record {
+    last: Sent,
+    at: u64,
+    held_for: u64,
+}
+
+/// The answers for each attempt. The caller chooses the unit of time, such as blocks.
+#[derive(Clone, Debug, Default)]
+pub struct Sends(BTreeMap<AttemptId, Record>);
+
+impl Sends {
+    /// Records an answer.
+    pub fn note(&mut self, id: AttemptId, last: Sent, at: u64) {
+        let before = self.0.get(&id);
+        let before = before.filter(|it| it.last.is_in_mempool() && last.is_in_mempool());
+        let held_for = before.map_or(0, |it| it.held_for + at.saturating_sub(it.at));
+        let at = before.map_or(at, |it| at.max(it.at));
+        self.0.insert(id, Record { last, at, held_for });
+    }
+
+    /// Forgets the attempts that no longer matter.
+    pub fn retain(&mut self, keeps: impl Fn(&AttemptId) -> bool) {
+        self.0.retain(|id, _| keeps(id));
+    }
+
+    /// The latest answer, or `None` if this process has never sent the attempt.
+    pub fn last(&self, id: &AttemptId) -> Option<&Sent> {
+        self.0.get(id).map(|it| &it.last)
+    }
+
+    /// For how long every send has found the attempt or a rival in a mempool. The time since the last
+    /// send does not count.
+    pub fn held_for(&self, id: &AttemptId) -> u64 {
+        self.0.get(id).map_or(0, |it| it.held_for)
+    }
+
+    /// What a complete attempt waits for. `subject` names its transaction.
+    pub fn wait(&self, id: &AttemptId, subject: &str) -> (Cause, String) {
+        match self.last(id) {
+            None => (
+                Cause::Block,
+                format!("{subject} is signed, but this node has not sent it"),
+            ),
+            Some(Sent::Held) => (Cause::Block, format!("{subject} waits for a block")),
+            Some(Sent::RivalHeld(why)) => (
+                Cause::Block,
+                format!(
+                    "{subject} has not replaced a rival transaction, which waits for a block ({why})"
+                ),
+            ),
+            Some(Sent::TooCheap(why) | Sent::Failed(why)) => (
+                Cause::Unsent,
+                format!(
+                    "{subject} was not accepted ({why}). It is sent again and may still be executed, \
+                     so do not pay it in another way"
+                ),
+            ),
+        }
+    }
+}
