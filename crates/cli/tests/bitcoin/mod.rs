@@ -1,6 +1,7 @@
 //! Tests payments on a real Bitcoin node with the commands that users run.
 
 mod bench;
+mod cancel;
 mod faults;
 mod local;
 mod network;

@@ -19,6 +19,7 @@ use quorate_engine::{ChainAnswer, ChainAsk, Sighting};
 use quorate_protocol::Value;
 use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Plan, Work};
 use quorate_protocol::payment::{Token, Transfer};
+use quorate_protocol::sends::Sent;
 use quorate_protocol::wire::ChainOutcome;
 use quorate_signer::AccountKey;
 use tokio::sync::watch;
@@ -27,7 +28,7 @@ use tokio::task::JoinSet;
 use crate::follower::{Demand, Follower, Seen, final_height};
 use crate::history::Past;
 use crate::locked;
-use crate::rpc::{Rpc, RpcError};
+use crate::rpc::{Rpc, RpcError, refusal};
 use crate::settings::BitcoinSettings;
 use crate::standing::Standing;
 
@@ -52,8 +53,8 @@ pub(crate) struct Bitcoin {
     planner: Mutex<Planner>,
     /// The signatures by their digests. A slow signer needs several requests for a large attempt.
     signatures: Mutex<BTreeMap<[u8; 32], [u8; 64]>>,
-    /// Why no endpoint has accepted the attempts that should be sent.
-    refusals: Mutex<BTreeMap<AttemptId, String>>,
+    /// What the last plan says about transactions that no endpoint has accepted.
+    refusals: Mutex<Vec<Trouble>>,
     /// The heights of the transactions that [`Monitor::take_transactions`] has yet to return.
     found: Mutex<BTreeMap<AttemptId, u64>>,
     /// The height and the time of the final block that was last asked for. Many payments share it.
@@ -156,6 +157,7 @@ impl Bitcoin {
         let now = self.settled().await?;
         let terms = Terms {
             rate: now.estimate(),
+            block_rate: now.seen.block_rate,
             gather_ms: self.settings.gather_ms,
             ceilings: self.ceilings,
         };
@@ -174,7 +176,10 @@ impl Bitcoin {
             wait.detail
                 .extend(now.seen.gap.iter().map(|it| format!(". But {it}")));
         }
-        locked(&self.refusals).retain(|id, _| plan.send.contains(id));
+        let unsent = plan.waits.iter().filter(|it| it.cause == Cause::Unsent);
+        *locked(&self.refusals) = unsent
+            .map(|it| Trouble::new(TroubleKind::Refused, &it.detail))
+            .collect();
         Ok(plan)
     }
 
@@ -207,19 +212,18 @@ impl Bitcoin {
         let txid = deserialize::<Transaction>(bytes)
             .map_err(|it| it.to_string())?
             .compute_txid();
-        match self.rpc.send(bytes).await {
-            Ok(()) => locked(&self.refusals).remove(&id_of(txid)),
-            Err(why @ RpcError::Refused { .. }) => {
-                let why = format!(
-                    "transaction {txid} was not accepted ({why}). It is sent again after each \
-                     block and may still be mined, so do not pay it in another way"
-                );
-                // The usual reason is a block that this node has not read yet.
-                self.demand(|_| true);
-                locked(&self.refusals).insert(id_of(txid), why)
-            }
+        let sent = self.rpc.send(bytes).await;
+        let (answer, height) = (
+            sent.as_ref().err().map_or(Sent::Held, refusal),
+            self.seen.borrow().scan.view.height,
+        );
+        locked(&self.planner).sent(id_of(txid), answer, height);
+        match sent {
+            Ok(()) => {}
+            // The usual reason is a block that this node has not read yet.
+            Err(RpcError::Refused { .. }) => self.demand(|_| true),
             Err(error) => return Err(error.to_string()),
-        };
+        }
         Ok(())
     }
 
@@ -315,11 +319,7 @@ impl Monitor for Bitcoin {
     fn report(&self) -> Report {
         let now = self.standing();
         let (mut troubles, latest_block) = (now.troubles(), now.seen.scan.view.height);
-        troubles.extend(
-            locked(&self.refusals)
-                .values()
-                .map(|why| Trouble::new(TroubleKind::Refused, why)),
-        );
+        troubles.extend(locked(&self.refusals).clone());
         troubles.extend(self.rpc.pool.troubles());
         troubles.sort_by_key(|it| it.kind);
         Report {

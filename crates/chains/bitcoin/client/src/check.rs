@@ -3,15 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_bitcoin_rules::{Account, Coin, DUST, LEAST_RATE, btc, root_of};
+use bitcoin::absolute::LockTime;
+use bitcoin::consensus::serialize;
+use bitcoin::transaction::Version;
+use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxIn, TxOut};
+use quorate_bitcoin_rules::{Account, Coin, DUST, LEAST_RATE, btc, root_of, txid_of};
 use quorate_chain::history::Kept;
+use quorate_chain::rpc::mentions;
 use quorate_chain::{ChainError, Finding, Setup};
 use quorate_protocol::Rules;
+use quorate_protocol::sends::Sent;
 use tokio::time::timeout;
 
 use crate::follower::{final_height, scan_once};
 use crate::gap::remedy;
-use crate::rpc::{Rpc, RpcError, Tip, Unspent};
+use crate::rpc::{Rpc, RpcError, Tip, Unspent, refusal};
 use crate::scan::script_of;
 use crate::settings::BitcoinSettings;
 use crate::standing::{fee, no_estimate, no_root, stale};
@@ -102,6 +108,7 @@ async fn check_endpoints(
         stale(rules, &latest).map_or(Ok(format!("block {}", tip.height)), Err),
     ));
     all.push(history(settings.first_block(rules), tip));
+    all.extend(sending(rpc, rules).await);
     all.extend(coins(settings, rpc, rules, tip).await?);
     all.extend(
         fees(settings, rules, settings.rate(rpc).await?)
@@ -109,6 +116,47 @@ async fn check_endpoints(
             .flatten(),
     );
     Ok(())
+}
+
+/// Sends an unsigned transaction that spends a coin which cannot exist. Bitcoin Core checks the outputs
+/// first, so its refusal shows whether it would relay a transaction of the account.
+async fn sending(rpc: &Rpc, rules: &Rules) -> Option<Finding> {
+    let output = |satoshis, script_pubkey| TxOut {
+        value: Amount::from_sat(satoshis),
+        script_pubkey,
+    };
+    let probe = Transaction {
+        version: Version::TWO,
+        lock_time: LockTime::ZERO,
+        input: vec![TxIn {
+            previous_output: OutPoint::new(txid_of([1; 32]), 0),
+            ..TxIn::default()
+        }],
+        output: vec![
+            output(DUST, script_of(rules)?),
+            output(0, ScriptBuf::new_op_return([1; 32])),
+        ],
+    };
+    let refused = rpc.send(&serialize(&probe)).await.err();
+    Some(match refused.as_ref().map(refusal) {
+        Some(Sent::Failed(why))
+            if !mentions(
+                &why,
+                &[
+                    "missingorspent",
+                    "missing inputs",
+                    "missing-inputs",
+                    "orphan",
+                ],
+            ) =>
+        {
+            Finding::warning(
+                "sending",
+                format!("a test suggests that no endpoint would accept a payment: {why}"),
+            )
+        }
+        _ => Finding::new("sending", Ok("an endpoint takes transactions".into())),
+    })
 }
 
 fn history(first: u64, Tip { oldest, height, .. }: Tip) -> Finding {

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bitcoin::OutPoint;
 use bitcoin::block::Header;
+use bitcoin::{OutPoint, Transaction};
 use quorate_bitcoin_rules::{Coin, Mined, View, root_of};
 use quorate_chain::{ChainError, Ownership, Trouble, TroubleKind};
 use quorate_protocol::attempt::Work;
@@ -46,6 +46,8 @@ pub(crate) struct Seen {
     pub(crate) scan: Arc<Scan>,
     pub(crate) latest: Option<Header>,
     pub(crate) rate: Option<Rate>,
+    /// See [`quorate_bitcoin_rules::Terms::block_rate`]. It is 0 until this process has read a block.
+    pub(crate) block_rate: u64,
     /// Which blocks this node has not read, and why their deposits are not known yet.
     pub(crate) gap: Option<String>,
     /// The rules of the last work whose coins were looked up. Under any other rules, the root may
@@ -71,6 +73,12 @@ pub(crate) enum Rate {
 /// The height of the last final block.
 pub(crate) fn final_height(rules: &Rules, latest: u64) -> u64 {
     (latest + 1).saturating_sub(rules.chain().confirmations.into())
+}
+
+/// The fees in a miner's reward, in satoshis for 1,000 of the million vB that a block can hold.
+pub(crate) fn block_rate(network: &str, height: u64, reward: u64) -> u64 {
+    let halvings = height / if network == "regtest" { 150 } else { 210_000 };
+    reward.saturating_sub(5_000_000_000 >> halvings.min(63)) / 1_000
 }
 
 /// Reads all blocks of the account for a command. This can take hours.
@@ -99,6 +107,8 @@ pub(crate) struct Follower {
     scan: Scan,
     /// Coins that were looked up in vain. If they are mined later, the scan finds them.
     absent: BTreeSet<OutPoint>,
+    /// What the miner of the last block that was read has taken.
+    reward: u64,
     polls: u64,
     gap: Gap,
 }
@@ -127,6 +137,7 @@ impl Follower {
             dir: dir.map(Path::to_owned),
             scan,
             absent: BTreeSet::new(),
+            reward: 0,
             polls: 0,
         })
     }
@@ -256,8 +267,18 @@ impl Follower {
                 false => self.rpc.hash_at(height).await?,
             };
             let (view, scripts) = (self.scan.view.clone(), self.scan.scripts.clone());
-            let read = move |view: &mut View, tx| view.read(&tx, Mined { height, hash }, &scripts);
-            let (header, view) = self.rpc.fold_block(hash, view, read).await?;
+            let read = move |(view, reward): &mut (View, u64), tx: Transaction| {
+                if tx.is_coinbase() {
+                    *reward = tx
+                        .output
+                        .iter()
+                        .map(|it| it.value.to_sat())
+                        .fold(0, u64::saturating_add);
+                }
+                view.read(&tx, Mined { height, hash }, &scripts);
+            };
+            let (header, (view, reward)) = self.rpc.fold_block(hash, (view, 0), read).await?;
+            self.reward = reward;
             if self
                 .scan
                 .tip()
@@ -344,6 +365,11 @@ impl Follower {
             });
         }
         if is_new {
+            seen.block_rate = block_rate(
+                &demand.owners.rules.chain().chain_id,
+                tip.height,
+                self.reward,
+            );
             seen.latest = Some(self.rpc.header(tip.hash).await?);
             let height = final_height(&demand.owners.rules, tip.height);
             if self.scan.last_final.is_none_or(|it| it.height < height) {

@@ -15,6 +15,7 @@ pub use quorate_chain::rpc::RpcError;
 use quorate_chain::rpc::{Class, Dialect, Meaning, Pool, Server, mentions};
 use quorate_chain::{ChainError, Trouble};
 use quorate_http::Endpoint;
+use quorate_protocol::sends::Sent;
 use serde_json::{Value, json};
 
 const NETWORKS: [Network; 5] = [
@@ -39,6 +40,34 @@ const DUPLICATE_WORDS: &[&str] = &[
     "txn-already-",
     "txn-same-nonwitness-data",
 ];
+
+/// Words of Bitcoin Core and btcd for a fee below the mempool's minimum, and for a rival in the mempool.
+const CHEAP_WORDS: &[&str] = &[
+    "fee not met",
+    "under the required amount",
+    "insufficient priority",
+    "due to low fees",
+];
+const RIVAL_WORDS: &[&str] = &[
+    "replacement",
+    "insufficient fee",
+    "txn-mempool-conflict",
+    "already spent in mempool",
+    "in the memory pool",
+];
+
+/// What a refused send says about its fee.
+pub(crate) fn refusal(error: &RpcError) -> Sent {
+    match error.to_string() {
+        why if error.mentions(RIVAL_WORDS) => Sent::RivalHeld(why),
+        why if error.mentions(CHEAP_WORDS) => Sent::TooCheap(why),
+        why if error.mentions(&["scriptpubkey", "datacarrier"]) => Sent::Failed(format!(
+            "{why}; every transaction of the account has an OP_RETURN output of 34 bytes, so check \
+             the endpoint's -datacarrier and -datacarriersize"
+        )),
+        why => Sent::Failed(why),
+    }
+}
 
 /// Words of a server that lacks a block so far, or that is busy with another search.
 const LAG_WORDS: &[&str] = &[
@@ -347,7 +376,7 @@ impl Rpc {
     /// Sends a transaction to every endpoint. It succeeds if any accepts it or has it already.
     pub async fn send(&self, transaction: &[u8]) -> Result<(), RpcError> {
         let params = &json!([hex::encode(transaction)]);
-        let sent = self.pool.any(|it| async move {
+        let sent = self.pool.each(|it| async move {
             match it.ask::<Value>("sendrawtransaction", params).await {
                 Err(RpcError::Refused {
                     code: ALREADY_MINED,
@@ -357,6 +386,18 @@ impl Rpc {
                 answer => answer.map(drop),
             }
         });
-        sent.await
+        let Some(errors) = sent
+            .await
+            .into_iter()
+            .map(Result::err)
+            .collect::<Option<Vec<_>>>()
+        else {
+            return Ok(());
+        };
+        // A mempool's answer counts even if another endpoint is unavailable.
+        let with = |words| errors.iter().find(|it| it.mentions(words)).cloned();
+        Err(with(RIVAL_WORDS)
+            .or(with(CHEAP_WORDS))
+            .unwrap_or_else(|| RpcError::combined(errors)))
     }
 }

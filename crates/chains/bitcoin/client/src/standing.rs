@@ -7,7 +7,8 @@ use std::time::UNIX_EPOCH;
 use bitcoin::TxOut;
 use bitcoin::block::Header;
 use quorate_bitcoin_rules::{
-    Account, Coin, DUST, LEAST_RATE, MAX_DEPOSITS, MAX_NONCES, Trail, btc, id_of, root_of,
+    Account, Coin, DUST, GATHER_RATE, LEAST_RATE, MAX_DEPOSITS, MAX_NONCES, Trail, btc, id_of,
+    root_of,
 };
 use quorate_chain::{Cost, Doubt, Trouble, TroubleKind};
 use quorate_invoice::Finding;
@@ -148,9 +149,16 @@ impl Standing {
 
     pub(crate) fn cost(&self, payments: usize) -> Option<Cost> {
         self.seen.latest?;
+        // While fees are high, deposits cost a fee only if the payments need their money.
+        let (rate, most) = (self.rate(), self.fee(payments)?);
+        let usual = if rate > GATHER_RATE {
+            fee(Account::of(self.rules())?, payments, 0, rate)
+        } else {
+            most
+        };
         Some(Cost {
-            fee: self.fee(payments)?.into(),
-            reserve: DUST.into(),
+            fee: usual.into(),
+            reserve: (DUST + most - usual).into(),
         })
     }
 

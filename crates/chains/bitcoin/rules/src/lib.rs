@@ -12,15 +12,19 @@
 )]
 
 mod account;
+mod bid;
 mod payments;
 mod planner;
 mod settlement;
+mod shape;
 mod transaction;
 mod view;
 
 pub use account::{Account, MAX_KEYS};
+pub use bid::{LEAST_RATE, Terms};
 pub use payments::{DUST, Payments, btc, network_of};
-pub use planner::{LEAST_RATE, Planner, Terms};
+pub use planner::Planner;
 pub use settlement::BitcoinRules;
+pub use shape::GATHER_RATE;
 pub use transaction::{MAX_DEPOSITS, MAX_NONCES, Parameters, digests, id_of, root_of, txid_of};
 pub use view::{Anchor, Coin, Mined, Outcome, Trail, View};

@@ -1,61 +1,66 @@
 //! Decides which attempt a node proposes, which it signs, and which it sends.
-//!
-//! Nodes have different estimates and see blocks at different times. A node therefore accepts half
-//! to twice its own fee rate, and demands only what it could have done itself a while ago. Rates are
-//! in satoshis for 1,000 vB.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use bitcoin::{OutPoint, TxOut};
-use quorate_protocol::attempt::{
-    Attempt, AttemptId, Cause, Ceilings, Draft, Item, Plan, Task, Work,
-};
+use quorate_protocol::attempt::{AttemptId, Cause, Item, Plan, Slot, Task, Work};
+use quorate_protocol::sends::{Sends, Sent};
 
 use crate::account::Account;
-use crate::payments::{DUST, btc};
-use crate::transaction::{
-    FIXED_OUTPUTS, MAX_DEPOSITS, MAX_NONCES, Parameters, payment_of, total, txid_of, vsize,
-};
+use crate::bid::{Bid, Rival, Terms};
+use crate::shape::Next;
+use crate::transaction::{MAX_NONCES, payment_of, txid_of};
 use crate::view::{Anchor, Coin, Trail, View};
 
-/// The lowest target, which is 2 sat/vB. Every node relays half of it.
-pub const LEAST_RATE: u64 = 2_000;
+/// If no attempt is completed in this time, a node accepts other shapes than it would choose. Trustees
+/// with different ceilings would otherwise refuse each other's attempts for ever.
+const LENIENT_MS: u64 = 120_000;
 
-/// Bitcoin Core refuses more than 10,000 sat/vB, and a signer accepts twice its target.
-const HIGHEST_RATE: u64 = 5_000_000;
-
-/// A transaction that has waited for so many blocks is replaced.
-const PATIENCE_BLOCKS: u64 = 3;
-
-/// An attempt may leave out the payments that became ready within this time.
-const GRACE_MS: u64 = 60_000;
-
-/// A trustee's settings, and the current fee rate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Terms {
-    /// The endpoint's estimate, or the operator's own rate. Without either, a node proposes
-    /// [`LEAST_RATE`], and only its ceilings limit the fees that it signs.
-    pub rate: Option<u64>,
-    /// How long a payment waits for others to share its transaction.
-    pub gather_ms: u64,
-    /// The limits on fees.
-    pub ceilings: Ceilings,
-}
-
-/// Makes plans. It remembers only since which block each complete attempt has waited.
+/// Makes plans.
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
-    since: BTreeMap<AttemptId, u64>,
+    sends: Sends,
+    /// The slot for which this node proposes, and for how long its first item had waited when that began.
+    proposing: Option<(Slot, u64)>,
 }
 
-/// Whether an attempt pays something that was given up after it was accepted.
-fn is_outdated(attempt: &Attempt, work: &Work) -> bool {
-    let mut items = work.items.range(attempt.draft.nonces.clone());
-    items.any(|(nonce, it)| it.task == Task::Cancel && attempt.pays(*nonce))
+/// The items from a nonce on that can share a transaction.
+fn sharing<'a>(work: &'a Work, first: u64, rivals: &[Rival<'_>]) -> Vec<&'a Item> {
+    let all = (first..first + MAX_NONCES).map_while(|nonce| work.items.get_key_value(&nonce));
+    let mut all = Vec::from_iter(all.take_while(|it| it.1.is_ready));
+    if let Some(at) = all.iter().position(|it| it.1.task == Task::HandOver) {
+        all.truncate(at.max(1));
+    }
+    let is_signed = |nonce: &u64| {
+        rivals
+            .iter()
+            .any(|it| it.attempt.is_complete() && it.attempt.pays(*nonce))
+    };
+    let cancels = |it: &(&u64, &Item)| it.1.task == Task::Cancel;
+    let count = match (&work.pause, all.iter().take_while(|it| cancels(it)).count()) {
+        // The engine explains the pause when it refuses the draft, so that has at least one item.
+        (Some(allowed), _) => all
+            .iter()
+            .take_while(|it| cancels(it) || allowed.contains(it.0) && is_signed(it.0))
+            .count()
+            .max(1),
+        (None, 0) => all.len(),
+        // Leading cancellations take along only what another cancellation waits for, so that paused
+        // trustees can sign them.
+        (None, leading) => all
+            .iter()
+            .rposition(|it| cancels(it) && is_signed(it.0))
+            .map_or(0, |at| at + 1)
+            .max(leading),
+    };
+    all.into_iter().take(count).map(|it| it.1).collect()
 }
 
 impl Planner {
+    /// Records the answer to a send, and the height of the latest block.
+    pub fn sent(&mut self, id: AttemptId, answer: Sent, at: u64) {
+        self.sends.note(id, answer, at);
+    }
+
     /// What to do next. The view must be of the endpoint's latest block.
     pub fn plan(&mut self, work: &Work, view: &View, terms: Terms) -> Plan {
         let mut plan = Plan {
@@ -64,7 +69,7 @@ impl Planner {
             ..Plan::default()
         };
         let needed = work.rules.chain().confirmations;
-        let mut open = Vec::new();
+        let mut open = BTreeMap::<Slot, Vec<Rival<'_>>>::new();
         for attempt in work.attempts.iter().map(AsRef::as_ref) {
             let nonces = attempt.draft.nonces.clone();
             if work.items.range(nonces.start..=nonces.end).next().is_none() {
@@ -75,39 +80,50 @@ impl Planner {
                 let detail = format!("transaction {txid} has {depth} of {needed} confirmations");
                 plan.wait(nonces, Cause::Finality, detail);
             } else if view.has_inputs(attempt) {
-                open.push(attempt);
+                open.entry(attempt.slot())
+                    .or_default()
+                    .extend(Rival::of(attempt, work));
             }
         }
-        open.sort_by_key(|it| it.built.fee);
-        let complete = || open.iter().copied().filter(|it| it.is_complete());
-        let since = |it: &Attempt| {
-            (
-                it.built.id,
-                self.since.get(&it.built.id).copied().unwrap_or(view.height),
-            )
-        };
-        self.since = complete().map(since).collect();
-        if let Some(trail) = view.trail(work, &work.rules) {
+        self.sends
+            .retain(|id| open.values().flatten().any(|it| it.attempt.built.id == *id));
+        let trail = view.trail(work, &work.rules);
+        if let Some(trail) = trail {
             let is_final = |coin: &Coin| view.depth(coin.mined.height) >= needed.into();
             let exists = trail.last.is_some()
                 || trail.anchor != Anchor::Missing
                     && view.coins.get(&trail.coin).is_some_and(is_final);
             plan.start = exists.then(|| work.rules.chain().start.clone());
-            let rivals = open
-                .iter()
-                .copied()
-                .filter(|it| it.slot() == (trail.nonce, trail.last));
-            self.continue_trail(work, view, terms, (trail, rivals.collect()), &mut plan);
+            open.entry((trail.nonce, trail.last)).or_default();
         }
-        // After a deep reorganisation, these can be attempts of earlier epochs.
-        let dearest = complete()
-            .filter(|it| !is_outdated(it, work))
-            .map(|it| (it.slot(), it));
-        for attempt in dearest.collect::<BTreeMap<_, _>>().into_values() {
-            plan.send.push(attempt.built.id);
-            let (txid, fee) = (txid_of(attempt.built.id), btc(attempt.built.fee));
-            let detail = format!("transaction {txid} with a fee of {fee} waits for a block");
-            plan.wait(attempt.draft.nonces.clone(), Cause::Block, detail);
+        // After a deep reorganisation, there can be slots of earlier epochs.
+        for (slot, mut rivals) in open {
+            rivals.sort_by_key(|it| it.fee);
+            let (bid, at) = (Bid::among(&rivals, &self.sends, terms), plan.waits.len());
+            if let Some(trail) = trail.filter(|it| (it.nonce, it.last) == slot) {
+                self.continue_trail((work, view, terms), trail, (&rivals, &bid), &mut plan);
+            }
+            let Some((sent, (cause, mut detail))) = bid.sent.zip(bid.wait(&self.sends)) else {
+                continue;
+            };
+            let (id, nonces) = (sent.attempt.built.id, &sent.attempt.draft.nonces);
+            plan.send.push(id);
+            if nonces.is_empty() {
+                detail = format!("the account first merges deposits, and {detail}");
+            }
+            // A higher fee cannot help after such a failure, so nothing may advise one.
+            if matches!(self.sends.last(&id), Some(Sent::Failed(_))) {
+                plan.waits.truncate(at);
+            }
+            for wait in &mut plan.waits[at..] {
+                wait.detail = format!("{detail}; {}", wait.detail);
+            }
+            let end = if cause == Cause::Block && !nonces.is_empty() {
+                nonces.end
+            } else {
+                u64::MAX
+            };
+            plan.wait(nonces.start..end, cause, detail);
         }
         plan.wait(
             0..u64::MAX,
@@ -117,90 +133,91 @@ impl Planner {
         plan
     }
 
-    /// Adds what to propose and sign on the current anchor. The rivals ascend by their fees.
+    /// Adds what to propose and sign on the current anchor.
     fn continue_trail(
-        &self,
-        work: &Work,
-        view: &View,
-        terms: Terms,
-        (trail, rivals): (Trail, Vec<&Attempt>),
+        &mut self,
+        (work, view, terms): (&Work, &View, Terms),
+        trail: Trail,
+        (rivals, bid): (&[Rival<'_>], &Bid<'_>),
         plan: &mut Plan,
     ) -> Option<()> {
-        let (account, all) = (Account::of(&work.rules)?, trail.nonce..u64::MAX);
+        let (slot, all) = ((trail.nonce, trail.last), trail.nonce..u64::MAX);
+        let proposing = self.proposing.take().filter(|it| it.0 == slot);
         if let Some(detail) = trail.trouble() {
             plan.wait(all, Cause::Account, detail);
             return None;
         }
-
-        let anchor = view.coins.get(&trail.coin)?;
+        let (account, anchor) = (Account::of(&work.rules)?, view.coins.get(&trail.coin)?);
         let confirmations = u64::from(work.rules.chain().confirmations);
         // Only the trustees can replace an anchor of their own, but the root is anybody's deposit.
-        let depth = if trail.last.is_some() {
-            1
-        } else {
-            confirmations
-        };
+        let depth = trail.last.map_or(confirmations, |_| 1);
         if !view.is_spendable(anchor, depth) || anchor.script != account.address.script_pubkey() {
-            plan.wait(
-                all,
-                Cause::Account,
-                format!("the coin {} cannot be spent yet", trail.coin),
-            );
+            let detail = format!("the coin {} cannot be spent yet", trail.coin);
+            plan.wait(all, Cause::Account, detail);
             return None;
         }
-        let first = work.items.get(&trail.nonce).filter(|it| it.is_ready)?;
-        let best = rivals.iter().rfind(|it| it.is_complete());
+        // A node that never sends has no evidence, so it signs a replacement like a first attempt.
+        if bid.is_settled && work.submits {
+            return None;
+        }
+        let items = sharing(work, trail.nonce, rivals);
+        let first = *items.first()?;
+        let is_gathering = first.waited_ms < terms.gather_ms
+            && (items.len() as u64) < MAX_NONCES
+            && items.iter().all(|it| it.task == Task::Pay)
+            && !rivals.iter().any(|it| it.attempt.is_complete());
+        let earlier = work
+            .daily_fees
+            .iter()
+            .filter(|it| *it.0 != slot)
+            .map(|it| *it.1);
         let next = Next {
-            work,
             view,
             account,
             confirmations,
             nonce: trail.nonce,
             anchor: (trail.coin, anchor.satoshis),
-            rate: terms.rate.unwrap_or(0).clamp(LEAST_RATE, HIGHEST_RATE),
-            replaces: best.and_then(|it| Some((it.built.fee, vsize(it)?))),
+            items: items.into_iter().map(|it| (it, payment_of(it))).collect(),
+            terms,
+            left_today: earlier.fold(terms.ceilings.max_daily_fees, u64::saturating_sub),
+            bid,
         };
-        if let Some((best, (fee, size))) = best.zip(next.replaces)
-            && !is_outdated(best, work)
-            && view.height < self.since.get(&best.built.id)? + PATIENCE_BLOCKS
-            && next.rate * size / 1_250 < fee
-        {
-            return None;
-        }
+        let since = proposing.map_or(first.waited_ms, |it| it.1);
         let mut status = "no trustee has proposed an acceptable transaction yet".to_owned();
-        let mut most = 0;
-        for rival in rivals
-            .iter()
-            .filter(|it| !it.is_complete() && !is_outdated(it, work))
-        {
-            let (txid, count, t) = (
-                txid_of(rival.built.id),
-                rival.signatures.len(),
-                account.threshold,
+        let mut unsigned = Vec::from_iter(
+            rivals
+                .iter()
+                .filter(|it| !it.attempt.is_complete() && !it.is_outdated),
+        );
+        unsigned.sort_by_key(|it| it.attempt.signatures.len());
+        for rival in unsigned {
+            let (id, count) = (rival.attempt.built.id, rival.attempt.signatures.len());
+            status = format!(
+                "transaction {} has {count} of {} signatures",
+                txid_of(id),
+                account.threshold
             );
-            let verdict = next.check(rival, terms.rate.is_some());
-            plan.sign.extend(verdict.is_ok().then_some(rival.built.id));
-            if count >= most {
-                (most, status) = (
-                    count,
-                    format!("transaction {txid} has {count} of {t} signatures"),
-                );
-                status.extend(
-                    verdict
-                        .err()
-                        .map(|why| format!(", and this node does not sign it, because {why}")),
-                );
+            match next.check(rival, first.waited_ms >= since + LENIENT_MS) {
+                Ok(()) => plan.sign.push(id),
+                Err(why) => status += &format!(", and this node does not sign it, because {why}"),
             }
         }
-        let is_gathering = first.task == Task::Pay
-            && first.waited_ms < terms.gather_ms
-            && (next.ready(0).count() as u64) < MAX_NONCES;
-        match next.draft(terms.ceilings.max_fee) {
+        match next.draft() {
+            _ if bid.is_settled => {}
             Err((cause, detail)) => plan.wait(all, cause, detail),
             Ok(_) if is_gathering => {}
             Ok(draft) => {
-                plan.wait(draft.nonces.clone(), Cause::Signatures, status);
+                plan.wait(
+                    trail.nonce..draft.nonces.end.max(trail.nonce + 1),
+                    Cause::Signatures,
+                    status,
+                );
                 plan.propose.push(draft);
+                let is_held = work
+                    .pause
+                    .as_ref()
+                    .is_some_and(|it| first.task != Task::Cancel && !it.contains(&trail.nonce));
+                self.proposing = (!is_held).then_some((slot, since));
             }
         }
         Some(())
@@ -225,174 +242,4 @@ impl Trail {
             "{what}, and follow \"When the anchor is lost\" in docs/chains/bitcoin.md"
         ))
     }
-}
-
-/// The conditions for the transaction that spends the current anchor.
-struct Next<'a> {
-    work: &'a Work,
-    view: &'a View,
-    account: &'a Account,
-    confirmations: u64,
-    nonce: u64,
-    anchor: (OutPoint, u64),
-    /// This node's target.
-    rate: u64,
-    /// The fee and the size of the dearest complete rival.
-    replaces: Option<(u64, u64)>,
-}
-
-impl Next<'_> {
-    /// The fee at a rate. A replacement must also raise its rival's rate by a quarter, and must add
-    /// 1 sat/vB to its rival's total fee, even if it is smaller.
-    fn fee(&self, size: u64, rate: u64) -> u64 {
-        let least = self
-            .replaces
-            .map(|(fee, old)| (fee + size).max(fee.saturating_mul(5 * size).div_ceil(4 * old)));
-        (rate * size).div_ceil(1_000).max(least.unwrap_or(0))
-    }
-
-    /// The anchor, and then the deposits that are worth spending at a rate, largest first.
-    fn coins(&self, rate: u64, confirmations: u64) -> Vec<(OutPoint, u64)> {
-        let script = self.account.address.script_pubkey();
-        let usable = self.view.coins.iter().filter(|(at, coin)| {
-            **at != self.anchor.0
-                && coin.script == script
-                && self.view.is_spendable(coin, confirmations)
-        });
-        let mut coins: Vec<_> = usable.map(|(at, coin)| (*at, coin.satoshis)).collect();
-        coins.sort_by_key(|it| Reverse(it.1));
-        coins.truncate(coins.partition_point(|it| self.account.is_worth_spending(it.1, rate)));
-        coins.insert(0, self.anchor);
-        coins
-    }
-
-    /// The items that can share the transaction and have waited for this long. Leading cancellations
-    /// go alone, so that paused trustees can sign them.
-    fn ready(&self, waited_ms: u64) -> impl Iterator<Item = &Item> {
-        let first = self.work.items.get(&self.nonce).map(|it| it.task);
-        let most = if first == Some(Task::HandOver) {
-            1
-        } else {
-            MAX_NONCES
-        };
-        let items = (self.nonce..self.nonce + most).map_while(|nonce| self.work.items.get(&nonce));
-        items.take_while(move |it| {
-            it.is_ready
-                && it.waited_ms >= waited_ms
-                && (Some(it.task) == first || it.task == Task::Cancel)
-        })
-    }
-
-    /// How many of the ready items the largest of these coins pay for, and the transaction's size.
-    fn affordable(&self, coins: &[(OutPoint, u64)], rate: u64, waited_ms: u64) -> (u64, u64) {
-        let inputs = largest(coins);
-        let outputs: Vec<Option<TxOut>> = self.ready(waited_ms).map(payment_of).collect();
-        let first = |count: usize| outputs[..count].iter().flatten();
-        let size = |count| {
-            self.account.vsize(
-                inputs.len(),
-                first(count)
-                    .map(|it| it.script_pubkey.len())
-                    .chain(FIXED_OUTPUTS),
-            )
-        };
-        let count = Vec::from_iter(1..=outputs.len()).partition_point(|count| {
-            let paid: u64 = first(*count).map(|it| it.value.to_sat()).sum();
-            paid + DUST + self.fee(size(*count), rate) <= total(inputs)
-        });
-        (count as u64, size(count))
-    }
-
-    /// What the first item pays, together with the change that must remain.
-    fn first_needs(&self) -> u64 {
-        DUST + self
-            .ready(0)
-            .next()
-            .and_then(payment_of)
-            .map_or(0, |it| it.value.to_sat())
-    }
-
-    fn draft(&self, max_fee: u64) -> Result<Draft, (Cause, String)> {
-        let coins = self.coins(self.rate, self.confirmations);
-        let (count, size) = self.affordable(&coins, self.rate, 0);
-        let (inputs, fee) = (largest(&coins).to_vec(), self.fee(size, self.rate));
-        let gathers = inputs.len() < coins.len()
-            && total(&coins) >= self.first_needs()
-            && total(&inputs[1..]) / 10 >= fee;
-        if count == 0 && !gathers {
-            let (needs, has) = (btc(self.first_needs() + fee), btc(total(&coins)));
-            return Err((
-                Cause::Funds,
-                format!(
-                    "nonce {} needs more than {needs} with its fee, but the account can spend {has}: \
-                 send a deposit, or give that payment up",
-                    self.nonce
-                ),
-            ));
-        }
-        if self.fee(size, self.rate / 2) > max_fee {
-            let (fee, most) = (btc(fee), btc(max_fee));
-            return Err((
-                Cause::Fee,
-                format!(
-                    "the next transaction needs a fee of {fee}, but chain.max_fee is {most}: wait \
-                 until fees fall, or raise that setting"
-                ),
-            ));
-        }
-        let fee = fee.min(max_fee);
-        Ok(Draft {
-            nonces: self.nonce..self.nonce + count,
-            parameters: Parameters { inputs, fee }.encode(),
-        })
-    }
-
-    /// Says why this node does not sign another member's choice of parameters.
-    fn check(&self, attempt: &Attempt, has_estimate: bool) -> Result<(), &'static str> {
-        let require = |holds: bool, otherwise| holds.then_some(()).ok_or(otherwise);
-        let (Parameters { inputs, fee }, size) = Parameters::read(&attempt.draft)
-            .zip(vsize(attempt))
-            .ok_or("it cannot be read")?;
-        let offered = fee
-            .saturating_mul(1_000)
-            .div_ceil(size)
-            .clamp(self.rate, HIGHEST_RATE);
-        let (low, high) = (
-            self.rate / 2,
-            2 * if has_estimate { self.rate } else { offered },
-        );
-        require(fee >= self.fee(size, low), "its fee is too low")?;
-        require(
-            fee <= self.fee(size, high),
-            "its fee rate is more than twice this node's estimate",
-        )?;
-        let usable = self.coins(low, self.confirmations);
-        require(
-            inputs.iter().all(|it| usable.contains(it)),
-            "it spends dust or a deposit that is not final",
-        )?;
-        let certain = self.coins(high, self.confirmations + 1);
-        let count = attempt.draft.nonces.end - self.nonce;
-        require(
-            count >= self.affordable(&certain, high, GRACE_MS).0,
-            "it leaves waiting payments out",
-        )?;
-        if attempt.is_handover || count == 0 {
-            require(
-                total(&inputs) >= total(largest(&certain)),
-                "it leaves large deposits out",
-            )?;
-        }
-        let may_gather =
-            || self.affordable(&certain, high, 0).0 == 0 && total(&inputs[1..]) / 10 >= fee;
-        require(
-            count > 0 || may_gather(),
-            "it pays nothing, and no payment needs its deposits",
-        )
-    }
-}
-
-/// As many of the sorted coins as one transaction can spend.
-fn largest(coins: &[(OutPoint, u64)]) -> &[(OutPoint, u64)] {
-    &coins[..coins.len().min(MAX_DEPOSITS + 1)]
 }

@@ -4,6 +4,7 @@ use bitcoin::Transaction;
 use bitcoin::consensus::deserialize;
 use quorate_bitcoin_rules::{Account, Outcome};
 use quorate_protocol::attempt::{Attempt, Cause};
+use quorate_protocol::sends::Sent;
 use quorate_protocol::wire::ChainOutcome;
 use quorate_testkit::{Cluster, Options, coin};
 
@@ -70,15 +71,16 @@ fn new_signers_cannot_pay_what_the_old_ones_have_signed() {
 fn fees_rise_up_to_the_ceiling_although_the_estimate_stays_too_low() {
     let mut rig = Rig::new(BTC);
     (rig.terms.rate, rig.terms.ceilings.max_fee) = (Some(0), 1_500);
+    rig.terms.block_rate = 50_000;
     rig.pay(1_000);
     let mut last = 0;
     for _ in 0..4 {
         let sent = rig.send();
         assert!(sent.built.fee >= last.max(vsize(&sent)) + vsize(&sent));
         last = sent.built.fee;
-        rig.view.height += 2;
+        rig.run(3, |_| Sent::Held);
         assert_eq!(rig.plan().waits[0].cause, Cause::Block);
-        rig.view.height += 1;
+        rig.run(1, |_| Sent::Held);
     }
     rig.view.height += 1_000;
     let plan = rig.plan();

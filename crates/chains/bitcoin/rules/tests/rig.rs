@@ -1,5 +1,6 @@
 //! One replicated log, and one node's view of a chain that mines what a test tells it to.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use quorate_protocol::attempt::{Attempt, Ceilings, Draft, Plan};
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::rules::digest_of;
+use quorate_protocol::sends::Sent;
 use quorate_protocol::state::LogState;
 use quorate_protocol::statement::OperatorActBody;
 use quorate_protocol::wire::log_message::Said;
@@ -28,6 +30,9 @@ pub(crate) struct Rig {
     pub(crate) view: View,
     pub(crate) terms: Terms,
     pub(crate) now: u64,
+    pub(crate) waited_ms: u64,
+    pub(crate) submits: bool,
+    pub(crate) pause: Option<BTreeSet<u64>>,
     planner: Planner,
 }
 
@@ -69,10 +74,14 @@ impl Rig {
             },
             terms: Terms {
                 rate: Some(10_000),
+                block_rate: 0,
                 gather_ms: 0,
                 ceilings,
             },
             now: NOW,
+            waited_ms: 60_000,
+            submits: true,
+            pause: None,
             planner: Planner::default(),
         };
         rig.pass(0);
@@ -172,7 +181,10 @@ impl Rig {
     /// The plan of a node that has seen every waiting ballot for a minute.
     pub(crate) fn plan(&mut self) -> Plan {
         let mut work = self.state.work();
-        work.items.values_mut().for_each(|it| it.waited_ms = 60_000);
+        work.items
+            .values_mut()
+            .for_each(|it| it.waited_ms = self.waited_ms);
+        (work.submits, work.pause) = (self.submits, self.pause.clone());
         self.planner.plan(&work, &self.view, self.terms)
     }
 
@@ -190,6 +202,28 @@ impl Rig {
         self.quorum(|it, i| Said::AttemptSignature(it.cluster.attempt_signature(i, &attempt)));
         assert_eq!(self.plan().send, [attempt.built.id]);
         self.state.attempt(&attempt.built.id).unwrap().clone()
+    }
+
+    /// Has an attempt signed without asking the planner, as nodes of an earlier release may do.
+    pub(crate) fn complete(&mut self, draft: Draft) -> Arc<Attempt> {
+        let attempt = self.propose(draft).unwrap();
+        self.quorum(|it, i| Said::AttemptSignature(it.cluster.attempt_signature(i, &attempt)));
+        attempt
+    }
+
+    /// Follows the plans through empty blocks, and returns the last fee that was sent.
+    pub(crate) fn run(&mut self, blocks: u64, answer: impl Fn(u64) -> Sent) -> u64 {
+        let mut fee = 0;
+        for _ in 0..blocks {
+            self.view.height += 1;
+            if !self.plan().propose.is_empty() {
+                self.send();
+            }
+            let id = self.plan().send[0];
+            fee = self.state.attempt(&id).unwrap().built.fee;
+            self.planner.sent(id, answer(fee), self.view.height);
+        }
+        fee
     }
 
     fn next_block(&mut self) -> Mined {

@@ -256,3 +256,45 @@ async fn a_scan_leaves_half_of_200_mb_to_the_node_at_full_size() {
     println!("the peak was {peak} kB");
     assert!(peak.parse::<u64>().unwrap() < 100_000);
 }
+
+#[test]
+fn only_a_mempools_minimum_makes_a_fee_too_cheap() {
+    for (message, kind) in [
+        ("min relay fee not met, 100 < 141", "TooCheap"),
+        ("mempool min fee not met, 282 < 1410", "TooCheap"),
+        (
+            "TX rejected: transaction 1f has 10 fees which is under the required amount of 141",
+            "TooCheap",
+        ),
+        (
+            "insufficient fee, rejecting replacement 1f, less fees than conflicting txs",
+            "RivalHeld",
+        ),
+        (
+            "TX rejected: 1f: replacement transaction has an insufficient absolute fee",
+            "RivalHeld",
+        ),
+        ("Fee exceeds maximum configured by user", "Failed"),
+        ("scriptpubkey", "Failed"),
+    ] {
+        let error = crate::rpc::RpcError::Refused {
+            meaning: quorate_chain::rpc::Meaning::Verdict,
+            what: String::new(),
+            code: -26,
+            message: message.into(),
+            data: None,
+        };
+        assert!(
+            format!("{:?}", crate::rpc::refusal(&error)).starts_with(kind),
+            "{message}"
+        );
+    }
+}
+
+#[test]
+fn a_blocks_rate_leaves_the_subsidy_out() {
+    let rate = crate::follower::block_rate;
+    assert_eq!(rate("bitcoin", 840_000, 332_500_000), 20_000);
+    assert_eq!(rate("bitcoin", 839_999, 625_000_000), 0);
+    assert_eq!(rate("regtest", 150, 2_501_000_000), 1_000);
+}

@@ -100,15 +100,28 @@ async fn an_unknown_transaction_is_reported_and_a_duplicate_is_not() {
     rig.settings.remote.endpoints = vec![rig.chain.endpoint().parse().unwrap()];
     rig.settings.fee_rate = Some(2);
     let client = rig.open().await;
-    let mut attempt = rig.pay(&client).await;
+    let attempt = rig.pay(&client).await;
+    // One rival is too cheap to replace it, which is harmless. The other has an invalid signature.
+    for (more, words, troubles) in [(1, "has not replaced", 0), (1_000, "was not accepted", 1)] {
+        let mut parameters = quorate_bitcoin_rules::Parameters::read(&attempt.draft).unwrap();
+        parameters.fee += more;
+        let mut draft = attempt.draft.clone();
+        draft.parameters = parameters.encode();
+        let mut rival = rig.attempt(draft);
+        rival.signatures = attempt.signatures.clone();
+        deliver(&client, &rival).await;
+        rig.work.attempts = vec![rival.into()];
+        let waits = rig.plan(&client).await.waits;
+        assert!(waits[0].detail.contains(words), "{waits:?}");
+        assert_eq!(client.report().troubles.len(), troubles);
+    }
+    rig.work.attempts = vec![attempt.clone().into()];
     deliver(&client, &attempt).await;
+    rig.plan(&client).await;
     assert_eq!(client.report().troubles, []);
     rig.chain.mine(2);
     deliver(&client, &attempt).await;
     assert_eq!(client.report().troubles, []);
-    attempt.built.transaction[0] = 1;
-    deliver(&client, &attempt).await;
-    trouble(&client, TroubleKind::Refused, "may still be mined").await;
 
     rig.work.attempts.clear();
     rig.work.items.get_mut(&0).unwrap().task = Task::Cancel;

@@ -1,0 +1,339 @@
+//! Chooses the payments and the deposits of the next transaction, and checks another member's choice.
+//!
+//! Nodes have different estimates and see blocks at different times. A node therefore accepts half
+//! to twice its own fee rate, and demands only what it could have done itself a while ago.
+
+use std::cmp::Reverse;
+
+use bitcoin::{OutPoint, TxOut};
+use quorate_protocol::attempt::{Cause, Draft, Item, Task};
+
+use crate::account::Account;
+use crate::bid::{Bid, HIGHEST_RATE, Rival, Terms, at_rate};
+use crate::payments::{DUST, btc};
+use crate::transaction::{FIXED_OUTPUTS, MAX_DEPOSITS, Parameters, total};
+use crate::view::View;
+
+/// Up to this rate, which is 10 sat/vB, a transaction also spends deposits that it does not need.
+/// Bitcoin Core's `-consolidatefeerate` has the same default.
+pub const GATHER_RATE: u64 = 10_000;
+
+/// An attempt may leave out the payments that became ready within this time.
+const GRACE_MS: u64 = 60_000;
+
+type Coins = [(OutPoint, u64)];
+
+/// How many quarters of the room under a ceiling a transaction may use. A transaction at the ceiling
+/// can be neither replaced nor cancelled, so it uses all only if nothing less makes progress.
+#[derive(Clone, Copy)]
+enum Share {
+    ForDeposits = 1,
+    Usual = 3,
+    All = 4,
+}
+
+/// The conditions for the transaction that spends the current anchor.
+pub(crate) struct Next<'a> {
+    pub(crate) view: &'a View,
+    pub(crate) account: &'a Account,
+    pub(crate) confirmations: u64,
+    pub(crate) nonce: u64,
+    pub(crate) anchor: (OutPoint, u64),
+    /// The items that can share the transaction, with their outputs. There is at least one.
+    pub(crate) items: Vec<(&'a Item, Option<TxOut>)>,
+    pub(crate) terms: Terms,
+    /// What the earlier transactions have left of the daily ceiling.
+    pub(crate) left_today: u64,
+    pub(crate) bid: &'a Bid<'a>,
+}
+
+impl Next<'_> {
+    /// The anchor, and then the deposits that are worth spending at a rate, largest first.
+    fn coins(&self, rate: u64, confirmations: u64) -> Vec<(OutPoint, u64)> {
+        let script = self.account.address.script_pubkey();
+        let usable = self.view.coins.iter().filter(|(at, coin)| {
+            **at != self.anchor.0
+                && coin.script == script
+                && self.view.is_spendable(coin, confirmations)
+        });
+        let mut coins: Vec<_> = usable.map(|(at, coin)| (*at, coin.satoshis)).collect();
+        coins.sort_by_key(|it| Reverse(it.1));
+        coins.truncate(coins.partition_point(|it| self.account.is_worth_spending(it.1, rate)));
+        coins.insert(0, self.anchor);
+        coins
+    }
+
+    fn is_handover(&self) -> bool {
+        self.items.iter().any(|it| it.0.task == Task::HandOver)
+    }
+
+    /// The numbers of items with which a transaction ends in a cancellation.
+    fn cancellations(&self) -> impl Iterator<Item = usize> {
+        (1..)
+            .zip(&self.items)
+            .filter_map(|(count, it)| (it.0.task == Task::Cancel).then_some(count))
+    }
+
+    fn outputs(&self, count: usize) -> impl Iterator<Item = &TxOut> {
+        self.items.iter().take(count).flat_map(|it| &it.1)
+    }
+
+    fn size(&self, inputs: usize, count: usize) -> u64 {
+        let scripts = self.outputs(count).map(|it| it.script_pubkey.len());
+        self.account.vsize(inputs, scripts.chain(FIXED_OUTPUTS))
+    }
+
+    fn fee(&self, inputs: usize, count: usize, rate: u64) -> u64 {
+        self.bid.fee(self.size(inputs, count), rate)
+    }
+
+    /// What so many items pay, together with the change that must remain.
+    fn needs(&self, count: usize) -> u64 {
+        DUST + self.outputs(count).map(|it| it.value.to_sat()).sum::<u64>()
+    }
+
+    /// The highest fee for so many items. Cancellations and handovers have no daily ceiling.
+    fn budget(&self, count: usize, share: Share) -> u64 {
+        let is_exempt = count > 0 && self.outputs(count).next().is_none();
+        let ceiling =
+            self.terms
+                .ceilings
+                .max_fee
+                .min(if is_exempt { u64::MAX } else { self.left_today });
+        let room = ceiling.saturating_sub(self.bid.fee(0, 0));
+        ceiling - room / 4 * (4 - share as u64)
+    }
+
+    /// How many coins so many items need. A handover needs all that one transaction can spend.
+    fn inputs(&self, coins: &Coins, count: usize, rate: u64) -> Option<usize> {
+        let (most, needs) = (largest(coins).len(), self.needs(count));
+        let least = if self.is_handover() { most } else { 1 };
+        (least..=most).find(|it| needs + self.fee(*it, count, rate) <= total(&coins[..*it]))
+    }
+
+    /// For how many items both the money and the budget are enough.
+    fn fitting(&self, coins: &Coins, rate: u64, share: Share) -> usize {
+        Vec::from_iter(1..=self.items.len()).partition_point(|&count| {
+            self.inputs(coins, count, rate)
+                .is_some_and(|it| self.fee(it, count, rate) <= self.budget(count, share))
+        })
+    }
+
+    /// The fees of spending all coins for the first item, in transactions with so many inputs.
+    fn cost_of_all(&self, coins: &Coins, inputs: usize, rate: u64) -> u64 {
+        let further = coins.len().saturating_sub(2) / (inputs - 1);
+        self.fee(coins.len(), 1, rate) + further as u64 * at_rate(self.size(1, 0), rate)
+    }
+
+    /// Whether the first item could use a transaction that only merges deposits into the anchor.
+    fn lacks_deposits(&self, rate: u64) -> bool {
+        self.is_handover() || self.inputs(&[self.anchor], 1, rate).is_none()
+    }
+
+    /// The inputs of such a transaction, if repeating it leads to the first item.
+    fn merging(&self, coins: &Coins, rate: u64, share: Share) -> Option<usize> {
+        let most = self.inputs(coins, 1, rate).unwrap_or(largest(coins).len());
+        let inputs = (2..=most).rfind(|it| self.fee(*it, 0, rate) <= self.budget(0, share))?;
+        let suffices = |end| {
+            total(&coins[..end]) >= self.needs(1) + self.cost_of_all(&coins[..end], inputs, rate)
+        };
+        let leads_on = suffices(coins.len()) || (inputs..=largest(coins).len()).any(suffices);
+        (leads_on && total(&coins[1..inputs]) > self.fee(inputs, 0, rate)).then_some(inputs)
+    }
+
+    /// Whether a transaction may have more inputs than it needs. The replacement of a transaction
+    /// that has only waited keeps its size, because it must pay that total fee anyway.
+    fn may_gather(&self, coins: &Coins, inputs: usize, count: usize) -> bool {
+        let (size, rate) = (self.size(inputs, count), self.bid.rate);
+        let fee = self.bid.fee(size, rate);
+        let is_cheap = rate <= GATHER_RATE && self.cancellations().next().is_none();
+        let share = match self.bid.waited.iter().any(|it| size <= it.size) {
+            true => Share::Usual,
+            false if is_cheap && fee <= at_rate(size, 2 * rate) => Share::ForDeposits,
+            false => return false,
+        };
+        fee <= self.budget(count, share) && self.needs(count) + fee <= total(&coins[..inputs])
+    }
+
+    /// The numbers of inputs and items, in the order of preference.
+    fn choose(&self, coins: &Coins) -> Option<(usize, usize)> {
+        let (rate, least) = (self.bid.rate, self.cancellations().last().unwrap_or(1));
+        let count = self
+            .fitting(coins, rate, Share::All)
+            .min(least)
+            .max(self.fitting(coins, rate, Share::Usual));
+        if count > 0 {
+            let needed = self.inputs(coins, count, rate)?;
+            let more =
+                (needed..=largest(coins).len()).rfind(|it| self.may_gather(coins, *it, count));
+            return Some((more.unwrap_or(needed), count));
+        }
+        if let Some(inputs) = [Share::Usual, Share::All]
+            .into_iter()
+            .find_map(|it| self.merging(coins, rate, it))
+        {
+            return Some((inputs, 0));
+        }
+        // The estimate is for the next blocks, so half of it may be enough a little later.
+        let inputs = self.inputs(coins, 1, rate)?;
+        let max_fee = self.terms.ceilings.max_fee;
+        (self.budget(1, Share::All) == max_fee && self.fee(inputs, 1, rate / 2) <= max_fee)
+            .then_some((inputs, 1))
+    }
+
+    /// Why no transaction makes progress.
+    fn obstacle(&self, coins: &Coins) -> (Cause, String) {
+        let (rate, max_fee) = (self.bid.rate, self.terms.ceilings.max_fee);
+        let needs = self.needs(1) + self.cost_of_all(coins, MAX_DEPOSITS + 1, rate);
+        let all = (needs <= total(coins)).then_some(largest(coins).len());
+        let Some(inputs) = self.inputs(coins, 1, rate).or(all) else {
+            let (nonce, needs, has) = (self.nonce, btc(needs), btc(total(coins)));
+            let otherwise = if self.cancellations().next() == Some(1) {
+                ""
+            } else {
+                ", or give that payment up"
+            };
+            return (
+                Cause::Funds,
+                format!(
+                    "nonce {nonce} needs {needs} with its fee, but the account can spend {has}: send a deposit{otherwise}"
+                ),
+            );
+        };
+        let ceiling = match self.budget(1, Share::All) {
+            left if left < max_fee => format!("only {} of chain.max_daily_fees is left", btc(left)),
+            _ => format!("chain.max_fee is {}", btc(max_fee)),
+        };
+        let fee = self.fee(inputs, 1, rate);
+        let advice = match self.bid.sent {
+            None if fee == self.fee(inputs, 1, 0) => {
+                "raise that setting at once, or a payment that was given up may be made"
+            }
+            _ => "wait until fees fall, or raise that setting",
+        };
+        (
+            Cause::Fee,
+            format!(
+                "the next transaction needs a fee of {}, but {ceiling}: {advice}",
+                btc(fee)
+            ),
+        )
+    }
+
+    /// What this node would propose, or why it waits.
+    pub(crate) fn draft(&self) -> Result<Draft, (Cause, String)> {
+        let rate = self.bid.rate;
+        let coins = self.coins(rate, self.confirmations);
+        let chosen = self.choose(&coins);
+        let size = chosen
+            .map(|(inputs, count)| self.size(inputs, count))
+            .or(self.bid.sent.map(|it| it.size));
+        if size.is_some_and(|it| self.bid.fee(it, rate) > self.bid.most(it, 2 * rate)) {
+            return Err((
+                Cause::Block,
+                format!(
+                    "this node does not raise the fee, because the current rate is {} sat/vB. If a block \
+                 explorer lacks the transaction, check that the endpoint has peers. If it shows that \
+                 the fee is too low, set chain.fee_rate",
+                    rate.div_ceil(1_000)
+                ),
+            ));
+        }
+        let (inputs, count) = chosen.ok_or_else(|| self.obstacle(&coins))?;
+        let fee = self
+            .fee(inputs, count, rate)
+            .min(self.terms.ceilings.max_fee);
+        let inputs = coins[..inputs].to_vec();
+        Ok(Draft {
+            nonces: self.nonce..self.nonce + count as u64,
+            parameters: Parameters { inputs, fee }.encode(),
+        })
+    }
+
+    /// Says why this node does not sign another member's choice of parameters. A lenient node accepts a
+    /// transaction that is smaller than its own ceilings require.
+    pub(crate) fn check(&self, rival: &Rival<'_>, is_lenient: bool) -> Result<(), &'static str> {
+        let require = |holds: bool, otherwise| holds.then_some(()).ok_or(otherwise);
+        let (
+            Rival {
+                attempt, fee, size, ..
+            },
+            rate,
+        ) = (*rival, self.bid.rate);
+        let inputs = Parameters::read(&attempt.draft)
+            .ok_or("it cannot be read")?
+            .inputs;
+        let offered = fee
+            .saturating_mul(1_000)
+            .div_ceil(size)
+            .clamp(rate, HIGHEST_RATE);
+        let (low, high) = (rate / 2, 2 * self.terms.rate.map_or(offered, |_| rate));
+        require(fee >= self.bid.fee(size, low), "its fee is too low")?;
+        require(
+            fee <= self.bid.most(size, high),
+            "its fee rate is more than twice this node's estimate",
+        )?;
+        let usable = self.coins(low, self.confirmations);
+        require(
+            inputs.iter().all(|it| usable.contains(it)),
+            "it spends dust or a deposit that is not final",
+        )?;
+        let certain = self.coins(high, self.confirmations + 1);
+        let count = attempt.draft.nonces.clone().count();
+        // Paused trustees may be unable to sign for the payments after a cancellation.
+        let overdue = self
+            .items
+            .iter()
+            .take_while(|it| it.0.waited_ms >= GRACE_MS)
+            .count();
+        let due = self.cancellations().next().unwrap_or(overdue.max(1));
+        // More coins make a payment easier, but a handover larger.
+        let hardest = if self.is_handover() {
+            &usable
+        } else {
+            &certain
+        };
+        require(
+            is_lenient || count >= self.fitting(hardest, high, Share::Usual).min(due),
+            "it leaves waiting payments out",
+        )?;
+        if count == 0 {
+            require(
+                self.lacks_deposits(high)
+                    && total(&usable) >= self.needs(1)
+                    && total(&inputs[1..]) > fee,
+                "it pays nothing, and no payment needs its deposits",
+            )?;
+            let least = self
+                .merging(&certain, high, Share::Usual)
+                .filter(|_| !is_lenient)
+                .unwrap_or(0);
+            let suffices = !self.is_handover() && total(&inputs) >= self.needs(1) + fee;
+            return require(
+                suffices || total(&inputs) >= total(&certain[..least]),
+                "it leaves large deposits out",
+            );
+        }
+        if attempt.is_handover {
+            return require(
+                total(&inputs) >= total(largest(&certain)),
+                "it leaves large deposits out",
+            );
+        }
+        let needed = self
+            .inputs(&certain, count, high)
+            .filter(|_| count <= self.items.len());
+        require(
+            is_lenient
+                || low <= GATHER_RATE
+                || needed.is_none_or(|it| inputs.len() <= it)
+                || self.bid.waited.iter().any(|it| size <= it.size),
+            "it spends more deposits than it needs while fees are high",
+        )
+    }
+}
+
+/// As many of the sorted coins as one transaction can spend.
+fn largest(coins: &Coins) -> &Coins {
+    &coins[..coins.len().min(MAX_DEPOSITS + 1)]
+}

@@ -1,0 +1,137 @@
+//! Tests on what evidence a node raises a fee, and which of the signed rivals it sends.
+
+use quorate_protocol::attempt::Cause;
+use quorate_protocol::sends::Sent;
+use quorate_testkit::coin;
+
+use crate::rig::{BTC, Rig, draft};
+
+/// A payment that is signed at the usual fee, and that fee.
+fn signed() -> (Rig, u64) {
+    let mut rig = Rig::new(BTC);
+    rig.pay(10_000);
+    let usual = rig.send().built.fee;
+    (rig, usual)
+}
+
+fn rival_held() -> Sent {
+    Sent::RivalHeld("insufficient fee".into())
+}
+
+#[test]
+fn refused_sends_raise_no_fee_and_are_named() {
+    let (mut rig, usual) = signed();
+    rig.view.height += 90;
+    assert_eq!(rig.run(90, |_| Sent::Failed("scriptpubkey".into())), usual);
+    assert!(!rig.would_sign(draft(0..1, &[(coin(0), BTC)], 2 * usual)));
+    (rig.terms.rate, rig.terms.ceilings.max_fee) = (Some(100_000), usual);
+    let wait = rig.plan().waits.remove(0);
+    assert_eq!(wait.cause, Cause::Unsent);
+    assert!(wait.detail.contains("scriptpubkey") && !wait.detail.contains("max_fee"));
+}
+
+#[test]
+fn waiting_in_a_mempool_raises_a_fee_only_so_far() {
+    for answer in [Sent::Held, rival_held()] {
+        let (mut rig, usual) = signed();
+        let fee = rig.run(90, |_| answer.clone());
+        assert!((2 * usual..=usual * 5 / 2).contains(&fee), "{fee}");
+        assert!(!rig.would_sign(draft(0..1, &[(coin(0), BTC)], (fee * 5).div_ceil(4))));
+        let wait = rig.plan().waits.remove(0);
+        assert!(
+            wait.cause == Cause::Block && wait.detail.contains("has peers"),
+            "{wait:?}"
+        );
+    }
+}
+
+#[test]
+fn a_refusal_as_too_cheap_raises_the_fee_until_it_is_accepted() {
+    let (mut rig, usual) = signed();
+    let fee = rig.run(40, |fee| {
+        if fee < 6 * usual {
+            Sent::TooCheap("fee not met".into())
+        } else {
+            Sent::Held
+        }
+    });
+    assert!((6 * usual..8 * usual).contains(&fee), "{fee}");
+}
+
+#[test]
+fn dear_rivals_are_sent_only_when_the_price_needs_them() {
+    let (mut rig, usual) = signed();
+    let dear = rig.complete(draft(0..1, &[(coin(0), BTC)], 100 * usual));
+    assert_eq!(rig.run(1, |_| Sent::Held), usual);
+    rig.terms.rate = Some(50_000);
+    assert_eq!(rig.send().built.fee, 5 * usual);
+    rig.terms.rate = Some(900_000);
+    let plan = rig.plan();
+    assert_eq!((plan.send, plan.propose), (vec![dear.built.id], vec![]));
+}
+
+#[test]
+fn a_payees_child_transaction_is_outbid_after_the_price_has_risen() {
+    let (mut rig, usual) = signed();
+    rig.terms.rate = Some(20_000);
+    let mut with_twin = rig.clone();
+    let pinned = |fee| {
+        if fee < 10 * usual {
+            rival_held()
+        } else {
+            Sent::Held
+        }
+    };
+    assert!((10 * usual..13 * usual).contains(&rig.run(60, pinned)));
+    for _ in 0..12 {
+        let fee = with_twin.run(2, pinned);
+        assert!(fee <= 5 * usual, "{fee}");
+        if with_twin
+            .state
+            .attempts()
+            .iter()
+            .all(|it| it.built.fee != fee + 1)
+        {
+            with_twin.complete(draft(0..1, &[(coin(0), BTC)], fee + 1));
+        }
+    }
+}
+
+#[test]
+fn a_node_that_never_sends_signs_a_replacement_but_proposes_none() {
+    let (mut rig, usual) = signed();
+    rig.submits = false;
+    assert_eq!(
+        [2, 3].map(|it| rig.would_sign(draft(0..1, &[(coin(0), BTC)], it * usual))),
+        [true, false]
+    );
+    assert_eq!(rig.plan().propose, []);
+}
+
+#[test]
+fn a_cancellation_outbids_every_rival_that_the_ceiling_allows() {
+    let (mut rig, usual) = signed();
+    rig.complete(draft(0..1, &[(coin(0), BTC)], 100 * usual));
+    rig.give_up(0);
+    rig.terms.ceilings.max_fee = 50 * usual;
+    assert!(rig.run(20, |_| rival_held()) < 3 * usual);
+    assert!(rig.plan().waits[0].detail.contains("raise chain.max_fee"));
+    rig.terms.ceilings.max_fee = BTC;
+    assert!(rig.send().built.fee > 100 * usual);
+}
+
+#[test]
+fn a_paused_node_proposes_only_what_its_operator_has_chosen() {
+    let mut rig = Rig::new(BTC);
+    [1_000; 3].into_iter().for_each(|it| rig.pay(it));
+    rig.send();
+    rig.pay(1_000);
+    rig.give_up(1);
+    for (chosen, end) in [(vec![0], 2), (vec![0, 2, 3], 3)] {
+        rig.pause = Some(chosen.into_iter().collect());
+        let proposed = rig.plan().propose.remove(0);
+        assert_eq!(proposed.nonces, 0..end);
+        rig.pause = None;
+        assert!(rig.would_sign(proposed));
+    }
+}
