@@ -76,6 +76,8 @@ impl Network for Net<'_> {
             self.relays.iter().flat_map(Relay::take_sent),
             &mut *self.sent.lock().expect("a lock"),
         );
+        // On Solana, `chain check` sends a transaction that has no signatures at all.
+        let new = new.filter(|it| !it.ends_with(&[0; 5 * 64]));
         Vec::from_iter(new.filter(|it| sent.insert(it.clone())))
             .first()
             .map(hex::encode)

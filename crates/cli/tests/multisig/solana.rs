@@ -205,6 +205,7 @@ fn people_pay_sol_and_tokens_and_see_the_rent() {
         &[
             "transactions of version 1",
             "it accepts the multisig",
+            "an endpoint takes transactions",
             &it.account(),
         ],
     );

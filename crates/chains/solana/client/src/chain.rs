@@ -1,5 +1,6 @@
 //! Answers the engine and the node from what the follower has seen.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,7 @@ use quorate_chain::{
 };
 use quorate_engine::{Delivery, LookHint, Sighting};
 use quorate_invoice::Finding;
-use quorate_protocol::attempt::{Attempt, Cause, Plan, Work};
+use quorate_protocol::attempt::{Attempt, Plan, Work};
 use quorate_protocol::payment::{Token, Transfer};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{Rules, Value};
@@ -27,6 +28,7 @@ pub(crate) use crate::follower::Solana;
 use crate::history::Past;
 use crate::inspect::Payable;
 use crate::node::key_of;
+use crate::preparing::is_wanted;
 
 const SLOT_SECONDS: f64 = 0.4;
 const FINALITY_SECONDS: f64 = 13.0;
@@ -91,20 +93,15 @@ impl Follower for Solana {
     }
 
     fn plan(&self, work: &Work) -> Plan {
-        let (state, now_ms) = (
-            &mut *locked(&self.state),
-            self.began.elapsed().as_millis() as u64,
-        );
+        let state = &mut *locked(&self.state);
         state.expire(work);
-        let mut plan = state
+        let plan = state
             .planner
-            .plan(work, &state.view, (&self.own, self.ceilings), now_ms);
-        for wait in plan.waits.iter_mut().filter(|it| it.cause == Cause::Block) {
-            let own = state.outbox.iter().filter(|it| it.0.0 == wait.nonces.start);
-            let refusal = own.filter_map(|it| it.1.refusal.as_ref()).next_back();
-            wait.detail
-                .extend(refusal.map(|why| format!(", but no endpoint has taken it ({why})")));
-        }
+            .plan(work, &state.view, (&self.own, self.ceilings), self.now_ms());
+        let wanted = BTreeSet::from_iter(&plan.send);
+        state
+            .outbox
+            .retain(|_, it| wanted.contains(&it.attempt.built.id));
         plan
     }
 
@@ -115,16 +112,26 @@ impl Follower for Solana {
     /// Adds the wallet's signature. The engine repeats this for as long as it wants the transaction sent.
     async fn deliver(
         &self,
-        _: &Work,
+        work: &Work,
         Delivery { nonce, call, .. }: Delivery,
     ) -> Result<bool, String> {
-        let key = (nonce, call);
-        if let Some(known) = locked(&self.state).outbox.get_mut(&key) {
+        let (message, signatures) =
+            Message::split(&call).ok_or("the attempt is not a Solana transaction")?;
+        let is_it = |it: &Attempt| it.by == self.own && it.built.transaction == message.0;
+        if let Some(known) = locked(&self.state).outbox.get_mut(&nonce)
+            && is_it(&known.attempt)
+        {
             known.wanted = Instant::now();
             return Ok(false);
         }
-        let (message, signatures) =
-            Message::split(&key.1).ok_or("the attempt is not a Solana transaction")?;
+        // A delivery can wait for the audit store until its ballot has ended or was given up.
+        let Some(attempt) = work
+            .attempts
+            .iter()
+            .find(|it| is_it(it) && is_wanted(work, it))
+        else {
+            return Ok(false);
+        };
         let wallet = self
             .wallet
             .as_ref()
@@ -136,12 +143,13 @@ impl Follower for Solana {
             .map_err(|why| format!("the gas wallet does not sign: {why}"))?;
         let raw = [&message.0, &own, signatures.get(64..).unwrap_or_default()].concat();
         let outgoing = Outgoing {
+            attempt: attempt.clone(),
             raw,
+            since: Instant::now(),
             wanted: Instant::now(),
             sent: None,
-            refusal: None,
         };
-        locked(&self.state).outbox.insert(key, outgoing);
+        locked(&self.state).outbox.insert(nonce, outgoing);
         Ok(true)
     }
 
@@ -168,9 +176,10 @@ impl Follower for Solana {
                     it.address, it.payments
                 )
             });
-        // A verdict is about one transaction, such as one whose blockhash has expired.
-        let mut refusals = state.outbox.values().filter_map(|it| it.refusal.clone());
-        let refusal = refusals.find(|it| !it.is_verdict()).map(Trouble::from);
+        let refusal = state
+            .planner
+            .refusal()
+            .map(|it| Trouble::new(TroubleKind::Refused, it));
         let troubles = (state
             .left_behind
             .iter()

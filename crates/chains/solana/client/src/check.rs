@@ -9,7 +9,7 @@ use quorate_solana_rules::{
 
 use crate::account::Checked;
 use crate::account::{account_of, verify};
-use crate::node::{Commitment, MOST_UNITS, key_of};
+use crate::node::{Commitment, MOST_UNITS, Node, key_of};
 use crate::settings::SolanaSettings;
 
 pub(crate) async fn check_chain(
@@ -116,24 +116,23 @@ pub(crate) async fn check_chain(
         TOKEN_2022,
     );
     modern.mark((CREATOR.with_seed(seed, TOKEN_2022), TOKEN_2022), payer, 1);
-    let simulate = async |it: Steps| {
-        let message = Message::new(payer, &it.all, Pubkey::default(), (0, MOST_UNITS));
-        Ok::<_, ChainError>(
-            node.simulate(&message.map_err(ChainError::Settings)?)
-                .await?,
-        )
+    let message = |it: Steps| {
+        Message::new(payer, &it.all, Pubkey::default(), (0, MOST_UNITS))
+            .map_err(ChainError::Settings)
     };
-    all.push(Finding::new("simulation", match simulate(payment).await? {
+    let (payment, modern) = (message(payment)?, message(modern)?);
+    all.push(Finding::new("simulation", match node.simulate(&payment).await? {
         Ok(()) => Ok("the network has transactions of version 1, and the token instructions that move SOL".into()),
         Err(why) => Err(format!(
             "a payment would fail ({why}). The network and the endpoint need transactions of version 1, and \
              the token instructions WithdrawExcessLamports and UnwrapLamports"
         )),
     }));
-    all.push(match simulate(modern).await? {
+    all.push(match node.simulate(&modern).await? {
         Ok(()) => Finding::new("Token-2022", Ok("it accepts the multisig".into())),
         Err(why) => Finding::warning("Token-2022", format!("it does not accept the multisig ({why}), so such tokens could never leave the account. It needs version 11")),
     });
+    all.push(Finding::new("sending", may_send(&node, &payment).await?));
     all.extend(
         node.endpoints
             .limits()
@@ -141,4 +140,19 @@ pub(crate) async fn check_chain(
             .map(|it| Finding::warning("rate limit", it)),
     );
     Ok(())
+}
+
+/// Sends a message without signatures and without a blockhash, which no chain can execute. An endpoint
+/// that takes transactions objects only to that.
+async fn may_send(node: &Node, message: &Message) -> Result<Result<String, String>, ChainError> {
+    let sent = node
+        .send_expecting(&message.signed(|_| None), &["signature", "blockhash"])
+        .await;
+    match sent {
+        Err(why) if why.meaning().is_none() => Err(why.into()),
+        Err(why) if !why.is_verdict() => Ok(Err(format!(
+            "{why}. Check that the endpoint's plan and key allow sendTransaction, or add another endpoint"
+        ))),
+        _ => Ok(Ok("an endpoint takes transactions".into())),
+    }
 }

@@ -9,7 +9,7 @@ use quorate_chain::history::Kept;
 use quorate_chain::polled::{Polled, sliced};
 use quorate_chain::rpc::RpcError;
 use quorate_chain::{ChainError, ChainTransaction, Doubt, Setup, locked};
-use quorate_protocol::attempt::{Ceilings, Item, Task, Work};
+use quorate_protocol::attempt::{Attempt, Ceilings, Item, Task, Work};
 use quorate_protocol::multisig::Order;
 use quorate_protocol::{NodeId, Rules, RulesDigest};
 use quorate_signer::AccountKey;
@@ -43,12 +43,12 @@ const BEHIND: Duration = Duration::from_secs(120);
 
 /// A complete attempt that the engine wants to be sent.
 pub(crate) struct Outgoing {
+    pub(crate) attempt: Arc<Attempt>,
     pub(crate) raw: Vec<u8>,
-    /// When the engine last asked for that.
+    /// When the engine first and last asked for that.
+    pub(crate) since: Instant,
     pub(crate) wanted: Instant,
     pub(crate) sent: Option<Instant>,
-    /// Why no endpoint has taken it.
-    pub(crate) refusal: Option<RpcError>,
 }
 
 /// What an inspection has found and when, by payee, mint and amount.
@@ -82,8 +82,8 @@ pub(crate) struct State {
     looked: usize,
     /// The transactions of the final markers, as far as they were found.
     freezers: BTreeMap<Pubkey, ChainTransaction>,
-    /// By nonce and attempt.
-    pub(crate) outbox: BTreeMap<(u64, Vec<u8>), Outgoing>,
+    /// The one transaction that is sent for each nonce.
+    pub(crate) outbox: BTreeMap<u64, Outgoing>,
     pub(crate) inspected: Inspected,
     pub(crate) simulated: BTreeMap<(u64, bool), Instant>,
     priced: Option<Instant>,
@@ -118,7 +118,7 @@ pub(crate) struct Solana {
     pub(crate) ceilings: Ceilings,
     pub(crate) wallet: Option<AccountKey>,
     pub(crate) is_command: bool,
-    pub(crate) began: Instant,
+    began: Instant,
     pub(crate) state: Mutex<State>,
     /// The markers of ended ballots that were not set: when that was first seen, and last checked.
     pub(crate) missing: Mutex<BTreeMap<Pubkey, (SystemTime, Instant)>>,
@@ -150,6 +150,11 @@ impl Solana {
             foreign: Mutex::default(),
         };
         Polled::start(follower, setup, settings.poll_ms).await
+    }
+
+    /// The planner's clock.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.began.elapsed().as_millis() as u64
     }
 
     pub(crate) async fn read_final(&self, work: &Work, slot: u64) -> Result<(), RpcError> {

@@ -336,12 +336,22 @@ impl Node {
 
     /// Sends a transaction to every endpoint. Each simulates it first, so that a failure costs nothing.
     pub(crate) async fn send(&self, transaction: &[u8]) -> Result<(), RpcError> {
+        self.send_expecting(transaction, &["already been processed"])
+            .await
+    }
+
+    /// Like [`Self::send`], where a refusal with any of these phrases counts as a success.
+    pub(crate) async fn send_expecting(
+        &self,
+        transaction: &[u8],
+        harmless: &[&str],
+    ) -> Result<(), RpcError> {
         let options =
             json!({ "encoding": "base64", "preflightCommitment": "confirmed", "maxRetries": 0 });
         let params = &json!([STANDARD.encode(transaction), options]);
         let sent = self.endpoints.any(|it| async move {
             match it.ask::<Value>("sendTransaction", params).await {
-                Err(why) if why.mentions(&["already been processed"]) => Ok(()),
+                Err(why) if why.mentions(harmless) => Ok(()),
                 answer => answer.map(drop),
             }
         });

@@ -8,11 +8,12 @@ use quorate_chain::locked;
 use quorate_chain::polled::sliced;
 use quorate_chain::rpc::RpcError;
 use quorate_protocol::Rules;
-use quorate_protocol::attempt::{Cause, Item, Task, Work};
+use quorate_protocol::attempt::{Attempt, Cause, Item, Task, Work};
 use quorate_protocol::multisig::Order;
+use quorate_protocol::sends::Sent;
 use quorate_protocol::wire::SolanaAttempt;
 use quorate_solana_rules::steps::TOKEN_ACCOUNT_BYTES;
-use quorate_solana_rules::{Payment, Payments, Prospect, Pubkey, message_of, sol};
+use quorate_solana_rules::{Payment, Payments, Prospect, Pubkey, fee_at, message_of, sol};
 
 use crate::account::account_of;
 use crate::follower::{Solana, State};
@@ -26,6 +27,16 @@ const SIMULATED: [Duration; 2] = [Duration::from_secs(20), Duration::from_secs(5
 
 /// The engine repeats a delivery every 2 s, unless one of its guards objects.
 const WANTED: Duration = Duration::from_secs(6);
+
+/// After the first of these times, a transaction has probably expired. It is then sent only at the
+/// second interval, to notice the end of an outage.
+const PROBING: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(10)];
+
+/// Whether an attempt's ballot still waits, and the attempt pays nothing that was given up.
+pub(crate) fn is_wanted(work: &Work, attempt: &Attempt) -> bool {
+    let item = work.items.get(&attempt.draft.nonces.start);
+    item.is_some_and(|it| it.task != Task::Cancel || attempt.only_cancels())
+}
 
 /// What an item pays. A handover is inspected as a payment of each of its tokens.
 fn payments_of(rules: &Rules, item: &Item) -> Vec<Payment> {
@@ -71,7 +82,42 @@ impl State {
                 .get(key)
                 .is_some_and(|at| it.is_err() || at.elapsed() < SIMULATED[0])
         });
-        outbox.retain(|key, it| waits(&key.0) && it.wanted.elapsed() < WANTED);
+        outbox.retain(|nonce, it| {
+            waits(nonce) && is_wanted(work, &it.attempt) && it.wanted.elapsed() < WANTED
+        });
+    }
+
+    /// Orders the simulations that are due, and keeps those that fit into the window. Cancellations have
+    /// a window of their own, because paused or unsent payments can fill the other for a long time.
+    fn narrow<T>(
+        &self,
+        due: &mut Vec<T>,
+        key_of: impl Fn(&T) -> (u64, bool),
+        is_awaited: impl Fn(u64) -> bool,
+    ) {
+        let prospects = &self.view.prospects;
+        // Another trustee's proposal expires, so it comes right after cancellations. What was simulated
+        // before comes last, because it must not crowd the others out.
+        due.sort_by_key(|it| {
+            let key = key_of(it);
+            let is_new = !prospects.contains_key(&key);
+            (
+                !(is_new && key.1),
+                !(is_new && is_awaited(key.0)),
+                self.simulated.get(&key).copied(),
+            )
+        });
+        let mut used = [false, true].map(|cancels| {
+            prospects
+                .iter()
+                .filter(|(key, it)| key.1 == cancels && it.is_ok())
+                .count()
+        });
+        due.retain(|it| {
+            let used = &mut used[usize::from(key_of(it).1)];
+            *used += 1;
+            *used <= WINDOW
+        });
     }
 
     fn record(&mut self, key: (u64, bool), prospect: Result<Prospect, (Cause, String)>) {
@@ -86,24 +132,41 @@ impl Solana {
         let mut due = {
             let state = &mut *locked(&self.state);
             state.expire(work);
-            let due = state
-                .outbox
-                .iter()
-                .filter(|(_, it)| it.sent < Some(it.wanted));
-            Vec::from_iter(due.map(|(key, it)| (it.sent, key.clone(), it.raw.clone())))
+            let due = state.outbox.iter().filter(|(_, it)| {
+                it.sent.is_none_or(|at| {
+                    at < it.wanted
+                        && (it.since.elapsed() < PROBING[0] || at.elapsed() >= PROBING[1])
+                })
+            });
+            Vec::from_iter(due.map(|(nonce, it)| (it.sent, !it.attempt.only_cancels(), *nonce)))
         };
-        due.sort();
-        let sends = Vec::from_iter(due.into_iter().map(|(_, key, raw)| async move {
-            let refusal = self.node.send(&raw).await.err();
-            if let Some(it) = locked(&self.state).outbox.get_mut(&key) {
-                (it.sent, it.refusal) = (Some(Instant::now()), refusal);
-            }
-        }));
+        due.sort_unstable();
+        let sends = Vec::from_iter(due.into_iter().map(|it| self.send_one(it.2)));
         sliced(&self.node.endpoints, sends).count().await;
         locked(&self.state)
             .outbox
             .values()
             .any(|it| it.sent.is_none())
+    }
+
+    /// Reads the outbox only now, because the payment may have been given up during earlier sends.
+    async fn send_one(&self, nonce: u64) -> Option<()> {
+        let (id, raw) = {
+            let state = &mut *locked(&self.state);
+            let it = state.outbox.get_mut(&nonce)?;
+            it.sent = Some(Instant::now());
+            (it.attempt.built.id, it.raw.clone())
+        };
+        let answer = self.node.send(&raw).await;
+        let (planner, at) = (&mut locked(&self.state).planner, self.now_ms());
+        match answer {
+            Ok(()) => planner.sent(id, Sent::Held, at),
+            Err(why) if why.is_verdict() || why.mentions(&["blockhash"]) => {
+                planner.rejected(id, why.to_string(), at)
+            }
+            Err(why) => planner.sent(id, Sent::Failed(why.advised()), at),
+        }
+        Some(())
     }
 
     /// Finds out what the waiting nonces need, and whether they would succeed. Returns whether some
@@ -112,12 +175,17 @@ impl Solana {
         let (rules, rivals) = (&work.rules, work.rivals());
         let (mut due, rent) = {
             let state = &mut *locked(&self.state);
-            let payer = state
-                .view
-                .wallet
-                .filter(|it| it.1 >= 3 * state.cost(rules))
-                .map(|it| it.0);
-            state.view.is_funded = payer.is_some();
+            // A simulation has no priority fee. Only a payment can need further token accounts.
+            let least = fee_at(0, rules.threshold()) + state.rent.of(TOKEN_ACCOUNT_BYTES);
+            let wallet = state.view.wallet;
+            let payer = |cancels: bool| {
+                Some(
+                    wallet
+                        .filter(|it| it.1 >= if cancels { least } else { 3 * least })?
+                        .0,
+                )
+            };
+            state.view.is_funded = payer(false).is_some();
             state.expire(work);
             let State {
                 view, simulated, ..
@@ -146,21 +214,19 @@ impl Solana {
                             .is_none_or(|at| at.elapsed() >= SIMULATED[1])
                 });
                 due.extend(
-                    payer
+                    payer(key.1)
                         .or_else(other)
                         .filter(|_| is_due)
                         .map(|payer| (key, item, payer)),
                 );
             }
-            // Another trustee's proposal expires, so it comes first. Payments that were simulated before
-            // come last, because they must not crowd the others out.
-            due.sort_by_key(|(key, ..)| {
-                let last = rivals.get(&key.0).and_then(|it| it.last());
-                let is_awaited =
-                    last.is_some_and(|it| !it.is_complete()) && !view.prospects.contains_key(key);
-                (!is_awaited, simulated.get(key).copied())
-            });
-            due.truncate(WINDOW.saturating_sub(view.prospects.values().flatten().count()));
+            let is_awaited = |nonce| {
+                rivals
+                    .get(&nonce)
+                    .and_then(|it| it.last())
+                    .is_some_and(|it| !it.is_complete())
+            };
+            state.narrow(&mut due, |it| it.0, is_awaited);
             (due, state.rent)
         };
         if due.is_empty() {
@@ -251,5 +317,21 @@ impl Solana {
             };
         }
         locked(&self.state).record(key, prospect);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_window_full_of_payments_holds_up_no_cancellation() {
+        let mut state = State::default();
+        for nonce in 1..WINDOW as u64 {
+            state.record((nonce, false), Ok(Prospect::default()));
+        }
+        let mut due = vec![(500, false), (501, false), (502, true)];
+        state.narrow(&mut due, |it| *it, |nonce| nonce == 501);
+        assert_eq!(due, [(502, true), (501, false)]);
     }
 }

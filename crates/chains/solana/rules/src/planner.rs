@@ -10,6 +10,7 @@ use quorate_protocol::NodeId;
 use quorate_protocol::attempt::{
     Attempt, AttemptId, Cause, Ceilings, Draft, Item, Plan, Task, Work,
 };
+use quorate_protocol::sends::{Sends, Sent};
 use quorate_protocol::wire::{SolanaAttempt, SolanaToken};
 
 use crate::address::Pubkey;
@@ -24,8 +25,16 @@ const LANDING_MS: u64 = 30_000;
 /// No blockhash lasts longer.
 const EXPIRY_MS: u64 = 120_000;
 
-/// A member's wait before its next attempt doubles from the first of these up to the second.
+/// An attempt that an endpoint has held for this long without a result may be too cheap.
+const MISSED_MS: u64 = 20_000;
+
+/// A member's wait before its next attempt grows by three fifths, from the first of these up to the
+/// second. Its quota of attempts then lasts until the wait is as long as the log demands anyway.
 const AGAIN_MS: (u64, u64) = (4_000, 3_600_000);
+
+/// While the endpoints take no transactions, the wait doubles from this. It matters only if their
+/// answer to an expired transaction is not recognised as a rejection.
+const OUTAGE_MS: u64 = 60_000;
 
 /// How often a complete attempt is sent.
 const RESEND_MS: u64 = 2_000;
@@ -70,6 +79,10 @@ pub struct Planner {
     silent: BTreeMap<NodeId, u64>,
     /// The amounts that a handover must move at least. Deposits can raise them at any time.
     floor: Option<(u64, Vec<SolanaToken>)>,
+    sends: Sends,
+    /// The attempts whose last send has failed because of the transaction, and not of the endpoint.
+    rejected: BTreeSet<AttemptId>,
+    refusal: Option<String>,
 }
 
 fn priority_at(price: u64, units: u32) -> u64 {
@@ -83,6 +96,17 @@ pub fn fee_at(price: u64, threshold: usize) -> u64 {
 
 fn parameters(attempt: &Attempt) -> SolanaAttempt {
     SolanaAttempt::decode(&*attempt.draft.parameters).unwrap_or_default()
+}
+
+/// The named signers whose signatures are missing.
+fn unsigned(attempt: &Attempt) -> Vec<NodeId> {
+    let named = parameters(attempt)
+        .signers
+        .into_iter()
+        .filter_map(|it| NodeId::new(&it).ok());
+    named
+        .filter(|it| !attempt.signatures.contains_key(it))
+        .collect()
 }
 
 /// Whether every token of `less` is in `more`, with the same facts and at least its amount.
@@ -99,6 +123,26 @@ fn covers(more: &[SolanaToken], less: &[SolanaToken]) -> bool {
 }
 
 impl Planner {
+    /// Records whether an endpoint has taken an attempt. See also [`Self::rejected`].
+    pub fn sent(&mut self, id: AttemptId, answer: Sent, at: u64) {
+        self.rejected.remove(&id);
+        self.sends.note(id, answer, at);
+    }
+
+    /// Records that an endpoint takes transactions, but that this one has expired or would fail.
+    pub fn rejected(&mut self, id: AttemptId, why: String, at: u64) {
+        self.rejected.insert(id);
+        // Every transaction that misses its blocks ends like this, and it remains evidence.
+        if self.sends.held_for(&id) < MISSED_MS {
+            self.sends.note(id, Sent::Failed(why), at);
+        }
+    }
+
+    /// Why the endpoints take no transactions, as of the last plan.
+    pub fn refusal(&self) -> Option<&str> {
+        self.refusal.as_deref()
+    }
+
     /// What the member `own` does next.
     pub fn plan(
         &mut self,
@@ -119,6 +163,9 @@ impl Planner {
             )
         };
         self.seen = work.attempts.iter().map(seen).collect();
+        self.sends.retain(|it| self.seen.contains_key(it));
+        self.rejected.retain(|it| self.seen.contains_key(it));
+        self.refusal = None;
         self.silent.retain(|_, at| now_ms < *at + SILENT_MS);
         if let Some(why) = &view.trouble {
             plan.wait(0..u64::MAX, Cause::Account, why.clone());
@@ -126,13 +173,22 @@ impl Planner {
         }
         plan.start = Some(work.rules.chain().start.clone());
         let (rivals, mut spare) = (work.rivals(), view.wallet.map_or(0, |it| it.1));
-        for (&nonce, item) in work.items.iter().filter(|(_, it)| it.is_ready) {
+        let spent = work
+            .daily_fees
+            .values()
+            .copied()
+            .fold(0, u64::saturating_add);
+        let mut ready = Vec::from_iter(work.items.iter().filter(|(_, it)| it.is_ready));
+        // Payments must not use up the wallet before a cancellation.
+        ready.sort_by_key(|(_, it)| it.task != Task::Cancel);
+        for (&nonce, item) in ready {
             let rivals = rivals.get(&nonce).map_or(&[][..], Vec::as_slice);
             let next = Next {
                 work,
                 view,
                 own,
                 ceilings,
+                spent,
                 nonce,
                 item,
                 rivals,
@@ -162,6 +218,23 @@ impl Planner {
         now_ms.saturating_sub(self.seen.get(&attempt.built.id).copied().unwrap_or(now_ms))
     }
 
+    /// Whether a complete attempt has not reached an endpoint that takes transactions.
+    fn is_unsent(&self, attempt: &Attempt) -> bool {
+        let id = &attempt.built.id;
+        attempt.is_complete()
+            && self.sends.last(id) != Some(&Sent::Held)
+            && !self.rejected.contains(id)
+    }
+
+    /// Whether an attempt can still be expected to get its signatures, or to land.
+    fn is_live(&self, next: &Next<'_>, attempt: &Attempt) -> bool {
+        let age = self.age(attempt, next.now_ms);
+        match attempt.is_complete() {
+            true => age < LANDING_MS && !next.is_outbid(parameters(attempt).priority_fee),
+            false => age < SIGNING_MS,
+        }
+    }
+
     /// Adds what to do for one nonce, and returns what it waits for.
     fn advance(
         &mut self,
@@ -170,105 +243,216 @@ impl Planner {
         spare: &mut u64,
     ) -> Option<(Cause, String)> {
         let Next {
+            work,
             view,
+            item,
+            rivals,
+            ..
+        } = *next;
+        let prospect = view.prospects.get(&(next.nonce, item.task == Task::Cancel));
+        self.sign(next, prospect.and_then(|it| it.as_ref().ok()), plan);
+        let sent = self.send(next, plan);
+        let status = self.status(next, sent);
+        let is_refused = status.0 == Cause::Unsent && sent.is_some_and(|it| self.is_unsent(it));
+        if is_refused && self.refusal.is_none() {
+            self.refusal = sent.map(|it| {
+                self.sends
+                    .wait(&it.built.id, "a transaction of this node")
+                    .1
+            });
+        }
+        let obstacle = match prospect {
+            Some(Err(wait)) => Some(wait.clone()),
+            _ if work.pause.is_some() && item.task != Task::Cancel => {
+                let may_land = rivals
+                    .iter()
+                    .any(|it| it.is_complete() && self.age(it, next.now_ms) < EXPIRY_MS);
+                let why = "this trustee has paused, so its node signs only cancellations";
+                (!may_land).then(|| (Cause::Pause, why.into()))
+            }
+            Some(Ok(prospect)) => self.propose(next, prospect, sent, plan, spare),
+            None if rivals.is_empty() && view.is_funded => return None,
+            None => None,
+        };
+        obstacle.filter(|_| !is_refused).or(Some(status))
+    }
+
+    /// Adds the rivals to sign. Their fees do not matter, because each proposer pays its own.
+    fn sign(&mut self, next: &Next<'_>, current: Option<&Prospect>, plan: &mut Plan) {
+        let Next {
             own,
             nonce,
             item,
-            rivals,
             now_ms,
             ..
         } = *next;
-        let mut status = (
-            Cause::Signatures,
-            "no trustee with a funded gas wallet has proposed a transaction yet: check the gas wallets with `quorate chain check`".to_owned(),
-        );
-        let prospect = view.prospects.get(&(nonce, item.task == Task::Cancel));
-        let current = prospect.and_then(|it| it.as_ref().ok());
         if let Some(it) = current.filter(|_| {
             item.task == Task::HandOver && self.floor.as_ref().is_none_or(|it| it.0 != nonce)
         }) {
             self.floor = Some((nonce, it.tokens.clone()));
         }
-        let (mut proposers, mut is_held_off) = (BTreeSet::new(), false);
-        for rival in rivals {
-            let (it, age) = (parameters(rival), self.age(rival, now_ms));
-            let unsigned = it.signers.iter().filter_map(|it| NodeId::new(it).ok());
-            let unsigned = Vec::from_iter(unsigned.filter(|it| !rival.signatures.contains_key(it)));
-            let is_outbid =
-                it.priority_fee.saturating_mul(2) < priority_at(view.price, units_of(item.task));
-            let is_live = if rival.is_complete() {
-                age < LANDING_MS && !is_outbid
-            } else {
-                age < SIGNING_MS
-            };
-            // Each member holds the others off only once, because a liar may never send.
-            is_held_off |= (proposers.insert(&rival.by) || rival.by == *own) && is_live;
-            if age >= EXPIRY_MS {
-                continue;
-            }
-            if rival.is_complete() {
-                let is_own =
-                    rival.by == *own && view.wallet.is_some_and(|wallet| it.payer == wallet.0.0);
-                plan.send.extend(is_own.then_some(rival.built.id));
-                status = (
-                    Cause::Block,
-                    format!("the transaction that {} sends waits for a block", rival.by),
-                );
-                continue;
-            }
-            if rival.by == *own && !is_live {
+        let floor = self
+            .floor
+            .as_ref()
+            .filter(|it| it.0 == nonce)
+            .map(|it| &it.1);
+        for rival in next.rivals.iter().filter(|it| !it.is_complete()) {
+            let (it, age, unsigned) = (parameters(rival), self.age(rival, now_ms), unsigned(rival));
+            if rival.by == *own && (SIGNING_MS..EXPIRY_MS).contains(&age) {
                 let since = now_ms - age + SIGNING_MS;
                 self.silent
                     .extend(unsigned.iter().map(|it| (it.clone(), since)));
             }
-            let floor = self
-                .floor
-                .as_ref()
-                .filter(|it| it.0 == nonce)
-                .map(|it| &it.1);
             let is_right = current.is_some_and(|now| {
                 covers(&now.tokens, &it.tokens) && covers(&it.tokens, floor.unwrap_or(&now.tokens))
             });
             plan.sign.extend(
                 (is_right && age < LANDING_MS && unsigned.contains(own)).then_some(rival.built.id),
             );
-            let names = Vec::from_iter(unsigned.iter().map(NodeId::as_str)).join(", ");
-            status = (
+        }
+    }
+
+    /// Adds the cheapest own attempt that can be expected to land, or else the latest. It adds only one,
+    /// because a rival that lands after the winner still costs its fee. Returns the attempt that shows
+    /// best how sending goes.
+    fn send<'a>(&self, next: &Next<'a>, plan: &mut Plan) -> Option<&'a Attempt> {
+        let (wallet, _) = next.wallet()?;
+        let all = Vec::from_iter(next.own_rivals().rev().filter(|it| {
+            it.is_complete()
+                && parameters(it).payer == wallet.0
+                && it.built.fee <= next.ceilings.max_fee
+        }));
+        let live = all
+            .iter()
+            .filter(|it| self.is_live(next, it) && !self.rejected.contains(&it.built.id));
+        let best = *live.min_by_key(|it| it.built.fee).or(all.first())?;
+        // An expired transaction costs nothing, and its rejection shows that an outage has ended.
+        if self.age(best, next.now_ms) < EXPIRY_MS || self.is_unsent(best) {
+            plan.send.push(best.built.id);
+        }
+        let has_answer = |it: &&Attempt| self.sends.last(&it.built.id).is_some();
+        [best]
+            .into_iter()
+            .chain(all)
+            .find(has_answer)
+            .or(Some(best))
+    }
+
+    /// What the attempts of a nonce wait for. A failed send stays on show while its successor is signed.
+    fn status(&self, next: &Next<'_>, sent: Option<&Attempt>) -> (Cause, String) {
+        let Some(last) = next.rivals.last() else {
+            let why = "no trustee with a funded gas wallet has proposed a transaction yet: check the gas wallets with `quorate chain check`";
+            return (Cause::Signatures, why.into());
+        };
+        let latest = next.own_rivals().next_back();
+        let lacks_signers = latest.is_some_and(|it| !it.is_complete() && !self.is_live(next, it));
+        if let Some(it) = sent {
+            let wait = self.sends.wait(&it.built.id, "its transaction");
+            if self.is_unsent(it) || wait.0 == Cause::Unsent && !lacks_signers {
+                return wait;
+            }
+        }
+        if !last.is_complete() {
+            let names = Vec::from_iter(unsigned(last).iter().map(NodeId::to_string)).join(", ");
+            return (
                 Cause::Signatures,
                 format!("its transaction lacks the signatures of {names}"),
             );
         }
-        let prospect = match prospect {
-            Some(Ok(prospect)) => prospect,
-            Some(Err(wait)) => return Some(wait.clone()),
-            None => return (!rivals.is_empty() || !view.is_funded).then_some(status),
+        let stands = match self.age(last, next.now_ms) < EXPIRY_MS {
+            true => format!("the transaction that {} sends waits for a block", last.by),
+            false => "its last transaction has expired, and the nodes will sign another".into(),
         };
-        let own_ages = Vec::from_iter(
-            rivals
-                .iter()
-                .filter(|it| it.by == *own)
-                .map(|it| self.age(it, now_ms)),
-        );
-        let rests = own_ages
-            .last()
-            .is_some_and(|age| *age < AGAIN_MS.1.min(AGAIN_MS.0 << (own_ages.len() - 1).min(16)));
-        if let Some((wallet, _)) = view.wallet.filter(|_| !is_held_off && !rests) {
-            let (draft, fee) = next.draft(wallet, prospect, self.signers(next.work, own));
-            match spare.checked_sub(fee) {
-                Some(rest) => {
-                    *spare = rest;
-                    plan.propose.push(draft);
-                }
-                None if rivals.is_empty() => {
-                    status.1 = format!(
-                        "this node's gas wallet {wallet} cannot pay {} for its fee and its rent: send it SOL",
-                        sol(fee)
-                    );
-                }
-                None => {}
+        let advice = match self.missed(next).count() {
+            0..3 => "",
+            _ => {
+                ". This node's endpoints have accepted several that reached no block: add another \
+              endpoint, or set a higher chain.priority_fee"
             }
+        };
+        (Cause::Block, stands + advice)
+    }
+
+    /// The priority fees of the own attempts that an endpoint has held in vain.
+    fn missed(&self, next: &Next<'_>) -> impl Iterator<Item = u64> {
+        let held = next
+            .rivals
+            .iter()
+            .filter(|it| self.sends.held_for(&it.built.id) >= MISSED_MS);
+        held.map(|it| parameters(it).priority_fee)
+    }
+
+    /// The priority fee to offer. It is bounded, because an endpoint may lose what it has accepted.
+    fn priority(&self, next: &Next<'_>) -> u64 {
+        let usual = next.usual();
+        let doubled = self.missed(next).max().unwrap_or(0).saturating_mul(2);
+        doubled.min(usual.saturating_mul(5) / 2).max(usual)
+    }
+
+    /// Whether it is time for a further own attempt.
+    fn is_due(&self, next: &Next<'_>, sent: Option<&Attempt>) -> bool {
+        let mut proposers = BTreeSet::new();
+        // Each member holds the others off only once, because a liar may never send.
+        let is_held_off = next
+            .rivals
+            .iter()
+            .any(|it| (proposers.insert(&it.by) || it.by == *next.own) && self.is_live(next, it));
+        // Once sending works again, the attempts that were never sent prolong no wait.
+        let tries = next.own_rivals().filter(|it| !self.is_unsent(it)).count();
+        let rest_ms = match sent.is_some_and(|it| self.is_unsent(it)) {
+            true => OUTAGE_MS << (next.own_rivals().count() - tries).min(10),
+            false => (1..tries).fold(AGAIN_MS.0, |ms, _| AGAIN_MS.1.min(ms * 8 / 5)),
+        };
+        let latest = next.own_rivals().next_back();
+        !is_held_off && latest.is_none_or(|it| self.age(it, next.now_ms) >= rest_ms)
+    }
+
+    /// Adds a proposal if one is due. Returns the obstacle if the ceiling or the wallet is one.
+    fn propose(
+        &self,
+        next: &Next<'_>,
+        prospect: &Prospect,
+        sent: Option<&Attempt>,
+        plan: &mut Plan,
+        spare: &mut u64,
+    ) -> Option<(Cause, String)> {
+        let ((wallet, _), (max_fee, setting)) = (next.wallet()?, next.ceiling());
+        let fixed = fee_at(0, next.work.rules.threshold()).saturating_add(prospect.rent);
+        let (most, needed) = (max_fee.min(*spare), fixed.saturating_add(next.usual()));
+        let offer = most
+            .checked_sub(fixed)
+            .map(|room| room.min(self.priority(next)));
+        // A fee far below the usual one gets one try, so that the quota is left for a lower price.
+        let offer = offer.filter(|it| sent.is_none() || !next.is_outbid(*it));
+        if let Some(priority_fee) = offer.filter(|_| self.is_due(next, sent)) {
+            *spare -= fixed + priority_fee;
+            let parameters = SolanaAttempt {
+                payer: wallet.0.into(),
+                signers: self.signers(next.work, next.own),
+                blockhash: next.view.blockhash.0.into(),
+                priority_fee,
+                rent: prospect.rent,
+                cancels: next.item.task == Task::Cancel,
+                tokens: prospect.tokens.clone(),
+            };
+            plan.propose.push(Draft {
+                nonces: next.nonce..next.nonce + 1,
+                parameters: parameters.encode_to_vec(),
+            });
         }
-        Some(status)
+        let is_blocked = offer.is_none() && !next.rivals.iter().any(|it| self.is_live(next, it));
+        (needed > most && (is_blocked || self.missed(next).next().is_some())).then_some(())?;
+        let fee = sol(needed);
+        if needed > max_fee {
+            let why = format!(
+                "its fee and its rent of {fee} would exceed {setting}: wait, or raise that setting"
+            );
+            return Some((Cause::Fee, why));
+        }
+        let why = format!(
+            "this node's gas wallet {wallet} cannot pay {fee} for its fee and its rent: send it SOL"
+        );
+        Some((Cause::Signatures, why))
     }
 
     /// The t members that are most likely to sign.
@@ -288,40 +472,41 @@ struct Next<'a> {
     view: &'a View,
     own: &'a NodeId,
     ceilings: Ceilings,
+    /// What counts towards the daily ceiling.
+    spent: u64,
     nonce: u64,
     item: &'a Item,
     rivals: &'a [&'a Attempt],
     now_ms: u64,
 }
 
-impl Next<'_> {
-    /// A proposal, and what it costs. The usual priority fee doubles for each attempt that has not
-    /// landed, as far as the ceiling allows.
-    fn draft(&self, payer: Pubkey, prospect: &Prospect, signers: Vec<String>) -> (Draft, u64) {
-        let fixed = SIGNATURE_FEE * (signers.len() as u64 + 1) + prospect.rent;
-        let usual = priority_at(self.view.price, units_of(self.item.task));
-        let missed = self
-            .rivals
-            .iter()
-            .filter(|it| it.is_complete())
-            .count()
-            .min(16);
-        let raised = usual
-            .saturating_mul(1 << missed)
-            .min(self.ceilings.max_fee.saturating_sub(fixed));
-        let parameters = SolanaAttempt {
-            payer: payer.0.into(),
-            signers,
-            blockhash: self.view.blockhash.0.into(),
-            priority_fee: raised.max(usual),
-            rent: prospect.rent,
-            cancels: self.item.task == Task::Cancel,
-            tokens: prospect.tokens.clone(),
-        };
-        let draft = Draft {
-            nonces: self.nonce..self.nonce + 1,
-            parameters: parameters.encode_to_vec(),
-        };
-        (draft, fixed.saturating_add(parameters.priority_fee))
+impl<'a> Next<'a> {
+    /// The priority fee at the current price.
+    fn usual(&self) -> u64 {
+        priority_at(self.view.price, units_of(self.item.task))
+    }
+
+    /// The highest fee that this node's ceilings allow, and the setting that it follows from.
+    fn ceiling(&self) -> (u64, &'static str) {
+        let counted = self.work.daily_fees.get(&(self.nonce, None));
+        let others = self.spent - counted.copied().unwrap_or(0);
+        let left = self.ceilings.max_daily_fees.saturating_sub(others);
+        match self.item.task == Task::Pay && left < self.ceilings.max_fee {
+            true => (left, "what is left of chain.max_daily_fees for 24 h"),
+            false => (self.ceilings.max_fee, "chain.max_fee"),
+        }
+    }
+
+    fn is_outbid(&self, priority_fee: u64) -> bool {
+        priority_fee.saturating_mul(2) < self.usual()
+    }
+
+    /// Only its proposer can send an attempt, so a node that does not send has no use for its wallet.
+    fn wallet(&self) -> Option<(Pubkey, u64)> {
+        self.view.wallet.filter(|_| self.work.submits)
+    }
+
+    fn own_rivals(&self) -> impl DoubleEndedIterator<Item = &'a Attempt> {
+        self.rivals.iter().copied().filter(|it| it.by == *self.own)
     }
 }

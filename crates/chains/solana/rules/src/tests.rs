@@ -18,6 +18,8 @@ use quorate_protocol::{Chains, NodeId, Rules, TxId};
 
 use super::*;
 
+mod fees;
+
 const CHAINS: Chains = &[&SolanaRules];
 const WALLET: Pubkey = Pubkey([200; 32]);
 
