@@ -19,7 +19,7 @@ use super::blocks::{self, Header, LeftOut, by_hash};
 use super::deliverer::terms::{Terms, low};
 use super::encoding::{Quantity, data, quantity};
 use super::events::{self, RANGES};
-use super::fees::{Fees, words};
+use super::fees::{Fees, cap_for, words};
 use super::gas::{self, GasError};
 use super::network::Network;
 use super::refusal::Refusal;
@@ -313,10 +313,10 @@ async fn delivery(
         first.map_or((least, Vec::new(), 0), |it| (it.gas, it.data, it.plain));
     let l1_fee = terms.wallet.l1_fee(input.len()).await?;
     let wallet = terms.describe(&standing, (plain, l1_fee));
+    let cap = Some(cap_for(gas, u128::MAX)).filter(|it| *it >= standing.price());
     let fees = standing
-        .market
-        .up_to(terms.ceiling)
-        .within_cap(gas, standing.price());
+        .bidding(terms.ceiling.min(cap.unwrap_or(u128::MAX)))
+        .first();
     let enough = match low(&wallet) {
         _ if standing.balance < fees.cost(gas).saturating_add(l1_fee) => Err(terms
             .too_poor(&standing, fees.cost(gas).saturating_add(l1_fee))

@@ -19,7 +19,7 @@ use super::blocks::Header;
 use super::courier::{self, DEPLOYER};
 use super::fees::{Fees, words};
 use super::network::Network;
-use super::refusal::Refusal;
+use super::refusal::{Refusal, is_known};
 use super::rpc::{Endpoints, RpcError};
 use super::wallet::{Call, GasWallet};
 use super::{GWEI, Options};
@@ -174,6 +174,8 @@ struct Sent {
     since: (u64, Instant),
     /// How many in a row were refused for another reason than their fee.
     refusals: u32,
+    /// Why the last one was not taken.
+    refusal: Option<Refusal>,
 }
 
 impl Maker {
@@ -329,13 +331,13 @@ impl Maker {
             Some(sent) if is_through(&sent) => None,
             sent => sent,
         };
-        let raised = old
+        let bid = wallet.bidding(self.ceiling);
+        let raised = old.as_ref().map(|old| bid.after(old.fees, old.refusal));
+        let same = old
             .as_ref()
-            .map(|old| old.fees.raised(wallet.market, self.ceiling));
-        let fees = match raised {
-            Some(Some(fees)) => fees,
-            Some(None) | None => wallet.market.up_to(self.ceiling),
-        };
+            .map(|old| old.fees)
+            .filter(|it| !bid.exceeds(*it));
+        let fees = raised.flatten().or(same).unwrap_or_else(|| bid.first());
         let asked = wallet.price();
         if asked > self.ceiling {
             let ceiling = self.ceiling;
@@ -363,10 +365,17 @@ impl Maker {
         let signed = signed.map_err(CreateError::Signer)?;
         // Whatever an endpoint says: the next look shows what came of it.
         let mut refusals = 0;
-        if let Err(error) = self.wallet.send(&signed.raw).await {
+        let error = self
+            .wallet
+            .send(&signed.raw)
+            .await
+            .err()
+            .filter(|it| !is_known(it));
+        if let Some(error) = &error {
             tracing::warn!(what, %error, "account.not_taken");
-            let refusal = Refusal::of(&error);
-            let may_rise = refusal == Refusal::Underpriced && raised != Some(None);
+            let refusal = Refusal::of(error);
+            let may_rise =
+                matches!(refusal, Refusal::Underpriced | Refusal::Rival) && raised != Some(None);
             refusals = old.as_ref().map_or(0, |old| old.refusals) + u32::from(!may_rise);
             if refusals >= REFUSALS {
                 let why = format!(
@@ -383,6 +392,7 @@ impl Maker {
             fees,
             hashes,
             since: (block, Instant::now()),
+            refusal: error.as_ref().map(Refusal::of),
             refusals,
         })
     }

@@ -20,7 +20,7 @@ use super::Head;
 use super::blocks::trouble;
 use super::courier::Bundle;
 use super::encoding::quantity;
-use super::fees::{Fees, words};
+use super::fees::{Fees, cap_for, words};
 use super::follower::pace::QUICK;
 use super::gas::{self, GasError, Simulator};
 use super::refusal::Refusal;
@@ -58,11 +58,12 @@ struct Status {
 impl Deliverer {
     /// Delivers from now on. While there is no head, nothing is sent.
     pub(super) fn spawn(terms: Terms, mut heads: watch::Receiver<Option<Head>>) -> Self {
-        let (approvals, mut inbox) = mpsc::unbounded_channel();
+        let (approvals, inbox) = mpsc::unbounded_channel();
         let (says, status) = watch::channel(Status::default());
         let mut worker = Worker {
             queue: Queue::new(terms.place),
             terms,
+            inbox,
             books: Books::default(),
             looked: None,
             is_done: false,
@@ -83,14 +84,12 @@ impl Deliverer {
                         Ok(()) => shown = Instant::now(),
                         Err(_) => return,
                     },
-                    approval = inbox.recv() => match approval {
-                        Some(approval) => worker.queue.take(approval),
+                    approval = worker.inbox.recv() => match approval {
+                        Some(approval) => _ = worker.queue.take(approval),
                         None => return,
                     },
                 }
-                while let Ok(approval) = inbox.try_recv() {
-                    worker.queue.take(approval);
-                }
+                worker.take_approvals();
                 let head = *heads.borrow_and_update();
                 if let Some(head) = head.filter(|_| shown.elapsed() < FRESH) {
                     worker.turn(&head).await;
@@ -136,6 +135,7 @@ struct Offer {
 
 struct Worker {
     terms: Terms,
+    inbox: mpsc::UnboundedReceiver<Delivery>,
     queue: Queue,
     books: Books,
     /// The head at which the wallet was last read.
@@ -155,6 +155,15 @@ struct Worker {
 }
 
 impl Worker {
+    /// Takes the approvals that have arrived, and returns whether one of them cancels a payment in hand.
+    fn take_approvals(&mut self) -> bool {
+        let mut cancels = false;
+        while let Ok(approval) = self.inbox.try_recv() {
+            cancels |= self.queue.take(approval);
+        }
+        cancels
+    }
+
     async fn turn(&mut self, head: &Head) {
         self.queue.see(head);
         let is_new = self.looked != Some(*head);
@@ -222,6 +231,9 @@ impl Worker {
             Some(sent) => self.terms.wallet.is_lost(&sent.signed.hash).await,
             None => false,
         };
+        if !is_lost && self.queue.late(head).is_some() {
+            self.queue.found();
+        }
         if self.prices.is_none() && wallet.balance > 0 {
             // Only the forecast depends on these. A delivery measures them again.
             let plain = self.simulator(head).plain().await.unwrap_or(0);
@@ -252,30 +264,39 @@ impl Worker {
                     self.repeat(head).await;
                     None
                 }
-                Next::Send(fees) => self.send(head, &wallet, fees).await.err(),
+                Next::Send(fees) => self.send(head, &wallet, fees, is_lost).await.err(),
             },
         )
     }
 
     async fn repeat(&mut self, head: &Head) {
-        let Some(sent) = self.queue.under_way() else {
+        self.take_approvals();
+        let Some(sent) = self.queue.under_way().as_mut().filter(|it| !it.is_outdated) else {
             return;
         };
         let answer = self.terms.wallet.send(&sent.signed.raw).await;
         tracing::info!(nonce = sent.nonce, ?answer, "chain.bundle_repeated");
-        sent.is_repeated = true;
-        sent.since = head.step;
-        sent.refused = answer.err().map(|error| Refused::after(None, &error));
+        sent.repeated(head.step, answer.err().as_ref());
     }
 
     /// Sends a bundle. An error is what keeps it from going.
-    async fn send(&mut self, head: &Head, wallet: &Standing, fees: Fees) -> Result<(), Trouble> {
-        let Offer {
+    async fn send(
+        &mut self,
+        head: &Head,
+        wallet: &Standing,
+        fees: Fees,
+        is_lost: bool,
+    ) -> Result<(), Trouble> {
+        let Some(Offer {
             bundle,
             extra,
             gas,
             fees,
-        } = self.prepare(head, wallet, fees).await?;
+        }) = self.prepare(head, wallet, fees, is_lost).await?
+        else {
+            self.repeat(head).await;
+            return Ok(());
+        };
         let call = Call {
             to: COURIER.address,
             data: bundle.data(),
@@ -286,6 +307,10 @@ impl Worker {
                 "payments wait, because the wallet cannot sign: {why}"
             ))
         })?;
+        // Simulating and signing take time, in which a payment may have been given up.
+        if self.take_approvals() {
+            return Ok(());
+        }
         let (from, until) = (head.nonce, head.nonce + bundle.len() as u64);
         let answer = self.terms.wallet.send(&signed.raw).await;
         let (nonce, hash) = (wallet.nonce, hex::encode(signed.hash));
@@ -299,7 +324,7 @@ impl Worker {
                 tracing::warn!(nonce, from, until, gas, ?fees, hash, %error, "chain.bundle_refused");
                 let may_be_size = !matches!(
                     Refusal::of(error),
-                    Refusal::Unanswered | Refusal::Underpriced
+                    Refusal::Unanswered | Refusal::Underpriced | Refusal::Rival
                 );
                 if may_be_size && bundle.len() > 1 {
                     self.most_payments = bundle.len() / 2;
@@ -312,13 +337,14 @@ impl Worker {
     }
 
     /// As many approvals as one transaction can carry and the wallet can pay for. An error is
-    /// what keeps the first one from going.
+    /// what keeps the first one from going, and `None` means that the transaction under way will do.
     async fn prepare(
         &mut self,
         head: &Head,
         wallet: &Standing,
         fees: Fees,
-    ) -> Result<Offer, Trouble> {
+        is_lost: bool,
+    ) -> Result<Option<Offer>, Trouble> {
         let Some(first) = self.queue.free(head).next() else {
             return Err(blocked("no approval is ready".into()));
         };
@@ -362,11 +388,27 @@ impl Worker {
                 futile.times
             )));
         }
-        let whole = bundle(extra);
-        let l1_fee = terms.wallet.l1_fee(whole.data().len()).await;
-        let l1_fee = l1_fee.map_err(|error| failed(error.into()))?;
+        let mut whole = bundle(extra);
         let least = whole.first(1).least_gas();
-        let fees = fees.within_cap(least, wallet.price());
+        let l1_fee = loop {
+            let fee = terms.wallet.l1_fee(whole.data().len()).await;
+            let fee = fee.map_err(|error| failed(error.into()))?;
+            if fee <= wallet.balance.saturating_sub(fees.cost(least)) || whole.len() <= 1 {
+                break fee;
+            }
+            whole = whole.first(whole.len() / 2);
+        };
+        // The balance and the endpoints' limit act as a lower ceiling. Merely cutting the fee cap would
+        // make a replacement that every pool refuses.
+        let cap = cap_for(least, wallet.balance.saturating_sub(l1_fee));
+        let fees = match (wallet.price()..fees.max)
+            .contains(&cap)
+            .then(|| self.queue.next(head, wallet, cap, is_lost))
+        {
+            Some(Next::Send(lower)) => lower,
+            Some(Next::Repeat | Next::Wait) => return Ok(None),
+            _ => fees,
+        };
         let needs = fees.cost(least).saturating_add(l1_fee);
         if wallet.balance < needs {
             return Err(terms.too_poor(wallet, needs));
@@ -387,12 +429,12 @@ impl Worker {
         ));
         // The last estimate was too low, so this one is not trusted.
         let gas = if self.short.is_some() { most } else { gas };
-        Ok(Offer {
+        Ok(Some(Offer {
             bundle,
             extra,
             gas,
             fees,
-        })
+        }))
     }
 
     /// Publishes what an operator should see to.
@@ -410,6 +452,18 @@ impl Worker {
                 "the endpoint has not taken this node's last {times} transactions: {words}. The \
                  node keeps trying, and other nodes deliver in their turn. {}",
                 kind.advice()
+            )));
+        }
+        if let Some(fees) = self
+            .queue
+            .lingering(head)
+            .filter(|_| waits && held.is_none())
+        {
+            troubles.push(blocked(format!(
+                "the endpoint has accepted this node's transaction with a tip of {}, but no block \
+                 includes it. The endpoint may not pass transactions on, so switch to another one. \
+                 The transaction may still be executed",
+                words(fees.tip)
             )));
         }
         if let Some((nonce, since)) = self.queue.gap()

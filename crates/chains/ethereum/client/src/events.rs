@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use quorate_chain::history::Kept;
 use quorate_ethereum_rules::{ChainAddress, Word, keccak};
 use serde::Deserialize;
 use serde_json::json;
@@ -66,7 +67,7 @@ struct Scan {
     limit: Option<(u64, Instant)>,
     failed: Option<(Instant, RpcError)>,
     /// When [`Events::peek`] last found nothing, and how its query ended.
-    missed: Option<(Instant, Result<(), RpcError>)>,
+    missed: Option<(Instant, Result<Kept<()>, RpcError>)>,
 }
 
 #[derive(Default)]
@@ -95,6 +96,17 @@ pub(super) async fn query(
         "topics": [topics().map(|topic| data(&topic))],
     }]);
     endpoints.ask_each("eth_getLogs", filter).await
+}
+
+/// As in `Pool::shown`, events are missing only if no endpoint of this network says "not now".
+fn missing(all: Vec<RpcError>) -> Result<Kept<()>, RpcError> {
+    let said = Vec::from_iter(all.iter().map(RpcError::to_string)).join("; ");
+    let may_come = all.iter().any(|it| matches!(it, RpcError::Unavailable(_)));
+    match RpcError::combined(all) {
+        _ if may_come => Err(RpcError::Unavailable(said)),
+        RpcError::Refused { .. } => Ok(Err(said)),
+        other => Err(other),
+    }
 }
 
 impl Events {
@@ -132,7 +144,12 @@ impl Events {
             }
             let width = blocks.end() - blocks.start() + 1;
             let narrower = RANGES.into_iter().find(|range| *range < width);
-            match (self.read(&mut scan, &blocks).await, narrower) {
+            match (
+                self.read(&mut scan, &blocks)
+                    .await
+                    .map_err(RpcError::combined),
+                narrower,
+            ) {
                 (Ok(()), _) => {
                     from = blocks.end() + 1;
                     scan.mark(blocks);
@@ -159,21 +176,26 @@ impl Events {
 
     /// Looks for one event in a block that other trustees saw as final. This node's endpoints
     /// may not have the block yet, so it does not count as read.
-    pub(super) async fn peek(&self, hash: &Word, block: u64) -> Result<Option<Event>, RpcError> {
+    pub(super) async fn peek(
+        &self,
+        hash: &Word,
+        block: u64,
+    ) -> Result<Kept<Option<Event>>, RpcError> {
         let known = || self.known(hash).filter(|event| event.block == block);
         if let Some(event) = known() {
-            return Ok(Some(event));
+            return Ok(Ok(Some(event)));
         }
         let mut scan = self.scan.lock().await;
         if known().is_none() && scan.next(block..=block).is_some() {
             if let Some((_, read)) = scan.missed.clone().filter(|it| it.0.elapsed() < PAUSE) {
-                return read.map(|()| None);
+                return Ok(read?.map(|()| None));
             }
             let read = self.read(&mut scan, &(block..=block)).await;
+            let read = read.map(Ok).or_else(missing);
             scan.missed = known().is_none().then(|| (Instant::now(), read.clone()));
-            read?;
+            return Ok(read?.map(|()| known()));
         }
-        Ok(known())
+        Ok(Ok(known()))
     }
 
     /// Reads these blocks again in the next search, because some endpoints leave events out.
@@ -189,7 +211,11 @@ impl Events {
     }
 
     /// Reads the events of these blocks from all endpoints. One answer is enough.
-    async fn read(&self, scan: &mut Scan, blocks: &RangeInclusive<u64>) -> Result<(), RpcError> {
+    async fn read(
+        &self,
+        scan: &mut Scan,
+        blocks: &RangeInclusive<u64>,
+    ) -> Result<(), Vec<RpcError>> {
         let (mut logs, mut errors) = (None::<Vec<Log>>, Vec::new());
         for (_, answer) in query(&self.endpoints, &self.account, blocks).await {
             match answer {
@@ -198,7 +224,7 @@ impl Events {
             }
         }
         let Some(logs) = logs else {
-            return Err(RpcError::combined(errors));
+            return Err(errors);
         };
         let mut found = locked(&self.found);
         if found.events.len() >= KEPT {

@@ -1,6 +1,8 @@
 //! Computes EIP-1559 fees, in wei per unit of gas. A transaction pays at most `max`. Of that, `tip`
 //! goes to the block's producer, and the base fee is burned.
 
+use super::refusal::Refusal;
+
 /// Blocks whose tips are looked at.
 pub(super) const BLOCKS: u64 = 20;
 
@@ -55,17 +57,10 @@ impl Fees {
         self.gas_for(MOST_COST)
     }
 
-    /// Lowers the fees until endpoints take about this much gas at them, but not below `price`,
-    /// which is what a unit of gas costs now.
-    pub(super) fn within_cap(self, gas: u64, price: u128) -> Self {
-        let cap = MOST_COST / u128::from(gas + gas / 20).max(1);
-        if cap >= price { self.up_to(cap) } else { self }
-    }
-
     /// Returns the fees for a replacement transaction: an eighth more in both fields, or the
     /// market's fees if those are higher. Returns `None` if the ceiling leaves too little room,
     /// because Ethereum nodes require a tenth more in both fields.
-    pub(super) fn raised(self, market: Self, ceiling: u128) -> Option<Self> {
+    fn raised(self, market: Self, ceiling: u128) -> Option<Self> {
         let more = |old: u128, part: u128| old.saturating_add(old.div_ceil(part).max(1));
         let raised = Self {
             max: more(self.max, 8).max(market.max),
@@ -74,6 +69,89 @@ impl Fees {
         let raised = raised.up_to(ceiling);
         let is_enough = raised.max >= more(self.max, 10) && raised.tip >= more(self.tip, 10);
         is_enough.then_some(raised)
+    }
+}
+
+/// The highest fee cap at which endpoints take about this much gas, and these wei pay for it.
+pub(super) fn cap_for(gas: u64, wei: u128) -> u128 {
+    wei.min(MOST_COST) / u128::from(gas + gas / 20).max(1)
+}
+
+/// Decides what a wallet offers at one block.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bidding {
+    pub(super) base_fee: u128,
+    pub(super) market: Fees,
+    pub(super) ceiling: u128,
+}
+
+impl Bidding {
+    fn price(self) -> u128 {
+        self.base_fee.saturating_add(self.market.tip)
+    }
+
+    /// The tip with which a unit of gas costs two and a half times the current price.
+    pub(super) fn most_tip(self) -> u128 {
+        (self.price().saturating_mul(5) / 2).saturating_sub(self.base_fee)
+    }
+
+    /// Whether the price has risen above these fees.
+    pub(super) fn exceeds(self, fees: Fees) -> bool {
+        fees.max < self.price() || fees.tip < self.market.tip
+    }
+
+    /// A fee cap so near the ceiling that nothing can replace it must cover every price up to there.
+    fn rounded(self, fees: Fees) -> Fees {
+        match fees.raised(fees, self.ceiling) {
+            Some(_) => fees,
+            None => Fees {
+                max: self.ceiling,
+                ..fees
+            },
+        }
+    }
+
+    /// The fees of a transaction that replaces none.
+    pub(super) fn first(self) -> Fees {
+        self.rounded(self.market.up_to(self.ceiling))
+    }
+
+    /// The fees that replace a transaction, if the ceiling allows that.
+    pub(super) fn over(self, old: Fees) -> Option<Fees> {
+        Some(self.rounded(old.raised(self.market, self.ceiling)?))
+    }
+
+    /// An eighth more tip, up to `most`, for a refused transaction whose fee cap cannot rise.
+    pub(super) fn tip_only(self, old: Fees, most: u128) -> Option<Fees> {
+        let (max, tip) = (
+            self.ceiling,
+            old.raised(self.market, u128::MAX)?
+                .tip
+                .min(most)
+                .min(self.ceiling),
+        );
+        (tip > old.tip && self.price() <= max).then_some(Fees { max, tip })
+    }
+
+    /// Higher fees for a transaction that is in no block, if the price or the endpoint's answer gives a
+    /// reason for them.
+    pub(super) fn after(self, old: Fees, refusal: Option<Refusal>) -> Option<Fees> {
+        let new = self.over(old)?;
+        match refusal {
+            Some(Refusal::Underpriced) => Some(new),
+            // A rival with a higher tip than this does not wait because of its fee.
+            Some(Refusal::Rival) => Some(Fees {
+                tip: new.tip.min(self.most_tip()),
+                ..new
+            }),
+            _ if self.exceeds(old) => Some(new),
+            Some(_) => None,
+            // The endpoint may have lost it, or the blocks may be empty. Room under the ceiling is kept
+            // for a cancellation and for a rise of the price.
+            None => (new.tip <= self.market.tip.saturating_mul(2)
+                && new.max <= self.ceiling / 5 * 4)
+                .then_some(new),
+        }
     }
 }
 

@@ -101,14 +101,6 @@ fn invalid(error: impl ToString) -> ChainError {
     ChainError::Settings(error.to_string())
 }
 
-/// Turns a refusal into a missing fact.
-fn shown<T>(answer: Result<T, RpcError>) -> Result<Kept<T>, ChainError> {
-    match answer {
-        Err(why) if why.meaning().is_some() => Ok(Err(why.to_string())),
-        answer => Ok(Ok(answer?)),
-    }
-}
-
 /// How many requests a node may make to all its endpoints together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Requests {
@@ -557,7 +549,7 @@ impl Books for Ethereum {
         hash: &Word,
         block: u64,
     ) -> Result<Kept<ChainTransaction>, ChainError> {
-        let event = shown(self.outcomes.events().peek(hash, block).await)?;
+        let event = self.outcomes.events().peek(hash, block).await?;
         Ok(event.and_then(|it| {
             let found = it
                 .and_then(|it| it.transaction)
@@ -571,7 +563,7 @@ impl Books for Ethereum {
     }
 
     async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {
-        let header = shown(self.outcomes.header(number).await)?;
+        let header = self.outcomes.header(number).await?;
         Ok(header.map(|it| it.timestamp.0.saturating_mul(1_000)))
     }
 }

@@ -17,6 +17,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use quorate_chain::history::Kept;
 use quorate_engine::{LookHint, Sighting};
 use quorate_ethereum_rules::contracts::COURIER;
 use quorate_ethereum_rules::{Mark, Safe, Word};
@@ -114,7 +115,7 @@ struct Reader {
 
 impl Outcomes {
     /// The header of a final block.
-    pub(super) async fn header(&self, number: u64) -> Result<Header, RpcError> {
+    pub(super) async fn header(&self, number: u64) -> Result<Kept<Header>, RpcError> {
         self.reader.header(number).await
     }
 
@@ -293,7 +294,11 @@ impl Reader {
                 else {
                     return self.without_event(question, is_paid).await;
                 };
-                let there = self.header(event.block).await?.l1_block_number;
+                let there = self
+                    .header(event.block)
+                    .await?
+                    .map_err(RpcError::Unavailable)?
+                    .l1_block_number;
                 match marker.filter(|(block, _)| there.is_none_or(|there| *block <= there.0)) {
                     Some((_, is_ours)) => marked(is_ours, event.block),
                     None if used_by != hash => {
@@ -310,7 +315,13 @@ impl Reader {
             outcome,
             tx_hash,
             block_number: block,
-            block_hash: self.header(block).await?.hash.0.to_vec(),
+            block_hash: self
+                .header(block)
+                .await?
+                .map_err(RpcError::Unavailable)?
+                .hash
+                .0
+                .to_vec(),
         })
     }
 
@@ -432,30 +443,36 @@ impl Reader {
         let (mut low, mut high) = blocks.into_inner();
         while low < high {
             let middle = low.midpoint(high);
-            match self.header(middle).await {
+            match self.header(middle).await? {
                 Ok(header) if header.timestamp.0 >= seconds => high = middle,
-                // A block that the endpoint has pruned is older than any open ballot.
-                Ok(_) | Err(RpcError::Refused { .. }) => low = middle + 1,
-                Err(error) => return Err(error),
+                // A block that every endpoint has pruned is older than any open ballot.
+                _ => low = middle + 1,
             }
         }
         Ok(low)
     }
 
     /// The header of a final block. Many payments share one.
-    async fn header(&self, number: u64) -> Result<Header, RpcError> {
+    async fn header(&self, number: u64) -> Result<Kept<Header>, RpcError> {
         let known = || locked(&self.headers).get(&number).copied();
         let _turn = self.markers.acquire().await;
         if let Some(header) = known() {
-            return Ok(header);
+            return Ok(Ok(header));
         }
         let params = json!([quantity(number), false]);
-        let header: Header = self.endpoints.ask("eth_getBlockByNumber", params).await?;
+        let header = match self
+            .endpoints
+            .shown(|it| it.ask("eth_getBlockByNumber", &params))
+            .await?
+        {
+            Ok(header) => header,
+            missing => return Ok(missing),
+        };
         let mut headers = locked(&self.headers);
         if headers.len() >= MANY {
             headers.clear();
         }
         headers.insert(number, header);
-        Ok(header)
+        Ok(Ok(header))
     }
 }

@@ -11,8 +11,10 @@ use quorate_chain::rpc::{RpcError, mentions};
 pub(super) enum Refusal {
     /// No endpoint answered, or all have a rate limit.
     Unanswered,
-    /// The pool wants a higher fee, or holds another transaction with this nonce.
+    /// The pool wants a higher fee.
     Underpriced,
+    /// The pool holds another transaction with this nonce, which this one does not outbid.
+    Rival,
     /// The gas times the fee cap is above the endpoint's limit, which is 1 ether by default.
     FeeCap,
     /// The wallet cannot pay for the gas, or for a Layer 2 network's L1 fee.
@@ -30,17 +32,17 @@ impl Refusal {
         let RpcError::Refused { code, message, .. } = error else {
             return Self::Unanswered;
         };
-        let kinds: [(Self, &[&str]); 5] = [
+        let kinds: [(Self, &[&str]); 6] = [
             (Self::FeeCap, &["configured cap", "fee cap exceeded"]),
             (
                 Self::Funds,
                 &["insufficient", "exceeds account balance", "enough funds"],
             ),
+            (Self::Rival, &["replace"]),
             (
                 Self::Underpriced,
                 &[
                     "underpriced",
-                    "replace",
                     "below minimum",
                     "base fee",
                     "fee too low",
@@ -82,6 +84,9 @@ impl Refusal {
                 "Check that the endpoint's plan and key allow eth_sendRawTransaction, or add another endpoint"
             }
             Self::Underpriced => "If the fee stays too low, raise chain.max_fee_gwei",
+            Self::Rival => {
+                "An earlier transaction of the gas wallet waits there, and may still be executed. If that lasts, add or switch to another endpoint"
+            }
             Self::FeeCap => {
                 "Raise the endpoint's limit on fees (--rpc.txfeecap in geth and Reth), add another endpoint, or wait for lower fees"
             }
@@ -95,6 +100,16 @@ impl Refusal {
     }
 }
 
+/// Whether an endpoint says that it has this very transaction.
+pub(super) fn is_known(error: &RpcError) -> bool {
+    error.mentions(&[
+        "already known",
+        "alreadyknown",
+        "already imported",
+        "known transaction",
+    ]) && !error.mentions(&["unknown"])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -102,11 +117,11 @@ mod tests {
     #[test]
     fn the_words_of_real_clients_are_understood() {
         for (message, expected) in [
-            ("replacement transaction underpriced", Refusal::Underpriced),
-            ("ReplacementNotAllowed", Refusal::Underpriced),
+            ("replacement transaction underpriced", Refusal::Rival),
+            ("ReplacementNotAllowed", Refusal::Rival),
             (
                 "INTERNAL_ERROR: could not replace existing tx",
-                Refusal::Underpriced,
+                Refusal::Rival,
             ),
             (
                 "transaction gas price below minimum: gas tip cap 1, minimum needed 25000000000",

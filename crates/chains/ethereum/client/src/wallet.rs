@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::encoding::{Bytes, Data, Quantity, data, quantity};
-use super::fees::{self, Fees};
+use super::fees::{self, Bidding, Fees};
 use super::rpc::{Endpoints, RpcError};
 
 /// What makes a transaction one of EIP-1559.
@@ -51,6 +51,15 @@ pub(super) struct Standing {
 }
 
 impl Standing {
+    /// What to offer at this block.
+    pub(super) fn bidding(&self, ceiling: u128) -> Bidding {
+        Bidding {
+            base_fee: self.base_fee,
+            market: self.market,
+            ceiling,
+        }
+    }
+
     /// What a unit of gas costs in the next block, in wei.
     pub(super) fn price(&self) -> u128 {
         self.base_fee.saturating_add(self.market.tip)

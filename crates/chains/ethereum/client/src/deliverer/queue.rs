@@ -10,8 +10,8 @@
 //! | a transaction | n, for fewer than 2 steps | wait |
 //! | one that was refused | n, after 1 step | send another; its fee is only higher if the fee was the cause |
 //! | one that no endpoint has, and that could still go | n, for longer | send the same bytes, once |
-//! | a transaction | n, for longer | send another for a higher fee, with what has come since |
-//! | one with a payment that was given up | n | the same, at once |
+//! | a transaction | n, for longer | send another with what has come since, if there is a reason for a higher fee; else repeat it or wait |
+//! | one with a payment that was given up | n | replace it at once |
 //!
 //! What can go are the approvals from the account's next nonce on, without a gap. The node
 //! whose wallet moved that nonce last sends at once. The others send when the first approval
@@ -24,7 +24,7 @@ use quorate_ethereum_rules::Word;
 
 use crate::Head;
 use crate::fees::Fees;
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, is_known};
 use crate::rpc::RpcError;
 use crate::wallet::{Signed, Standing};
 
@@ -33,6 +33,9 @@ pub(super) const PATIENCE: u64 = 5;
 
 /// Steps after which a transaction that is in no block pays more.
 const LATE: u64 = 2;
+
+/// Steps after which operators are told that accepted transactions reach no block.
+const LINGERS: u64 = 25;
 
 /// Plain payments in one bundle: those behind them could not have gone yet.
 const AT_ONCE: usize = 260;
@@ -111,7 +114,11 @@ pub(super) struct UnderWay {
     pub(super) since: u64,
     pub(super) refused: Option<Refused>,
     /// It was sent twice.
-    pub(super) is_repeated: bool,
+    is_repeated: bool,
+    /// Since which step endpoints have accepted transactions for its first approval.
+    accepted: u64,
+    /// It was refused, and the one that it is to replace is outdated.
+    is_urgent: bool,
     /// Something else is to go at a nonce that it carries.
     pub(super) is_outdated: bool,
 }
@@ -135,8 +142,17 @@ impl UnderWay {
             since: step,
             refused: None,
             is_repeated: false,
+            accepted: step,
+            is_urgent: false,
             is_outdated: false,
         }
+    }
+
+    /// Records that the same bytes were sent again, and the error if no endpoint took them.
+    pub(super) fn repeated(&mut self, step: u64, error: Option<&RpcError>) {
+        (self.is_repeated, self.since) = (true, step);
+        let error = error.filter(|it| !is_known(it));
+        self.refused = error.map(|it| Refused::after(self.refused.as_ref(), it));
     }
 
     /// Any of them may be in a block.
@@ -177,11 +193,12 @@ impl Queue {
         }
     }
 
-    /// Takes an approval; the latest for a nonce counts.
-    pub(super) fn take(&mut self, delivery: Delivery) {
+    /// Takes an approval; the latest for a nonce counts. Returns whether it replaces another one.
+    pub(super) fn take(&mut self, delivery: Delivery) -> bool {
         let before = self.approvals.get(&delivery.nonce);
         let free_since = before.and_then(|before| before.free_since);
-        if before.is_some_and(|before| before.delivery.call != delivery.call) {
+        let replaces = before.is_some_and(|before| before.delivery.call != delivery.call);
+        if replaces {
             self.futile.take_if(|futile| futile.nonce == delivery.nonce);
             if let Some(sent) = &mut self.under_way {
                 sent.is_outdated |= (sent.carries.0..sent.carries.1).contains(&delivery.nonce);
@@ -192,6 +209,7 @@ impl Queue {
             free_since,
         };
         self.approvals.insert(waiting.delivery.nonce, waiting);
+        replaces
     }
 
     /// Looks at a head. Forgets what is final; what a reorganisation undid can go again.
@@ -249,6 +267,14 @@ impl Queue {
             let refused = before.as_ref().and_then(|before| before.refused.as_ref());
             sent.refused = Some(Refused::after(refused, error));
             sent.taken = before.as_ref().and_then(|before| before.taken);
+            sent.is_urgent = before
+                .as_ref()
+                .is_some_and(|it| it.is_outdated || it.is_urgent);
+        } else if let Some(it) = &before
+            && it.refused.is_none()
+            && it.carries.0 == sent.carries.0
+        {
+            sent.accepted = it.accepted;
         }
         sent.before = before.map(|before| before.hashes()).unwrap_or_default();
         sent.before.retain(|hash| *hash != sent.signed.hash);
@@ -265,6 +291,19 @@ impl Queue {
     /// Why the transaction under way was not taken.
     pub(super) fn refused(&self) -> Option<&Refused> {
         self.under_way.as_ref()?.refused.as_ref()
+    }
+
+    /// The fees of the transaction under way, if it was accepted long ago.
+    pub(super) fn lingering(&self, head: &Head) -> Option<Fees> {
+        let sent = self.under_way.as_ref().filter(|it| it.refused.is_none())?;
+        (head.step.saturating_sub(sent.accepted) >= LINGERS).then_some(sent.fees)
+    }
+
+    /// An endpoint shows the transaction under way, whatever it has answered to the send.
+    pub(super) fn found(&mut self) {
+        if let Some(sent) = &mut self.under_way {
+            (sent.refused, sent.taken, sent.is_urgent) = (None, Some(sent.fees), false);
+        }
     }
 
     /// A transaction of this node did nothing: another one's came first, or an endpoint
@@ -337,42 +376,57 @@ impl Queue {
         let Some(first) = self.free(head).next() else {
             return if is_lost { Next::Forget } else { Next::Wait };
         };
-        let market = wallet.market;
-        let is_too_dear = wallet.price() > ceiling;
-        let Some(sent) = &self.under_way else {
-            return match () {
-                () if !self.is_our_turn(head) => Next::Wait,
-                () if is_too_dear => Next::TooDear,
-                () => Next::Send(market.up_to(ceiling)),
-            };
-        };
-        if self.late(head).is_none() {
-            return Next::Wait;
-        }
+        let (bid, is_too_dear) = (wallet.bidding(ceiling), wallet.price() > ceiling);
         let afresh = match is_too_dear {
             true => Next::TooDear,
-            false => Next::Send(market.up_to(ceiling)),
+            false => Next::Send(bid.first()),
         };
-        if let Some(refused) = &sent.refused {
-            // A higher fee cures only one kind of refusal. When it cannot rise any more, it
-            // starts again at the market's, because the pool may have dropped what it held.
-            let must_outbid = refused.kind == Refusal::Underpriced || !is_lost;
-            let held = if must_outbid {
-                Some(sent.fees)
-            } else {
-                sent.taken
-            };
-            let raised = held.and_then(|held| held.raised(market, ceiling));
-            return raised.map_or(afresh, Next::Send);
-        }
-        let could_go = sent.carries.0 == first.nonce && sent.fees.max >= wallet.base_fee;
-        let repeats = is_lost && could_go && !sent.is_outdated;
-        match sent.fees.raised(market, ceiling) {
-            _ if repeats && !sent.is_repeated => Next::Repeat,
+        let sent = match self.late(head) {
+            Some(sent) => sent,
+            None if self.under_way.is_none() && self.is_our_turn(head) => return afresh,
+            None => return Next::Wait,
+        };
+        let refusal = sent.refused.as_ref().map(|it| it.kind);
+        let is_fair = |fees: &Fees| fees.tip <= bid.most_tip();
+        let is_short = bid.exceeds(sent.fees);
+        let repeats = is_lost
+            && sent.carries.0 == first.nonce
+            && !sent.is_outdated
+            && sent.fees.max >= wallet.base_fee;
+        let raised = match refusal {
+            Some(Refusal::Rival) if !sent.is_urgent => bid
+                .after(sent.fees, refusal)
+                .or_else(|| bid.tip_only(sent.fees, bid.most_tip())),
+            Some(Refusal::Rival) => bid
+                .over(sent.fees)
+                .or_else(|| bid.tip_only(sent.fees, bid.most_tip())),
+            Some(Refusal::Underpriced) => bid
+                .over(sent.fees)
+                .or_else(|| bid.tip_only(sent.fees, ceiling)),
+            Some(Refusal::Unanswered | Refusal::Forbidden | Refusal::Other)
+                if repeats && sent.is_repeated && !is_short && is_fair(&sent.fees) =>
+            {
+                return Next::Repeat;
+            }
+            // This one is in no pool, so only the one before it has to be outbid.
+            Some(_) => sent
+                .taken
+                .and_then(|it| bid.over(it))
+                .filter(|it| sent.is_urgent || is_fair(it)),
+            None if sent.is_outdated => bid.over(sent.fees).filter(|it| !is_lost || is_fair(it)),
+            None if repeats && !sent.is_repeated => return Next::Repeat,
+            // Another wallet has delivered, which says nothing about this one's fee.
+            None if is_lost && sent.carries.0 != first.nonce => None,
+            None => bid.after(sent.fees, None),
+        };
+        match raised {
             Some(fees) => Next::Send(fees),
-            None if repeats => Next::Repeat,
+            // The pool may have dropped what it held, so the fee starts again at the market's.
+            None if refusal.is_some() => afresh,
+            None if repeats && !is_short && is_fair(&sent.fees) => Next::Repeat,
             None if is_lost || is_too_dear => afresh,
-            None => Next::Stuck(sent.fees),
+            None if is_short || sent.is_outdated => Next::Stuck(sent.fees),
+            None => Next::Wait,
         }
     }
 

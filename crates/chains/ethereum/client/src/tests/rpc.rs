@@ -291,3 +291,24 @@ fn numbers_and_bytes_have_one_form() {
     let data: Data = serde_json::from_value(json!("0x")).unwrap();
     assert!(data.0.is_empty());
 }
+
+#[tokio::test]
+async fn a_block_is_missing_only_if_every_endpoint_has_pruned_it() {
+    let pruned = Fault::Error(json!({"code": 4444, "message": "pruned history unavailable"}));
+    for (fault, is_missing) in [(pruned.clone(), true), (Fault::Status(503, None), false)] {
+        let (one, other) = (Node::start().await, Node::start().await);
+        let both = endpoints(&[&one, &other]);
+        // Their network is verified while they still answer.
+        both.ask_each::<Quantity>("eth_chainId", json!([])).await;
+        (one.script().fault, other.script().fault) = (Some(pruned.clone()), Some(fault));
+        let safe = super::rig::Rig::new(31337, 100_000).safe().clone();
+        let outcomes = crate::outcome::Outcomes::new(both.into(), safe);
+        let header = outcomes.header(1).await.map(|it| it.is_err());
+        let event = outcomes
+            .events()
+            .peek(&[0; 32], 1)
+            .await
+            .map(|it| it.is_err());
+        assert_eq!([header.ok(), event.ok()], [is_missing.then_some(true); 2]);
+    }
+}

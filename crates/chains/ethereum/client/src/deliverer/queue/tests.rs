@@ -5,6 +5,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::network::Network;
 
+mod outages;
+
 const GWEI: u128 = 1_000_000_000;
 const CEILING: u128 = 100 * GWEI;
 
@@ -77,8 +79,7 @@ impl Node {
             }
             Next::Repeat => {
                 let sent = self.0.under_way().as_mut().unwrap();
-                sent.is_repeated = true;
-                sent.since = head.number;
+                sent.repeated(head.step, self.1.as_ref());
             }
             Next::Forget => *self.0.under_way() = None,
             Next::Wait | Next::TooDear | Next::Stuck(_) => {}
@@ -189,11 +190,20 @@ fn what_is_late_pays_more_and_takes_along_what_has_come() {
     node.0.under_way().as_mut().unwrap().refused =
         Some(Refused::after(None, &refusal("underpriced")));
     assert!(matches!(node.at(&head(12, 0), market, true), Next::Send(_)));
-    // Up to the ceiling.
-    let mut later = (14..).step_by(2);
-    later.find(|number| matches!(node.at(&head(*number, 0), market, false), Next::Stuck(_)));
-    let paid = node.0.under_way().as_ref().unwrap().fees;
-    assert!(paid.max <= CEILING && paid.max * 11 > CEILING * 10);
+    // Waiting at most doubles the tip, and is then reported.
+    for number in 13..100 {
+        node.at(&head(number, 0), market, false);
+    }
+    let paid = node.0.lingering(&head(99, 0)).unwrap();
+    assert!((GWEI * 16 / 9..=2 * GWEI).contains(&paid.tip), "{paid:?}");
+    // Only the price leads up to the ceiling, where nothing can replace the transaction.
+    let dear = wallet(0, 46 * GWEI);
+    assert!(matches!(node.at(&head(100, 0), dear, false), Next::Send(it) if it.max == CEILING));
+    node.0.take(approval(0, b"cancel"));
+    assert!(matches!(
+        node.at(&head(101, 0), dear, false),
+        Next::Stuck(_)
+    ));
 }
 
 #[test]

@@ -173,3 +173,52 @@ async fn a_delivery_that_moved_nothing_is_never_repeated_unchanged() {
     }
     assert_eq!(bench.balances(&payees), [1]);
 }
+
+#[tokio::test]
+#[ignore = "needs anvil"]
+async fn a_small_balance_lowers_the_fee_cap_and_shortens_the_bundle() {
+    let bench = Bench::new();
+    let endpoint = Misbehaving::before(&bench.anvil);
+    // The L1 fee of all payments is above the balance, and so is one payment's gas at twice the base fee.
+    endpoint.set(|it| it.profile.l1_fee = 1_500 * GWEI);
+    bench
+        .anvil
+        .set_balance(Anvil::wallet(0).address, 40_000_000 * GWEI);
+    let node = bench.node_at(&endpoint.endpoint(), 0, 0);
+    let (payments, payees) = bench.payments(0, 80);
+    payments.into_iter().for_each(|it| node.deliver(it));
+    for _ in 0..2 {
+        bench.dear_block(&[&node], 40 * GWEI).await;
+    }
+    assert_eq!(bench.balances(&payees[..1]), [1], "{:?}", node.troubles());
+    let first = endpoint.sent().remove(0);
+    assert!(first.max_fee < 80 * GWEI, "{}", first.max_fee);
+}
+
+#[tokio::test]
+#[ignore = "needs anvil"]
+async fn a_payment_that_is_given_up_during_its_simulation_is_not_sent() {
+    let bench = Bench::new();
+    let endpoint = Misbehaving::before(&bench.anvil);
+    let node = &bench.node_at(&endpoint.endpoint(), 0, 0);
+    let ((payments, payees), nodes) = (bench.payments(0, 1), [node]);
+    node.deliver(payments[0].clone());
+    // The deliverer shares this thread, and needs several more answers before it can send.
+    tokio::join!(bench.show(&nodes), async {
+        while endpoint.asked("eth_getBalance") == 0 {
+            tokio::task::yield_now().await;
+        }
+        node.deliver(bench.approve(&bench.safe.cancellation(0), &bench.keys[..T]));
+    });
+    for _ in 0..2 {
+        bench.block(&nodes).await;
+    }
+    assert_eq!(
+        (
+            bench.nonce(),
+            bench.balances(&payees),
+            endpoint.sent().len()
+        ),
+        (1, vec![0], 1)
+    );
+}
