@@ -79,6 +79,8 @@ pub(crate) struct Home {
     dir: tempfile::TempDir,
     /// Variables for every command.
     pub(crate) env: Vec<(String, String)>,
+    /// The program of an earlier release, if this user has not upgraded yet.
+    pub(crate) release: Option<String>,
 }
 
 impl Home {
@@ -87,6 +89,7 @@ impl Home {
         Self {
             dir,
             env: Vec::new(),
+            release: None,
         }
     }
 
@@ -97,6 +100,7 @@ impl Home {
         Self {
             dir: dir.expect("a directory"),
             env: Vec::new(),
+            release: None,
         }
     }
 
@@ -119,7 +123,8 @@ impl Home {
 
     /// The binary, in this home, with nothing of the surroundings' settings.
     pub(crate) fn command(&self) -> Command {
-        self.command_of(env!("CARGO_BIN_EXE_quorate"))
+        let current = env!("CARGO_BIN_EXE_quorate");
+        self.command_of(self.release.as_deref().unwrap_or(current))
     }
 
     /// The same for another program.

@@ -91,10 +91,8 @@ fn pruned_blocks_are_not_taken_for_no_money(stage: &mut Stage<'_>, _: &Dialect) 
     });
 }
 
-#[test]
-#[ignore = "needs btcd"]
-fn nodes_cope_with_their_providers() {
-    let dialect = Dialect {
+pub(super) fn dialect() -> Dialect {
+    Dialect {
         not_now: Reply::Error(500, -28, "Loading block index"),
         gone: Reply::Error(500, -1, "Block not available (pruned data)"),
         send: ("sendrawtransaction", "ab".repeat(32).into()),
@@ -113,7 +111,12 @@ fn nodes_cope_with_their_providers() {
                 *result = "ab".repeat(32).into();
             }
         },
-    };
+    }
+}
+
+#[test]
+#[ignore = "needs btcd"]
+fn nodes_cope_with_their_providers() {
     let chain = Bitcoin::start();
     let nodes = [(); 2].map(|()| BitcoinProxy::plain(&chain));
     nodes.iter().for_each(|it| it.set_estimate(Some(5)));
@@ -124,7 +127,7 @@ fn nodes_cope_with_their_providers() {
     );
     suite::run(
         stage,
-        &dialect,
+        &dialect(),
         &[
             only_a_node_without_an_estimate_signs_any_rate,
             pruned_blocks_are_not_taken_for_no_money,

@@ -3,12 +3,15 @@
 use std::cell::RefCell;
 use std::ops::Range;
 
+use bitcoin::Amount;
 use quorate_testkit::devnet::Devnet;
 use quorate_testkit::regtest::{Regtest, output};
 use quorate_testkit::servers::provider::Provider;
 use quorate_testkit::servers::{Anvil, Bitcoin, BitcoinProxy};
+use serde_json::{Value, json};
 
 use crate::common::test_chain::{ETHER, Ethereum, TestChain, address, facts};
+use crate::common::text;
 use crate::common::trustee::{CONFIG, Trustee};
 
 #[derive(Clone, Copy)]
@@ -82,12 +85,93 @@ impl Chain<'_> {
         })
     }
 
+    /// The price in the transaction that has paid an invoice: in wei for one gas, in satoshis for
+    /// 1,000 vB, in uatom for a million gas, or Solana's priority fee in lamports.
+    pub(super) fn price_paid(self, invoice: u32) -> u128 {
+        let payee = self.payee(invoice);
+        let list = |it: &Value| it.as_array().cloned().expect("a list");
+        match self {
+            Self::Ethereum(chain) => {
+                let block =
+                    |at| chain.ask("eth_getBlockByNumber", json!([format!("{at:#x}"), true]));
+                let mut all = (0..=self.height())
+                    .rev()
+                    .flat_map(|at| list(&block(at)["transactions"]));
+                let paid = all.find(|it| text(&it["input"]).contains(&payee[2..]));
+                number(&paid.expect("a payment")["gasPrice"])
+            }
+            Self::Bitcoin(chain, _) => {
+                let all = chain.transactions();
+                let owed = output(&payee, self.units(invoice) as u64).expect("an output");
+                let paid = all
+                    .iter()
+                    .find(|it| it.output.contains(&owed))
+                    .expect("a payment");
+                let coins = paid.input.iter().map(|it| it.previous_output).map(|coin| {
+                    let parent = all.iter().find(|it| it.compute_txid() == coin.txid);
+                    parent.expect("a parent").output[coin.vout as usize].value
+                });
+                let fee = coins.sum::<Amount>() - paid.output.iter().map(|it| it.value).sum();
+                u128::from(fee.to_sat()) * 1_000 / paid.vsize() as u128
+            }
+            Self::Devnet(chain @ Devnet::Cosmos(_)) => {
+                let query = json!({"query": format!("transfer.recipient='{payee}'")});
+                let paid =
+                    &chain.ask("tx_search", query).expect("a payment")["txs"][0]["tx_result"];
+                let mut all = list(&paid["events"])
+                    .into_iter()
+                    .flat_map(|it| list(&it["attributes"]));
+                let fee = all.find(|it| it["key"] == "fee").expect("a fee");
+                number(&fee["value"]) * 1_000_000 / number(&paid["gas_wanted"])
+            }
+            Self::Devnet(chain) => {
+                let found = list(
+                    &chain
+                        .ask("getSignaturesForAddress", json!([payee]))
+                        .expect("a list"),
+                );
+                let paid = found
+                    .iter()
+                    .find(|it| it["err"].is_null())
+                    .expect("a payment");
+                let params = json!([paid["signature"], {"maxSupportedTransactionVersion": 1}]);
+                let paid = chain.ask("getTransaction", params).expect("a transaction");
+                number(&paid["meta"]["fee"])
+                    - 5_000 * list(&paid["transaction"]["signatures"]).len() as u128
+            }
+        }
+    }
+
+    /// The number of the latest block.
+    pub(super) fn height(self) -> u64 {
+        match self {
+            Self::Ethereum(it) => it.height("latest"),
+            Self::Bitcoin(it, _) => it.height(),
+            Self::Devnet(it @ Devnet::Cosmos(_)) => {
+                let status = it.ask("status", json!({})).expect("a status");
+                number(&status["sync_info"]["latest_block_height"]) as u64
+            }
+            Self::Devnet(it) => number(&it.ask("getSlot", json!([])).expect("a slot")) as u64,
+        }
+    }
+
     /// Makes a block on the chain that makes none by itself.
     pub(super) fn advance(self) {
         if let Self::Bitcoin(it, _) = self {
             it.mine(1);
         }
     }
+}
+
+/// Reads a number in any of the forms that the chains use.
+#[track_caller]
+fn number(json: &Value) -> u128 {
+    let digits = json.to_string().replace('"', "").replace("uatom", "");
+    match digits.strip_prefix("0x") {
+        Some(it) => u128::from_str_radix(it, 16),
+        None => digits.parse(),
+    }
+    .expect(&digits)
 }
 
 /// A chain for a set-up, and the gas wallets that it has funded.

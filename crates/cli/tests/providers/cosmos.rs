@@ -1,5 +1,6 @@
 //! The suite on Cosmos, and the faults that only this chain has.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_testkit::devnet::Devnet;
 use quorate_testkit::servers::DevnetNode;
 use quorate_testkit::servers::provider::Reply;
@@ -19,6 +20,35 @@ fn a_statement_needs_no_index(stage: &mut Stage<'_>, _: &Dialect) {
     stage.provider(ALICE).answer("tx_search", refusal);
     assert_eq!(stage.whole_statement().lines("fee"), indexed.lines("fee"));
     assert!(stage.provider(ALICE).counts().scripted > 0);
+}
+
+fn a_check_asks_the_market_of_osmosis_and_tries_to_send(stage: &mut Stage<'_>, _: &Dialect) {
+    has(finding(&stage.check(ALICE), "sending"), &["good"]);
+    // The node itself must not see this market.
+    let provider = stage.chain.provider(ALICE);
+    stage.connect(ALICE, &[&provider]);
+    for (base, price) in [
+        ("uatom", "0.0425 uatom, from the chain's fee market"),
+        ("uosmo", "0.005 uatom"),
+    ] {
+        provider.script(move |it| {
+            let text = match &*it.method {
+                "/osmosis.txfees.v1beta1.Query/BaseDenom" => base,
+                "/osmosis.txfees.v1beta1.Query/GetEipBaseFee" => "42500000000000000",
+                "broadcast_tx_sync" => return Some(Reply::Status(403)),
+                _ => return None,
+            };
+            let value =
+                BASE64_STANDARD.encode([&[0x0a, text.len() as u8], text.as_bytes()].concat());
+            Some(Reply::Result(
+                json!({"response": {"code": 0, "height": "1", "value": value}}),
+            ))
+        });
+        let said = stage.check(ALICE);
+        has(finding(&said, "gas price"), &[price]);
+        has(finding(&said, "sending"), &["HTTP 403", "may send"]);
+    }
+    stage.connect(ALICE, &[stage.provider(ALICE)]);
 }
 
 /// Nothing can be paid after this case.
@@ -47,10 +77,8 @@ fn a_frozen_fee_asset_is_named(stage: &mut Stage<'_>, _: &Dialect) {
     );
 }
 
-#[test]
-#[ignore = "needs Cosmos"]
-fn nodes_cope_with_their_providers() {
-    let dialect = Dialect {
+pub(super) fn dialect() -> Dialect {
+    Dialect {
         not_now: Reply::Error(
             500,
             -32_603,
@@ -79,12 +107,21 @@ fn nodes_cope_with_their_providers() {
                 result["header"]["app_hash"] = "AB".repeat(32).into();
             }
         },
-    };
+    }
+}
+
+#[test]
+#[ignore = "needs Cosmos"]
+fn nodes_cope_with_their_providers() {
     let node = DevnetNode::start(Devnet::Cosmos, 500, "");
     let stage = Stage::open(Chain::Devnet(node.chain), 2, &[("chain.poll_ms", "100")]);
     suite::run(
         stage,
-        &dialect,
-        &[a_statement_needs_no_index, a_frozen_fee_asset_is_named],
+        &dialect(),
+        &[
+            a_statement_needs_no_index,
+            a_check_asks_the_market_of_osmosis_and_tries_to_send,
+            a_frozen_fee_asset_is_named,
+        ],
     );
 }

@@ -77,10 +77,8 @@ fn pruned_logs_of_old_payments_leave_a_node_ready(stage: &mut Stage<'_>, dialect
     lacks(&stage.trustee(ALICE).get("/ready"), &["endpoint_refuses"]);
 }
 
-#[test]
-#[ignore = "needs anvil"]
-fn nodes_cope_with_their_providers() {
-    let dialect = Dialect {
+pub(super) fn dialect() -> Dialect {
+    Dialect {
         not_now: Reply::Error(200, -32_000, "header not found"),
         gone: Reply::Error(200, -32_000, "missing trie node"),
         send: ("eth_sendRawTransaction", format!("0x{:064}", 1).into()),
@@ -100,7 +98,12 @@ fn nodes_cope_with_their_providers() {
                 result["hash"] = format!("0x{:064}", 1).into();
             }
         },
-    };
+    }
+}
+
+#[test]
+#[ignore = "needs anvil"]
+fn nodes_cope_with_their_providers() {
     let anvil = start_anvil(Duration::from_secs(1));
     let stage = Stage::open(
         Chain::Ethereum(&anvil),
@@ -109,7 +112,7 @@ fn nodes_cope_with_their_providers() {
     );
     suite::run(
         stage,
-        &dialect,
+        &dialect(),
         &[
             unknown_words_get_no_guessed_advice,
             a_bundle_whose_estimate_times_out_is_shortened,

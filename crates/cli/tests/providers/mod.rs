@@ -5,10 +5,12 @@ mod bitcoin;
 mod chain;
 mod cosmos;
 mod ethereum;
+mod outage;
 mod pool;
 mod solana;
 mod stage;
 mod suite;
+mod upgrade;
 
 use quorate_testkit::servers::provider::{Plan, Reply};
 

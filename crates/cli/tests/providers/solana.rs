@@ -38,6 +38,7 @@ fn a_refused_send_is_named_and_a_refused_price_stops_nothing(stage: &mut Stage<'
     stage.until("the proposer's report", || {
         (0..2).any(|at| stage.reports(at, &["endpoint_refuses", "sendTransaction"]))
     });
+    has(&stage.check(ALICE), &["key allow sendTransaction"]);
     stage.reset(UNLIMITED);
     stage.confirm();
 }
@@ -78,10 +79,8 @@ fn a_fall_of_the_rent_changes_no_statement(stage: &mut Stage<'_>, _: &Dialect) {
     assert_eq!(stage.whole_statement().totals(0, 9), before);
 }
 
-#[test]
-#[ignore = "needs Solana"]
-fn nodes_cope_with_their_providers() {
-    let dialect = Dialect {
+pub(super) fn dialect() -> Dialect {
+    Dialect {
         not_now: Reply::Error(200, -32_019, "Failed to query long-term storage"),
         gone: Reply::Error(
             200,
@@ -101,12 +100,17 @@ fn nodes_cope_with_their_providers() {
                 result["blockhash"] = "1".repeat(32).into();
             }
         },
-    };
+    }
+}
+
+#[test]
+#[ignore = "needs Solana"]
+fn nodes_cope_with_their_providers() {
     let node = DevnetNode::start(Devnet::Solana, 250, "");
     let stage = Stage::open(Chain::Devnet(node.chain), 2, &[("chain.poll_ms", "100")]);
     suite::run(
         stage,
-        &dialect,
+        &dialect(),
         &[
             five_accounts_in_a_call_are_enough,
             a_refused_send_is_named_and_a_refused_price_stops_nothing,

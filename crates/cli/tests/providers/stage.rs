@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use quorate_testkit::servers::provider::{Plan, Provider};
+use quorate_testkit::servers::provider::{Plan, Provider, Reply};
 use serde_json::Value;
 
 use super::chain::{Chain, Hosted};
@@ -30,8 +30,19 @@ pub(super) struct Stage<'a> {
 impl<'a> Stage<'a> {
     /// Starts so many trustees with these settings. Two of them decide.
     pub(super) fn open(chain: Chain<'a>, trustees: usize, settings: &[(&str, &str)]) -> Self {
+        Self::open_with(None, chain, trustees, settings)
+    }
+
+    /// The same, where all trustees may run the program of an earlier release.
+    pub(super) fn open_with(
+        release: Option<&str>,
+        chain: Chain<'a>,
+        trustees: usize,
+        settings: &[(&str, &str)],
+    ) -> Self {
         let members = NAMES[..trustees].iter().map(|name| {
             let mut it = Trustee::new(name);
+            it.home.release = release.map(Into::into);
             settings.iter().for_each(|(key, value)| it.set(key, value));
             (it, String::new())
         });
@@ -60,6 +71,39 @@ impl<'a> Stage<'a> {
     /// Lets all providers behave well under a plan.
     pub(super) fn reset(&self, plan: Plan) {
         self.club.endpoints.iter().for_each(|it| it.reset(plan));
+    }
+
+    /// Lets all providers answer one method with this reply.
+    pub(super) fn answer(&self, method: &str, reply: &Reply) {
+        for it in &self.club.endpoints {
+            it.answer(method, reply.clone());
+        }
+    }
+
+    /// Waits until a script has answered one more request.
+    #[track_caller]
+    pub(super) fn until_scripted(&self) {
+        let count = || -> usize {
+            self.club
+                .endpoints
+                .iter()
+                .map(|it| it.counts().scripted)
+                .sum()
+        };
+        let before = count();
+        self.until("a scripted answer", || {
+            self.chain.advance();
+            count() > before
+        });
+    }
+
+    /// Waits until the chain has this height.
+    #[track_caller]
+    pub(super) fn until_height(&self, height: u64) {
+        self.until("further blocks", || {
+            self.chain.advance();
+            self.chain.height() >= height
+        });
     }
 
     /// Sets the endpoints of a trustee's commands, and those of its node from its next start on.
@@ -163,6 +207,16 @@ impl<'a> Stage<'a> {
         });
         self.confirmed.set(self.ordered.get());
         assert_eq!(self.chain.not_paid_once(0..self.ordered.get()), None);
+    }
+
+    /// Confirms the open invoices, and returns the highest price that the chain shows for them.
+    #[track_caller]
+    pub(super) fn confirmed_price(&self) -> u128 {
+        let open = self.confirmed.get()..self.ordered.get();
+        self.confirm();
+        open.map(|it| self.chain.price_paid(it))
+            .max()
+            .expect("an open invoice")
     }
 
     pub(super) fn statement(&self) -> Statement {

@@ -8,6 +8,7 @@ use std::time::Instant;
 use quorate_testkit::servers::provider::{Call, Plan, Reply};
 use serde_json::Value;
 
+use super::outage::an_outage_is_named_and_raises_no_fee;
 use super::stage::{ALICE, BOB, Stage, finding, lacks};
 use super::{TEN_A_SECOND, UNKNOWN, UNLIMITED};
 use crate::common::has;
@@ -56,11 +57,12 @@ pub(super) type Case = fn(&mut Stage<'_>, &Dialect);
 
 /// Runs the suite, and then a chain's own cases.
 pub(super) fn run(mut stage: Stage<'_>, dialect: &Dialect, own: &[Case]) {
-    let shared: [Case; 5] = [
+    let shared: [Case; 6] = [
         a_rate_limit_only_slows_work_down,
         errors_are_no_differences_in_a_statement,
         passing_failures_leave_nodes_ready,
         nodes_fail_over,
+        an_outage_is_named_and_raises_no_fee,
         nothing_is_observed_while_endpoints_disagree,
     ];
     for (number, case) in (1..).zip(shared.iter().chain(own)) {
