@@ -169,7 +169,8 @@ pub fn read_duration(text: &str) -> Option<u64> {
 pub fn relation(it: &crate::wire::RelatedPayment) -> &'static str {
     match (it.comes_before, it.shares_transaction) {
         (true, true) => "comes before it in the same transaction",
-        (false, _) => "comes after it in the same transaction",
+        (false, true) => "comes after it in the same transaction",
+        (false, false) => "comes after it, and is signed",
         _ if it.signed => "comes before it, and is signed",
         _ => "comes before it, and is not signed yet",
     }

@@ -273,7 +273,8 @@ impl Engine {
             max_fee,
             max_daily_fees,
         } = self.attempts.ceilings;
-        let is_exempt = attempt.only_cancels() || attempt.is_handover;
+        let is_exempt =
+            attempt.is_handover || !attempt.cancelled.is_empty() && self.adds_no_payment(attempt);
         let today = || self.daily_fees(now, Some(attempt)).into_values();
         if !attempt.concerns(&self.config.node_id) {
             None

@@ -15,7 +15,7 @@ use crate::api::{Now, Reject};
 
 impl Engine {
     /// The waiting payments that come before this one or share a signed transaction with it, in the
-    /// order of their nonces.
+    /// order of their nonces. Later ones that are signed count too, because a cancellation releases them.
     pub fn related(&self, tx_id: &TxId) -> Vec<RelatedPayment> {
         let nonce_of = |it: &Ballot| Some(it.reservation.as_ref()?.nonce);
         let exclusion = self.state.rules().exclusion();
@@ -41,26 +41,23 @@ impl Engine {
             let nonce = nonce_of(ballot).filter(|it| *it != own && !ballot.given_up)?;
             let paying = || signed.iter().filter(|it| it.pays(nonce));
             let shares_transaction = paying().any(|it| it.pays(own));
-            let choice = if self
-                .give_up_acts(ballot)
-                .iter()
-                .any(|it| it.0 == self.node_id())
-            {
+            let signed = match exclusion {
+                Some(_) => paying().next().is_some(),
+                None => ballot.certificate.is_some(),
+            };
+            let choice = if self.has_given_up(ballot) {
                 RelatedChoice::GiveUp
             } else if self.attempts.let_pay.get(&nonce) == Some(&ballot.tx_id) {
                 RelatedChoice::LetPay
             } else {
                 RelatedChoice::Unspecified
             };
-            (open.contains(&nonce) && (nonce < own || shares_transaction)).then(|| RelatedPayment {
+            (open.contains(&nonce) && (nonce < own || signed)).then(|| RelatedPayment {
                 tx_id: ballot.tx_id.to_string(),
                 nonce,
                 comes_before: nonce < own,
                 shares_transaction,
-                signed: match exclusion {
-                    Some(_) => paying().next().is_some(),
-                    None => ballot.certificate.is_some(),
-                },
+                signed,
                 choice: choice.into(),
                 description: ballot
                     .value
@@ -72,6 +69,12 @@ impl Engine {
         let mut all = Vec::from_iter(self.state.submitted().filter_map(describe));
         all.sort_by_key(|it| it.nonce);
         all
+    }
+
+    fn has_given_up(&self, ballot: &Ballot) -> bool {
+        self.give_up_acts(ballot)
+            .iter()
+            .any(|it| it.0 == self.node_id())
     }
 
     /// Carries out all choices or none. The acts are signed together, because each replacement of a
@@ -103,7 +106,9 @@ impl Engine {
             if it.choice() == RelatedChoice::GiveUp || give_up.contains(id) {
                 return Err(Reject::Invalid {
                     field: "let_pay",
-                    detail: format!("{id} cannot be both given up and paid by this trustee"),
+                    detail: format!(
+                        "a request to give {id} up cannot be withdrawn, so this trustee cannot let it be paid. Nothing was signed. Ask the other trustees to give it up too"
+                    ),
                 });
             }
             allowed.push((it.nonce, id.clone()));
@@ -124,12 +129,19 @@ impl Engine {
     /// Whether a paused node may sign an attempt. It may hurry a payment that the chain could make
     /// anyway, but it never makes another payment possible.
     pub(super) fn pause_allows(&self, attempt: &Attempt) -> bool {
+        let mut paid = attempt.draft.nonces.clone().filter(|it| attempt.pays(*it));
+        !attempt.draft.nonces.is_empty()
+            && paid.all(|it| self.lets_pay(it))
+            && self.adds_no_payment(attempt)
+    }
+
+    /// Whether complete rivals already make all payments of an attempt.
+    pub(super) fn adds_no_payment(&self, attempt: &Attempt) -> bool {
         let all = self.state.attempts().iter();
         let rivals =
             Vec::from_iter(all.filter(|it| it.is_complete() && it.slot() == attempt.slot()));
         let mut paid = attempt.draft.nonces.clone().filter(|it| attempt.pays(*it));
-        !attempt.draft.nonces.is_empty()
-            && paid.all(|nonce| self.lets_pay(nonce) && rivals.iter().any(|it| it.pays(nonce)))
+        paid.all(|nonce| rivals.iter().any(|it| it.pays(nonce)))
     }
 
     /// Says why a paused node does not sign an attempt, and how a cancellation after it can go on.
@@ -151,11 +163,18 @@ impl Engine {
             return paused.into();
         };
         let (later, mut rivals) = (&later.tx_id, self.state.attempts().iter());
+        let is_asked = self
+            .state
+            .ballot(ahead)
+            .is_some_and(|it| self.has_given_up(it));
         let remedy = match rivals
             .any(|it| it.is_complete() && it.slot() == attempt.slot() && it.pays(first))
         {
+            _ if is_asked => {
+                format!("This trustee has given {ahead} up, so ask the others to do the same")
+            }
             true => format!(
-                "Run `quorate give-up {later}` to list such payments, and repeat it with `--related pay` or `--related give-up`"
+                "Run `quorate give-up {later} --dry-run` to list such payments, and then choose with `--let-pay` or `--also`"
             ),
             false => format!(
                 "No signed transaction can pay {ahead}, so give it up too, or end the pause if all waiting payments are wanted"

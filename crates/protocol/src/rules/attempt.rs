@@ -203,6 +203,12 @@ impl Work {
         }
     }
 
+    /// Whether an attempt pays something that was given up after it was accepted.
+    pub fn is_outdated(&self, attempt: &Attempt) -> bool {
+        let mut items = self.items.range(attempt.draft.nonces.clone());
+        items.any(|(nonce, it)| it.task == Task::Cancel && attempt.pays(*nonce))
+    }
+
     /// The attempts by their first nonce, without those that pay what has since been given up.
     pub fn rivals(&self) -> BTreeMap<u64, Vec<&Attempt>> {
         let mut all = BTreeMap::<_, Vec<&Attempt>>::new();
@@ -239,7 +245,7 @@ pub struct Plan {
     pub send: Vec<AttemptId>,
     /// The starting point of the rules, if the endpoint has shown that it exists.
     pub start: Option<String>,
-    /// The latest block, or another count that grows. An attempt is sent again whenever this changes.
+    /// The latest block, or another count. An attempt is sent again whenever this changes.
     pub height: u64,
     /// This trustee's limits.
     pub ceilings: Ceilings,

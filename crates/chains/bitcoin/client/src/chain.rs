@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bitcoin::consensus::deserialize;
@@ -35,6 +35,9 @@ use crate::standing::Standing;
 /// How long a node's question waits for the first poll under new rules.
 const SETTLING: Duration = Duration::from_secs(2);
 
+/// How often a refused transaction is sent again between blocks.
+const RESEND_SECONDS: u64 = 15;
+
 const BLOCK_SECONDS: f64 = 600.0;
 
 /// How many signatures are remembered.
@@ -50,6 +53,7 @@ pub(crate) struct Bitcoin {
     is_command: bool,
     demand: watch::Sender<Demand>,
     seen: watch::Receiver<Seen>,
+    opened: Instant,
     planner: Mutex<Planner>,
     /// The signatures by their digests. A slow signer needs several requests for a large attempt.
     signatures: Mutex<BTreeMap<[u8; 32], [u8; 64]>>,
@@ -92,6 +96,7 @@ impl Bitcoin {
             is_command,
             demand,
             seen: follower.seen.subscribe(),
+            opened: Instant::now(),
             planner: Mutex::default(),
             signatures: Mutex::default(),
             refusals: Mutex::default(),
@@ -177,6 +182,10 @@ impl Bitcoin {
                 .extend(now.seen.gap.iter().map(|it| format!(". But {it}")));
         }
         let unsent = plan.waits.iter().filter(|it| it.cause == Cause::Unsent);
+        // An operator who has repaired the endpoint should not have to wait for a block.
+        if unsent.clone().next().is_some() {
+            plan.height += u64::from(u32::MAX) + self.opened.elapsed().as_secs() / RESEND_SECONDS;
+        }
         *locked(&self.refusals) = unsent
             .map(|it| Trouble::new(TroubleKind::Refused, &it.detail))
             .collect();
@@ -207,11 +216,20 @@ impl Bitcoin {
         Ok(all.concat())
     }
 
-    /// A refusal counts as a delivery, so that the engine tries again only after the next block.
+    /// A refusal counts as a delivery, so that the engine tries again only when the plan says so.
     async fn deliver(&self, bytes: &[u8]) -> Result<(), String> {
         let txid = deserialize::<Transaction>(bytes)
             .map_err(|it| it.to_string())?
             .compute_txid();
+        // A delivery can wait for the audit record, and a payment can be given up meanwhile.
+        let is_outdated = |work: &Arc<Work>| {
+            work.attempts
+                .iter()
+                .any(|it| it.built.id == id_of(txid) && work.is_outdated(it))
+        };
+        if self.demand.borrow().work.as_ref().is_some_and(is_outdated) {
+            return Ok(());
+        }
         let sent = self.rpc.send(bytes).await;
         let (answer, height) = (
             sent.as_ref().err().map_or(Sent::Held, refusal),

@@ -139,6 +139,9 @@ async fn sending(rpc: &Rpc, rules: &Rules) -> Option<Finding> {
     };
     let refused = rpc.send(&serialize(&probe)).await.err();
     Some(match refused.as_ref().map(refusal) {
+        Some(Sent::Failed(why)) if why.contains("-datacarrier") => {
+            Finding::new("sending", Err(why))
+        }
         Some(Sent::Failed(why))
             if !mentions(
                 &why,

@@ -3,7 +3,7 @@
 //! A node begins with the cheapest rival, and moves to a dearer one only on its own evidence. Rates are
 //! in satoshis for 1,000 vB.
 
-use quorate_protocol::attempt::{Attempt, Cause, Ceilings, Task, Work};
+use quorate_protocol::attempt::{Attempt, Cause, Ceilings, Work};
 use quorate_protocol::sends::{Sends, Sent};
 
 use crate::account::Account;
@@ -45,18 +45,17 @@ pub(crate) struct Rival<'a> {
     pub(crate) attempt: &'a Attempt,
     pub(crate) fee: u64,
     pub(crate) size: u64,
-    /// Whether it pays something that was given up after it was accepted.
+    /// See [`Work::is_outdated`].
     pub(crate) is_outdated: bool,
 }
 
 impl<'a> Rival<'a> {
     pub(crate) fn of(attempt: &'a Attempt, work: &Work) -> Option<Self> {
-        let mut items = work.items.range(attempt.draft.nonces.clone());
         Some(Self {
             attempt,
             fee: attempt.built.fee,
             size: vsize(attempt)?,
-            is_outdated: items.any(|(nonce, it)| it.task == Task::Cancel && attempt.pays(*nonce)),
+            is_outdated: work.is_outdated(attempt),
         })
     }
 
@@ -64,6 +63,10 @@ impl<'a> Rival<'a> {
     /// it is smaller.
     fn outbid(&self, size: u64) -> u64 {
         (self.fee + size).max(self.fee.saturating_mul(5 * size).div_ceil(4 * self.size))
+    }
+
+    fn rate(&self) -> u64 {
+        self.fee.saturating_mul(1_000) / self.size
     }
 
     fn replaces(&self, other: &Self) -> bool {
@@ -130,7 +133,10 @@ impl<'a> Bid<'a> {
             let evidence = match last {
                 _ if rival.fee < outbid(&outdated, rival.size) => Some(Evidence::Underpriced),
                 // A rival with about the same fee is no better, but a mempool may have it instead.
-                Some((before, evidence)) if !rival.replaces(&before) => evidence,
+                // If its rate is much higher, then it needs no replacement there.
+                Some((before, evidence)) if !rival.replaces(&before) => {
+                    evidence.filter(|_| rival.rate() < before.rate() * 5 / 4)
+                }
                 Some(_)
                     if rival.fee > bid.most(rival.size, high) && answer != Some(&Sent::Held) =>
                 {
@@ -173,10 +179,27 @@ impl<'a> Bid<'a> {
         match sends.last(id) {
             _ if rival.fee <= self.rate * rival.size / 1_250 => Some(Evidence::Underpriced),
             Some(Sent::TooCheap(_)) => Some(Evidence::Underpriced),
+            // Any block could make the payment that was given up.
+            Some(Sent::RivalHeld(_)) if is_pinned && self.cancels() => Some(Evidence::Underpriced),
             _ if sends.held_for(id) < PATIENCE_BLOCKS => None,
             Some(Sent::RivalHeld(_)) if is_pinned => Some(Evidence::Underpriced),
             _ => Some(Evidence::Waited),
         }
+    }
+
+    /// Whether a signed rival makes a payment that was given up.
+    pub(crate) fn cancels(&self) -> bool {
+        self.forced.iter().any(|it| it.is_outdated)
+    }
+
+    /// If a rival forces an unusual rate, the fee of a replacement with that rival's size. Nothing forces
+    /// that rate on further payments and deposits.
+    pub(crate) fn cap(&self) -> Option<u64> {
+        let dear = self
+            .forced
+            .iter()
+            .filter(|it| it.rate() * 5 / 4 > self.reach);
+        Some(self.fee(dear.map(|it| it.size).min()?, 0))
     }
 
     /// The fee at a rate, or what a replacement must pay if that is more.
@@ -208,11 +231,11 @@ impl<'a> Bid<'a> {
         Some(match self.unaffordable.map(btc) {
             Some(fee) if is_refused => (
                 Cause::Fee,
-                format!("{danger}. To replace it, raise chain.max_fee to {fee} at once"),
+                format!(
+                    "{danger}. To replace it, have t trustees raise chain.max_fee to {fee} and restart their nodes at once"
+                ),
             ),
-            _ if is_refused && self.forced.iter().any(|it| it.is_outdated) => {
-                (Cause::Unsent, danger)
-            }
+            _ if is_refused && self.cancels() => (Cause::Unsent, danger),
             _ => (cause, detail),
         })
     }

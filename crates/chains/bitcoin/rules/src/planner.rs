@@ -15,6 +15,9 @@ use crate::view::{Anchor, Coin, Trail, View};
 /// with different ceilings would otherwise refuse each other's attempts for ever.
 const LENIENT_MS: u64 = 120_000;
 
+/// The same while any block could make a payment that was given up.
+const URGENT_MS: u64 = 20_000;
+
 /// Makes plans.
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
@@ -23,8 +26,8 @@ pub struct Planner {
     proposing: Option<(Slot, u64)>,
 }
 
-/// The items from a nonce on that can share a transaction.
-fn sharing<'a>(work: &'a Work, first: u64, rivals: &[Rival<'_>]) -> Vec<&'a Item> {
+/// The items from a nonce on that can share a transaction, and [`Next::signed`].
+fn sharing<'a>(work: &'a Work, first: u64, rivals: &[Rival<'_>]) -> (Vec<&'a Item>, usize) {
     let all = (first..first + MAX_NONCES).map_while(|nonce| work.items.get_key_value(&nonce));
     let mut all = Vec::from_iter(all.take_while(|it| it.1.is_ready));
     if let Some(at) = all.iter().position(|it| it.1.task == Task::HandOver) {
@@ -52,7 +55,11 @@ fn sharing<'a>(work: &'a Work, first: u64, rivals: &[Rival<'_>]) -> Vec<&'a Item
             .map_or(0, |at| at + 1)
             .max(leading),
     };
-    all.into_iter().take(count).map(|it| it.1).collect()
+    let signed = all
+        .iter()
+        .take_while(|it| cancels(it) || is_signed(it.0))
+        .count();
+    (all.into_iter().take(count).map(|it| it.1).collect(), signed)
 }
 
 impl Planner {
@@ -160,7 +167,7 @@ impl Planner {
         if bid.is_settled && work.submits {
             return None;
         }
-        let items = sharing(work, trail.nonce, rivals);
+        let (items, signed) = sharing(work, trail.nonce, rivals);
         let first = *items.first()?;
         let is_gathering = first.waited_ms < terms.gather_ms
             && (items.len() as u64) < MAX_NONCES
@@ -179,10 +186,13 @@ impl Planner {
             anchor: (trail.coin, anchor.satoshis),
             items: items.into_iter().map(|it| (it, payment_of(it))).collect(),
             terms,
+            signed,
+            is_paused: work.pause.is_some(),
             left_today: earlier.fold(terms.ceilings.max_daily_fees, u64::saturating_sub),
             bid,
         };
         let since = proposing.map_or(first.waited_ms, |it| it.1);
+        let patience = if bid.cancels() { URGENT_MS } else { LENIENT_MS };
         let mut status = "no trustee has proposed an acceptable transaction yet".to_owned();
         let mut unsigned = Vec::from_iter(
             rivals
@@ -197,7 +207,7 @@ impl Planner {
                 txid_of(id),
                 account.threshold
             );
-            match next.check(rival, first.waited_ms >= since + LENIENT_MS) {
+            match next.check(rival, first.waited_ms >= since + patience) {
                 Ok(()) => plan.sign.push(id),
                 Err(why) => status += &format!(", and this node does not sign it, because {why}"),
             }
@@ -205,7 +215,12 @@ impl Planner {
         match next.draft() {
             _ if bid.is_settled => {}
             Err((cause, detail)) => plan.wait(all, cause, detail),
-            Ok(_) if is_gathering => {}
+            Ok(_) if is_gathering && rivals.is_empty() => {}
+            Ok(draft) if is_gathering => plan.wait(
+                draft.nonces,
+                Cause::Turn,
+                format!("this node is still gathering payments; {status}"),
+            ),
             Ok(draft) => {
                 plan.wait(
                     trail.nonce..draft.nonces.end.max(trail.nonce + 1),

@@ -41,6 +41,9 @@ pub(crate) struct Next<'a> {
     pub(crate) anchor: (OutPoint, u64),
     /// The items that can share the transaction, with their outputs. There is at least one.
     pub(crate) items: Vec<(&'a Item, Option<TxOut>)>,
+    /// How many of the first items are cancelled, or paid by a complete rival.
+    pub(crate) signed: usize,
+    pub(crate) is_paused: bool,
     pub(crate) terms: Terms,
     /// What the earlier transactions have left of the daily ceiling.
     pub(crate) left_today: u64,
@@ -94,14 +97,18 @@ impl Next<'_> {
 
     /// The highest fee for so many items. Cancellations and handovers have no daily ceiling.
     fn budget(&self, count: usize, share: Share) -> u64 {
-        let is_exempt = count > 0 && self.outputs(count).next().is_none();
+        let cancels = self
+            .cancellations()
+            .any(|it| (it..=self.signed).contains(&count));
+        let is_exempt = cancels || count > 0 && self.is_handover();
         let ceiling =
             self.terms
                 .ceilings
                 .max_fee
                 .min(if is_exempt { u64::MAX } else { self.left_today });
         let room = ceiling.saturating_sub(self.bid.fee(0, 0));
-        ceiling - room / 4 * (4 - share as u64)
+        let cap = self.bid.cap().filter(|_| !matches!(share, Share::All));
+        (ceiling - room / 4 * (4 - share as u64)).min(cap.unwrap_or(u64::MAX))
     }
 
     /// How many coins so many items need. A handover needs all that one transaction can spend.
@@ -113,10 +120,19 @@ impl Next<'_> {
 
     /// For how many items both the money and the budget are enough.
     fn fitting(&self, coins: &Coins, rate: u64, share: Share) -> usize {
-        Vec::from_iter(1..=self.items.len()).partition_point(|&count| {
+        let fits = |&count: &usize| {
             self.inputs(coins, count, rate)
                 .is_some_and(|it| self.fee(it, count, rate) <= self.budget(count, share))
-        })
+        };
+        // A cancellation can fit although the payments before it would exceed the daily ceiling.
+        let least = self.cancellations().next().filter(fits).unwrap_or(0);
+        least + Vec::from_iter(least + 1..=self.items.len()).partition_point(fits)
+    }
+
+    /// How many items may use the whole ceiling.
+    fn urgent(&self) -> usize {
+        let most = self.bid.cap().map_or(usize::MAX, |_| 1);
+        self.cancellations().take(most).last().unwrap_or(1)
     }
 
     /// The fees of spending all coins for the first item, in transactions with so many inputs.
@@ -157,7 +173,7 @@ impl Next<'_> {
 
     /// The numbers of inputs and items, in the order of preference.
     fn choose(&self, coins: &Coins) -> Option<(usize, usize)> {
-        let (rate, least) = (self.bid.rate, self.cancellations().last().unwrap_or(1));
+        let (rate, least) = (self.bid.rate, self.urgent());
         let count = self
             .fitting(coins, rate, Share::All)
             .min(least)
@@ -268,7 +284,13 @@ impl Next<'_> {
             .div_ceil(size)
             .clamp(rate, HIGHEST_RATE);
         let (low, high) = (rate / 2, 2 * self.terms.rate.map_or(offered, |_| rate));
-        require(fee >= self.bid.fee(size, low), "its fee is too low")?;
+        // Another trustee's ceiling may be too low to outbid every payment that was given up.
+        let is_better_than_none =
+            is_lenient && self.bid.sent.is_none() && fee >= at_rate(size, low);
+        require(
+            fee >= self.bid.fee(size, low) || is_better_than_none,
+            "its fee is too low",
+        )?;
         require(
             fee <= self.bid.most(size, high),
             "its fee rate is more than twice this node's estimate",
@@ -280,13 +302,35 @@ impl Next<'_> {
         )?;
         let certain = self.coins(high, self.confirmations + 1);
         let count = attempt.draft.nonces.clone().count();
-        // Paused trustees may be unable to sign for the payments after a cancellation.
+        let needed = self
+            .inputs(&certain, count, high)
+            .filter(|_| count <= self.items.len());
+        let is_lean = needed.is_none_or(|it| inputs.len() <= it);
+        let is_smallest = attempt.is_handover
+            || if count == 0 {
+                inputs.len() <= 3
+            } else {
+                count <= self.urgent() && is_lean
+            };
+        require(
+            is_smallest || self.bid.cap().is_none_or(|it| fee <= it),
+            "it is larger than it has to be at its high rate",
+        )?;
+        require(
+            is_smallest || is_lenient || fee <= self.budget(count, Share::Usual),
+            "its fee leaves no room for a cancellation under chain.max_fee or chain.max_daily_fees",
+        )?;
         let overdue = self
             .items
             .iter()
             .take_while(|it| it.0.waited_ms >= GRACE_MS)
             .count();
-        let due = self.cancellations().next().unwrap_or(overdue.max(1));
+        // Paused trustees may be unable to sign for the payments after the first cancellation. If they
+        // can, then this transaction is their only chance.
+        let cancelled = self
+            .cancellations()
+            .take(if self.is_paused { usize::MAX } else { 1 });
+        let due = cancelled.last().unwrap_or(overdue.max(1));
         // More coins make a payment easier, but a handover larger.
         let hardest = if self.is_handover() {
             &usable
@@ -320,13 +364,10 @@ impl Next<'_> {
                 "it leaves large deposits out",
             );
         }
-        let needed = self
-            .inputs(&certain, count, high)
-            .filter(|_| count <= self.items.len());
         require(
             is_lenient
-                || low <= GATHER_RATE
-                || needed.is_none_or(|it| inputs.len() <= it)
+                || low <= GATHER_RATE && fee <= at_rate(size, 2 * GATHER_RATE)
+                || is_lean
                 || self.bid.waited.iter().any(|it| size <= it.size),
             "it spends more deposits than it needs while fees are high",
         )

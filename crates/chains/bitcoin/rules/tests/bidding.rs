@@ -135,3 +135,67 @@ fn a_paused_node_proposes_only_what_its_operator_has_chosen() {
         assert!(rig.would_sign(proposed));
     }
 }
+
+#[test]
+fn a_forced_rate_is_not_paid_for_further_payments() {
+    let mut rig = Rig::new(BTC);
+    (0..30).for_each(|_| _ = rig.deposit(100_000));
+    [1_000; 3].into_iter().for_each(|it| rig.pay(it));
+    rig.send();
+    rig.give_up(2);
+    let first = rig.send().built.fee;
+    [1_000; 20].into_iter().for_each(|it| rig.pay(it));
+    rig.give_up(1);
+    assert!((1..9).all(|it| !rig.would_sign(draft(0..23, &[(coin(0), BTC)], it * first))));
+    assert!(rig.send().built.fee < first * 13 / 10);
+}
+
+#[test]
+fn a_liars_small_rival_lends_its_high_rate_to_no_replacement() {
+    let mut rig = Rig::new(BTC);
+    let mut all = vec![(coin(0), BTC)];
+    all.extend((0..30).map(|_| rig.deposit(100_000)));
+    rig.pay(1_000);
+    rig.complete(draft(0..1, &all, 25_000));
+    rig.complete(draft(0..1, &all[..1], 25_100));
+    let next = rig.send();
+    assert_eq!(crate::rig::unsigned(&next).input.len(), 31);
+    assert!(next.built.fee < 45_000);
+}
+
+#[test]
+fn a_cancellation_outbids_an_unknown_rival_without_waiting() {
+    let (mut rig, usual) = signed();
+    rig.give_up(0);
+    assert!(
+        rig.run(9, |fee| if fee < 5 * usual {
+            rival_held()
+        } else {
+            Sent::Held
+        }) >= 5 * usual
+    );
+}
+
+#[test]
+fn a_lower_ceiling_of_another_trustee_delays_a_cancellation_only_briefly() {
+    let (mut rig, usual) = signed();
+    rig.complete(draft(0..1, &[(coin(0), BTC)], 100 * usual));
+    rig.give_up(0);
+    assert!(!rig.would_sign(draft(0..1, &[(coin(0), BTC)], usual * 3 / 2)));
+    rig.waited_ms += 20_000;
+    assert_eq!(rig.plan().sign.len(), 1);
+}
+
+#[test]
+fn neither_a_liar_nor_the_daily_ceiling_keeps_a_cancellation_out() {
+    let mut rig = Rig::new(BTC);
+    [1_000; 4].into_iter().for_each(|it| rig.pay(it));
+    rig.terms.ceilings.max_fee = 6_000;
+    assert!(!rig.would_sign(draft(0..4, &[(coin(0), BTC)], 6_000)));
+    rig.terms.ceilings.max_fee = BTC;
+    rig.terms.ceilings.max_daily_fees = rig.send().built.fee;
+    [1, 3].into_iter().for_each(|it| rig.give_up(it));
+    rig.pause = Some([0, 2].into());
+    assert!(!rig.would_sign(draft(0..2, &[(coin(0), BTC)], 4_500)));
+    assert_eq!(rig.send().cancelled, [1, 3].into());
+}

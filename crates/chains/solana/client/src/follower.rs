@@ -66,6 +66,8 @@ pub(crate) struct State {
     pub(crate) balance: u64,
     /// What is wrong with the account, and since when.
     pub(crate) fault: Option<(Fault, Instant)>,
+    /// The final slot in which that was first seen.
+    pub(crate) fault_slot: u64,
     /// The account of a decided change of rules.
     pub(crate) successor: Option<Pubkey>,
     pub(crate) left_behind: Vec<String>,
@@ -240,6 +242,9 @@ impl Solana {
             && work.next_nonce.checked_sub(work.start_nonce) == Some(work.items.len() as u64);
         let fault = fault_of(account, [multisig, mint], state.successor, is_new);
         state.view.trouble = fault.map(Fault::advice);
+        if state.fault.is_none() {
+            state.fault_slot = slot.max(highest);
+        }
         state.fault = fault.map(|it| (it, state.fault.map_or_else(Instant::now, |it| it.1)));
         state.view.wallet = payer.map(|it| (it, wallet.lamports.saturating_sub(state.rent.0)));
         (state.seconds, state.balance) = (

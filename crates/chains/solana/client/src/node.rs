@@ -301,7 +301,7 @@ impl Node {
             Err(why) if why.meaning().is_some() => {
                 let why = format!(
                     "no endpoint estimates fees ({why}), so transactions start at the lowest priority \
-                     fee and can be slow. Set chain.priority_fee, or add another endpoint"
+                     fee and may never land. Set chain.priority_fee, or add another endpoint"
                 );
                 Ok((LEAST_PRICE, Some(why)))
             }

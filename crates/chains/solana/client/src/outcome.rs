@@ -18,6 +18,9 @@ const MISSING: Duration = Duration::from_secs(120);
 /// No attempt is signed while the account is wrong, so after this time all have expired.
 const EXPIRED: Duration = Duration::from_secs(180);
 
+/// A blockhash lasts for 150 blocks, so nothing expires while the chain has halted.
+const EXPIRED_SLOTS: u64 = 300;
+
 impl Solana {
     /// Reads the marker of a ballot that has ended. An endpoint that lags does not have it yet, so its
     /// absence counts only in a state that is certainly later.
@@ -76,7 +79,9 @@ impl Solana {
             (
                 state.markers.get(&address).copied(),
                 state.fault,
-                state.slot,
+                state
+                    .slot
+                    .filter(|it| it.0 > state.fault_slot + EXPIRED_SLOTS),
             )
         };
         let is_void = |since: Instant| {

@@ -158,6 +158,11 @@ impl Evidence {
             (base, target) = (it.price, percent(it.price, 200));
             needed = needed.max(it.price.saturating_add(1));
         }
+        // A rival from a time of higher prices costs more than a new attempt. The limit is slightly
+        // above what this node signs, because fees are rounded up.
+        let most = percent(base, 260).max(complete().map(price_of).min().unwrap_or(0));
+        let complete =
+            || complete().filter(|it| price_of(it) <= most || self.is_held(&it.built.id));
         let cheapest = complete()
             .filter(|it| price_of(it) >= needed)
             .min_by_key(|it| it.built.fee);

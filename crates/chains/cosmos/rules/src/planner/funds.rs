@@ -100,8 +100,9 @@ impl<'a> Funds<'a> {
                      spend {has}: send a deposit, or give that payment up"
                     ),
                     false => format!(
-                        "the account's {has} leave too little for the fee that cancels nonce {nonce}: send a \
-                     deposit for fees only, because more could let a signed payment be made"
+                        "the account's {has} leave too little for the fee that cancels nonce {nonce}, which is about {}: send a \
+                     deposit for fees only, because more could let a signed payment be made",
+                        self.format.native().write(fee.into())
                     ),
                 },
             ));

@@ -159,12 +159,7 @@ impl Next<'_> {
             is_enough && Some(price) > best.map(price_of),
             "its fee is too low",
         )?;
-        let tolerance = match best {
-            None => 200,
-            // This node has no evidence. A doubled fee must pass although simulations differ a little.
-            Some(_) if self.demand.is_met() => 210,
-            Some(_) => 250,
-        };
+        let tolerance = best.map_or(200, |_| 250);
         // The smaller gas limit bounds both the price and the total.
         let highest = percent(fee_for(gas.min(self.gas(USUAL_GAS)), base), tolerance);
         require(

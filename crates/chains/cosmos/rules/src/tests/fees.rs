@@ -197,11 +197,20 @@ fn a_ceiling_takes_neither_money_nor_padding_from_a_handover() {
 }
 
 #[test]
+fn a_rival_from_a_spike_is_not_sent_after_the_spike() {
+    let (mut node, fails) = (Node::new(&["1 ATOM"]), |_: &_| Sent::Failed("503".into()));
+    node.run(2, fails);
+    add(&mut node.work, &attempt(150_000, 45_000), 3).unwrap();
+    node.terms.price = 5_200;
+    assert_eq!(node.run(3, demanding(5_200)), [975]);
+}
+
+#[test]
 fn a_node_that_sends_nothing_signs_a_doubled_fee_but_proposes_none() {
     let mut node = Node::new(&["1 ATOM"]);
     node.run(1, demanding(0));
     (node.work.submits, node.view.height) = (false, 500);
-    assert!(node.signs(150_000, 1_500) && !node.signs(150_000, 1_600));
+    assert!(node.signs(150_000, 1_875) && !node.signs(150_000, 1_900));
     add(&mut node.work, &attempt(150_000, 1_500), 1).unwrap();
     assert_eq!(node.plan().propose, []);
 }
