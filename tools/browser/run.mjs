@@ -252,7 +252,7 @@ test("on Ethereum: a payment, the account, and giving up", OPTIONS, async (t) =>
   await inspect(page, "account");
   await follow("invoice-17");
   await follow("Give up");
-  await sees("main", "the payment may still come");
+  await sees("main", "the payment may still be made");
   await press("Give up invoice-17");
   await follow("Back to invoice-17");
   await sees("#state", "given up");

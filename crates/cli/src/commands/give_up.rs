@@ -27,7 +27,7 @@ Examples:
   quorate give-up invoice-17 --node node1,node2
   quorate give-up invoice-17 --dry-run            only list the related payments
   quorate give-up invoice-17 --related pay        let them be paid, even during a pause
-  quorate give-up invoice-17 --related give-up --only invoice-16
+  quorate give-up invoice-17 --also invoice-16 --let-pay invoice-14,invoice-15
 
 Use this command for a payment that is SUBMITTED but is no longer wanted, or that
 blocks the payments after it. When t trustees have asked, the cluster sends a cancellation
@@ -35,7 +35,8 @@ with the same nonce. Whichever of the two reaches the chain first takes effect, 
 may still be made until the ballot is FAILED.
 
 Related payments are those that come before it or share its transaction. The cancellation can
-make them arrive sooner, so a paused node signs for them only after your choice.
+make them arrive sooner, so a paused node signs for them only after your choice. Later payments
+that are already signed are listed too, because they are sent even during a pause.
 
 It is safe to repeat the command. You cannot withdraw the request.";
 
@@ -46,21 +47,20 @@ pub(crate) struct GiveUpArgs {
     #[command(flatten)]
     tx: TxArg,
 
-    /// What becomes of the payments that come before it or share its transaction
+    /// What becomes of the other payments that come before it or share its transaction
     #[arg(long, value_name = "CHOICE")]
     related: Option<Related>,
 
-    /// Apply that choice only to these related payments
-    #[arg(
-        long,
-        value_name = "TX,...",
-        value_delimiter = ',',
-        requires = "related"
-    )]
-    only: Vec<String>,
+    /// Give these related payments up too
+    #[arg(long, value_name = "TX,...", value_delimiter = ',')]
+    also: Vec<String>,
 
-    /// List the related payments, and give nothing up
-    #[arg(long, conflicts_with = "related")]
+    /// Let these related payments be paid
+    #[arg(long, value_name = "TX,...", value_delimiter = ',')]
+    let_pay: Vec<String>,
+
+    /// Show the related payments with the choices that these flags would make, and change nothing
+    #[arg(long)]
     dry_run: bool,
 
     #[command(flatten)]
@@ -69,7 +69,7 @@ pub(crate) struct GiveUpArgs {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Related {
-    /// Give them up too, except those that you have let be paid
+    /// Give them up too
     GiveUp,
     /// Let them be paid, except those that you have given up
     Pay,
@@ -84,21 +84,30 @@ async fn resolve(args: &GiveUpArgs, target: &Target) -> Outcome<ResolveRelatedRe
         ..ResolveRelatedRequest::default()
     };
     let mut listed = client.resolve_related(request.clone()).await?;
-    let (ids, choice) = match args.related {
-        None => return Ok(listed),
-        Some(Related::GiveUp) => (&mut request.give_up, RelatedChoice::GiveUp),
-        Some(Related::Pay) => (&mut request.let_pay, RelatedChoice::LetPay),
-    };
-    ids.extend(args.only.iter().map(|it| it.trim().to_owned()));
-    for it in &mut listed.related {
-        if args.only.is_empty() && it.choice() == RelatedChoice::Unspecified {
-            ids.push(it.tx_id.clone());
+    let trimmed = |all: &[String]| Vec::from_iter(all.iter().map(|it| it.trim().to_owned()));
+    (request.give_up, request.let_pay) = (trimmed(&args.also), trimmed(&args.let_pay));
+    for it in listed
+        .related
+        .iter_mut()
+        .filter(|it| it.choice() != RelatedChoice::GiveUp)
+    {
+        let is_named = request.give_up.contains(&it.tx_id) || request.let_pay.contains(&it.tx_id);
+        match args.related.filter(|_| !is_named) {
+            Some(Related::GiveUp) if it.comes_before || it.shares_transaction => {
+                request.give_up.push(it.tx_id.clone())
+            }
+            Some(Related::Pay) => request.let_pay.push(it.tx_id.clone()),
+            _ => {}
         }
-        if ids.contains(&it.tx_id) {
-            it.set_choice(choice);
+        if request.give_up.contains(&it.tx_id) {
+            it.set_choice(RelatedChoice::GiveUp);
+        } else if request.let_pay.contains(&it.tx_id) {
+            it.set_choice(RelatedChoice::LetPay);
         }
     }
-    client.resolve_related(request).await?;
+    if !args.dry_run {
+        client.resolve_related(request).await?;
+    }
     Ok(listed)
 }
 
@@ -131,7 +140,7 @@ async fn list(args: &GiveUpArgs, out: Out) -> Outcome {
     show_related(out, round.good().flat_map(|it| &it.related));
     round.shown(out, |it| {
         format!(
-            "nothing was given up; related payments: {}",
+            "nothing was given up or chosen; related payments: {}",
             it.related.len()
         )
     })
@@ -143,13 +152,17 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
     }
     let tx_id = args.tx.tx_id();
     let unknown = OnceLock::new();
+    let has_choice = args.related.is_some() || !args.also.is_empty() || !args.let_pay.is_empty();
+    let targets = args.operator.targets()?;
+    let account = targets.first().and_then(|it| it.context.account.as_ref());
+    let named = account.map_or(tx_id.clone(), |it| format!("{tx_id} --account {it}"));
     let act = async |target: &Target| {
         let tx_id = tx_id.clone();
         let request = GiveUpRequest { tx_id };
         let answer: Outcome<GiveUpResponse> = async {
-            let resolved = match args.related {
-                Some(_) => Some(resolve(&args, target).await?),
-                None => None,
+            let resolved = match has_choice {
+                true => Some(resolve(&args, target).await?),
+                false => None,
             };
             let answer = Client::connect(target)?.give_up(request).await?;
             let related = resolved.map_or(answer.related, |it| it.related);
@@ -164,7 +177,7 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         }
         answer
     };
-    let round = each(args.operator.targets()?, act).await;
+    let round = each(targets, act).await;
     out.json_pretty(&json!({
         "tx_id": tx_id,
         "given_up": round.good().any(|answer| answer.given_up),
@@ -183,9 +196,9 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         .max_by_key(String::len);
     // Each paused node needs its own choice, even after t trustees have asked.
     let shown = round.shown_until(
-        |answer| answer.given_up && args.related.is_none(),
+        |answer| answer.given_up && !has_choice,
         out,
-        told,
+        |it| told(it, &named),
     );
     if is_imminent {
         out.line(format!(
@@ -193,12 +206,12 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         ));
     }
     if let Some(warning) = warning.filter(|it| !it.is_empty()) {
-        out.note(format!("warning: {warning} To choose, repeat the command with --related pay or --related give-up, and --only for single payments"));
+        out.note(format!("warning: {warning} To choose, repeat the command with --also TX or --let-pay TX, or with --related for all"));
     }
     if is_said {
         out.line(format!(
             "the payment may still be made until {tx_id} is FAILED. Follow it with `quorate \
-             watch {tx_id} --until-final`"
+             watch {named} --until-final`"
         ));
     } else if unknown.get().is_some() {
         let hint = format!(
@@ -210,7 +223,7 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
     shown
 }
 
-fn told(answer: &GiveUpResponse) -> String {
+fn told(answer: &GiveUpResponse, named: &str) -> String {
     let count = format!(
         "{} of {} trustees have asked to cancel: {}",
         answer.acts_by.len(),
@@ -219,7 +232,7 @@ fn told(answer: &GiveUpResponse) -> String {
     );
     match answer.given_up {
         true => format!(
-            "{count}; the cancellation is approved, and `quorate status ID` shows what it waits for"
+            "{count}; the cancellation is approved, and `quorate status {named}` shows what it waits for"
         ),
         false => format!("request recorded; {count}"),
     }

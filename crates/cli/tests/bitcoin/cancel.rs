@@ -46,7 +46,7 @@ fn a_pause_holds_up_no_cancellation_once_each_operator_has_chosen() {
     });
     assert!(shared.input.len() <= 2, "the small deposits are not needed");
 
-    let listed = alice.run("give-up wrong --dry-run");
+    let listed = alice.run("give-up wrong --dry-run --related give-up");
     let related = listed["nodes"][0]["answer"]["related"]
         .as_array()
         .expect("a list");
@@ -60,7 +60,7 @@ fn a_pause_holds_up_no_cancellation_once_each_operator_has_chosen() {
         Vec::from_iter(related.iter().map(fields)),
         [r#""wanted" true true"#, r#""doubtful" false true"#]
     );
-    let mistyped = alice.try_run("give-up wrong --related give-up --only doubtful,typo");
+    let mistyped = alice.try_run("give-up wrong --also doubtful,typo");
     has(&mistyped.stderr, &["typo", "Nothing was signed"]);
     assert!(
         !alice
@@ -72,12 +72,13 @@ fn a_pause_holds_up_no_cancellation_once_each_operator_has_chosen() {
         it.run("pause --reason theft");
         let said = it.try_run("give-up wrong").expect(0);
         has(&said.stdout, &["wanted", "doubtful", "0.01"]);
-        has(&said.stderr, &["the pause can hold up", "--related pay"]);
+        has(&said.stderr, &["the pause can hold up", "--let-pay"]);
     }
     alice.until("status wrong", "The cancellation of wrong waits for wanted");
-    alice.run("give-up wrong --related pay --only wanted");
+    alice.until_ready_says("payment_stuck");
+    alice.run("give-up wrong --let-pay wanted");
     alice.until("status wrong", "1 of 2 signatures");
-    let answer = alice.run("give-up wrong --related give-up");
+    let answer = alice.run("give-up wrong --let-pay wanted --related give-up");
     assert_eq!(answer["nodes"][0]["answer"]["warning"], "");
     club.nodes[1] = None;
     club.nodes[1] = Some(bob.start());

@@ -55,10 +55,10 @@ pub(super) async fn confirm(view: &mut View, tx_id: &str) -> Result<Response, Pr
         )
     });
     let main = html! {
-        p { (view.rules.node_id) " approves cancelling " strong { (choice(rules.encoding(), ballot.value.as_ref())) } ". That cannot be taken back." }
+        p { (view.rules.node_id) " agrees to cancel this order: " strong { (choice(rules.encoding(), ballot.value.as_ref())) } ". That cannot be taken back." }
         p .notice.warn {
             "When " (rules.threshold) " trustees have approved, a cancellation competes with the payment for its nonce. "
-            "Until the ballot is FAILED the payment may still come. "
+            "Until the ballot is FAILED the payment may still be made. "
             @if settlement_of(&view.rules).is_some_and(|it| it.shares_markers()) { "To repeat it, use only " code { "quorate vote --again" } ", which cannot pay twice." }
             @else { "Do not repeat it before then, and follow the advice on its page afterwards." }
         }
@@ -69,7 +69,7 @@ pub(super) async fn confirm(view: &mut View, tx_id: &str) -> Result<Response, Pr
                 p { "These payments can still be made, and the cancellation can make that happen sooner. During a pause, the cancellation may wait until you choose." }
                 (table(["Payment", "Amount and payee", "Relation", "Your choice"], rows))
             }
-            button { (title) } a .button href=(ballot_url(tx_id)) { "Cancel" }
+            button { (title) } a .button href=(ballot_url(tx_id)) { "Back" }
         }
     };
     Ok(view.show(&format!("{title}?"), &main).into_response())

@@ -2,6 +2,7 @@
 
 use quorate_engine::Engine;
 use quorate_protocol::TxId;
+use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::ballot::{self, is_final};
 use quorate_protocol::wire::{self, Ballot};
 
@@ -18,6 +19,28 @@ fn asked_to_cancel(engine: &Engine, ballot: &ballot::Ballot) -> Option<String> {
         .then(|| format!("{count} of {threshold} trustees have asked to cancel it: {names}"))
 }
 
+/// Says that a cancellation came too late, or names an earlier payment on which the operators differ.
+fn after_giving_up(engine: &Engine, ballot: &ballot::Ballot) -> Option<String> {
+    let nonce = |it: &ballot::Ballot| it.reservation.as_ref().map(|it| it.nonce);
+    let is_ordered = ballot.rules.exclusion() != Some(Exclusion::Marker);
+    match Some(ballot.state).filter(|_| ballot.given_up)? {
+        wire::BallotState::Confirmed => {
+            Some("it was paid before its cancellation could take effect".into())
+        }
+        wire::BallotState::Submitted if is_ordered => {
+            let mut earlier = engine
+                .state()
+                .submitted()
+                .filter(|it| !it.given_up && nonce(it) < nonce(ballot));
+            earlier.find_map(|it| {
+                asked_to_cancel(engine, it)
+                    .map(|asked| format!("{} comes before it, and only {asked}", it.tx_id))
+            })
+        }
+        _ => None,
+    }
+}
+
 /// Returns the view of a ballot of any age, with the reason why its payment waits.
 pub(crate) fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Option<Ballot> {
     let state = engine.state();
@@ -32,6 +55,7 @@ pub(crate) fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) ->
             .into_iter()
             .chain(planned)
             .chain(asked_to_cancel(engine, ballot))
+            .chain(after_giving_up(engine, ballot))
         {
             if !view.reason.contains(&wait) {
                 view.reason = format!("{}; {wait}", view.reason);

@@ -22,6 +22,7 @@ pub(super) async fn give_up(
     tx_id: TxId,
 ) -> Result<GiveUpResponse, ApiError> {
     check(node, tx_id.clone()).await?;
+    let next = next_nonce(node);
     let act = OperatorAct::GiveUp {
         tx_id: tx_id.clone(),
     };
@@ -29,14 +30,16 @@ pub(super) async fn give_up(
     tracing::warn!(operator = by, %tx_id, "operator.give_up");
     let wanted = tx_id.clone();
     let said = move |engine: &Engine| {
-        let answer = given_up(engine, &wanted);
+        let answer = given_up(engine, &wanted, next);
         let complete = answer.acts_by.len() >= answer.threshold as usize;
         Some(answer).filter(|answer| answer.given_up || (answer.act.is_some() && !complete))
     };
     if let Some(answer) = node.until(SHOWN_WITHIN, said).await? {
         return Ok(answer);
     }
-    let answer = node.look(move |engine| given_up(engine, &tx_id)).await?;
+    let answer = node
+        .look(move |engine| given_up(engine, &tx_id, next))
+        .await?;
     if answer.act.is_some() {
         return Ok(answer);
     }
@@ -88,7 +91,15 @@ fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
     }
 }
 
-fn given_up(engine: &Engine, tx_id: &TxId) -> GiveUpResponse {
+/// The payments before this nonce are in blocks, so nothing can be chosen for them.
+fn next_nonce(node: &Operators) -> u64 {
+    node.chain
+        .parts()
+        .monitor
+        .map_or(0, |it| it.report().next_nonce)
+}
+
+fn given_up(engine: &Engine, tx_id: &TxId, next_nonce: u64) -> GiveUpResponse {
     let state = engine.state();
     let ballot = state.ballot(tx_id);
     let acts: Vec<(NodeId, SignedStatement)> = match ballot {
@@ -106,7 +117,8 @@ fn given_up(engine: &Engine, tx_id: &TxId) -> GiveUpResponse {
         None => Vec::new(),
     };
     let own = acts.iter().find(|(by, _)| by == engine.node_id());
-    let related = engine.related(tx_id);
+    let mut related = engine.related(tx_id);
+    related.retain(|it| it.nonce >= next_nonce);
     GiveUpResponse {
         warning: warning(&related, engine.paused().is_some()),
         related,
@@ -131,15 +143,22 @@ fn warning(related: &[RelatedPayment], is_paused: bool) -> String {
             more => Some(format!("{first} and {more} more")),
         }
     };
-    let open = names(|it| it.choice() == RelatedChoice::Unspecified).map(|it| format!(
+    let later = names(|it| it.choice() == RelatedChoice::Unspecified && !it.comes_before && !it.shares_transaction).map(|it| format!(
+"The pause does not stop {it}, because signed payments are sent after the cancellation. Give up each one that is not wanted."));
+    let open = names(|it| it.choice() == RelatedChoice::Unspecified && (it.comes_before || it.shares_transaction)).map(|it| format!(
    "You have not chosen what becomes of {it}. Related payments can still be made, and the cancellation can make that happen sooner."));
     let ahead = names(|it| it.choice() == RelatedChoice::Unspecified && it.comes_before && it.signed).map(|it| format!(
    "Until you choose for {it}, the pause can hold up the cancellation, and the unwanted payment may be made."));
     let unsigned = names(|it| it.choice() != RelatedChoice::GiveUp && !it.signed).map(|it| format!(
    "This paused node signs no first transaction for {it}, so the cancellation may wait until you give that up too, or resume."));
     Vec::from_iter(
-        open.into_iter()
-            .chain(ahead.into_iter().chain(unsigned).filter(|_| is_paused)),
+        open.into_iter().chain(
+            ahead
+                .into_iter()
+                .chain(unsigned)
+                .chain(later)
+                .filter(|_| is_paused),
+        ),
     )
     .join(" ")
 }
@@ -160,6 +179,7 @@ pub(super) async fn resolve_related(
         read("let_pay", &request.let_pay)?,
     );
     check(node, tx_id.clone()).await?;
+    let next = next_nonce(node);
     let has_choice = !give_up.is_empty() || !let_pay.is_empty();
     if has_choice {
         node.act(
@@ -174,7 +194,7 @@ pub(super) async fn resolve_related(
         tracing::warn!(operator = by, %tx_id, also = ?request.give_up, let_pay = ?request.let_pay, "operator.give_up");
     }
     let signed = move |engine: &Engine| {
-        let answer = given_up(engine, &tx_id);
+        let answer = given_up(engine, &tx_id, next);
         let is_missing = |it: &RelatedPayment| {
             it.choice() != RelatedChoice::GiveUp && request.give_up.contains(&it.tx_id)
         };

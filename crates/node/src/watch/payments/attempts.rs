@@ -48,12 +48,13 @@ pub(crate) fn wait_of(engine: &Engine, ballot: &Ballot) -> Option<(Cause, String
 pub(crate) struct Delay {
     nonce: u64,
     cause: Cause,
+    is_given_up: bool,
     detail: String,
     /// For how long the ballot has been SUBMITTED.
     age: Duration,
 }
 
-/// One delay for each cause, in the order of the nonces.
+/// One delay for each cause among payments and among cancellations, in the order of the nonces.
 pub(crate) fn delays(engine: &Engine, now_ms: u64) -> Vec<Delay> {
     let (state, mut found) = (engine.state(), Vec::<Delay>::new());
     if state.rules().settlement().attempts().is_none() || !engine.is_in_service() {
@@ -73,10 +74,14 @@ pub(crate) fn delays(engine: &Engine, now_ms: u64) -> Vec<Delay> {
                 "fewer than t trustees have signed its decision".into(),
             ),
         };
-        if found.iter().all(|it| it.cause != cause) {
+        if found
+            .iter()
+            .all(|it| (it.cause, it.is_given_up) != (cause, ballot.given_up))
+        {
             found.push(Delay {
                 nonce,
                 cause,
+                is_given_up: ballot.given_up,
                 detail: format!("{}: {detail}", ballot.tx_id.user_id()),
                 age: Duration::from_millis(now_ms.saturating_sub(ballot.since_ms)),
             });
@@ -110,6 +115,8 @@ impl Delays {
         let judge = |(delay, since): &(Delay, Instant)| {
             let is_stuck = match delay.cause {
                 Cause::Fee | Cause::Funds | Cause::Failure => true,
+                // The unwanted payment can be made at any moment.
+                Cause::Pause | Cause::Unsent if delay.is_given_up => true,
                 Cause::Signatures | Cause::Unsent | Cause::Unavailable | Cause::Pause => {
                     now - *since >= UNSIGNED
                 }
@@ -148,6 +155,7 @@ mod tests {
                 vec![Delay {
                     nonce,
                     cause,
+                    is_given_up: false,
                     detail: String::new(),
                     age,
                 }]
