@@ -75,8 +75,9 @@ pub struct View {
 pub struct Planner {
     /// When each attempt was first seen.
     seen: BTreeMap<AttemptId, u64>,
-    /// When each member last left an attempt of this node unsigned.
-    silent: BTreeMap<NodeId, u64>,
+    /// When each member last left an attempt of this node unsigned. The key also says whether that was a
+    /// cancellation, because a paused member signs those and nothing else.
+    silent: BTreeMap<(NodeId, bool), u64>,
     /// The amounts that a handover must move at least. Deposits can raise them at any time.
     floor: Option<(u64, Vec<SolanaToken>)>,
     sends: Sends,
@@ -300,8 +301,10 @@ impl Planner {
             let (it, age, unsigned) = (parameters(rival), self.age(rival, now_ms), unsigned(rival));
             if rival.by == *own && (SIGNING_MS..EXPIRY_MS).contains(&age) {
                 let since = now_ms - age + SIGNING_MS;
-                self.silent
-                    .extend(unsigned.iter().map(|it| (it.clone(), since)));
+                for member in &unsigned {
+                    let last = self.silent.entry((member.clone(), it.cancels)).or_default();
+                    *last = since.max(*last);
+                }
             }
             let is_right = current.is_some_and(|now| {
                 covers(&now.tokens, &it.tokens) && covers(&it.tokens, floor.unwrap_or(&now.tokens))
@@ -428,7 +431,7 @@ impl Planner {
             *spare -= fixed + priority_fee;
             let parameters = SolanaAttempt {
                 payer: wallet.0.into(),
-                signers: self.signers(next.work, next.own),
+                signers: self.signers(next),
                 blockhash: next.view.blockhash.0.into(),
                 priority_fee,
                 rent: prospect.rent,
@@ -456,9 +459,13 @@ impl Planner {
     }
 
     /// The t members that are most likely to sign.
-    fn signers(&self, work: &Work, own: &NodeId) -> Vec<String> {
+    fn signers(&self, next: &Next<'_>) -> Vec<String> {
+        let Next {
+            work, own, item, ..
+        } = *next;
+        let silent = |it: &NodeId| self.silent.get(&(it.clone(), item.task == Task::Cancel));
         let mut all = Vec::from_iter(work.rules.members().map(|it| &it.node_id));
-        all.sort_by_key(|it| (work.absent.contains(it), self.silent.get(*it), *it != own));
+        all.sort_by_key(|it| (work.absent.contains(it), silent(it), *it != own));
         all.truncate(work.rules.threshold());
         all.sort();
         all.into_iter().map(NodeId::to_string).collect()
