@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! hunt [--seed U64] [--schedules N] [--seconds S] [--threads T] [--scenario NAME]
-//!      [--chain ledger|safe|bitcoin] [--nodes N] [--scripts FOLDER]... [--keep-going] [--json]
+//!      [--chain NAME] [--nodes N] [--scripts FOLDER]... [--keep-going] [--json]
 //! ```
 //!
 //! It runs schedules from the given seed on, until the number of schedules or the time limit is
@@ -177,7 +177,7 @@ fn args(mut given: impl Iterator<Item = String>) -> Result<Args, String> {
         args.hunt.schedules = 1_000;
     }
     if let (Some(chain), Some(family)) = (args.hunt.chain, args.hunt.family)
-        && (chain == ChainKind::Bitcoin) != (family == Family::Bitcoin)
+        && chain.has_attempts().then_some(chain) != family.chain()
     {
         return Err("that scenario never pays on that chain: leave out --chain".into());
     }
@@ -219,6 +219,12 @@ fn json(tally: &Tally, scripts: &Scripts, seconds: f64) -> serde_json::Value {
 }
 
 fn print(tally: &Tally, scripts: &Scripts, seconds: f64) {
+    for (situation, counts) in &tally.reached {
+        let counts = counts
+            .iter()
+            .map(|(chain, count)| format!("{count} on {}", chain.name()));
+        println!("{situation}: {}", Vec::from_iter(counts).join(", "));
+    }
     for found in &tally.failures {
         let failure = &found.failure;
         println!(

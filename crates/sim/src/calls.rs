@@ -1,13 +1,14 @@
-//! Turns a plan's votes into Ethereum calls or Bitcoin payments. Each ballot pays its own payee, so
-//! the payments to a payee show how often that ballot was paid.
+//! Turns a plan's votes into calls or payments. Each ballot pays its own payee, so the payments to a
+//! payee show how often that ballot was paid.
 
 use std::sync::Arc;
 
-use bitcoin::TxOut;
+use bitcoin::bech32::{self, Bech32, Hrp};
 use prost::Message as _;
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::{Amount, Batch, Call, ChainAddress, keccak};
-use quorate_protocol::wire::{Attachment, BitcoinPayment, ChainKind};
+use quorate_protocol::multisig::read_value;
+use quorate_protocol::wire::{Attachment, BitcoinPayment, ChainKind, CosmosPayment, SolanaPayment};
 use quorate_protocol::{Choice, Rules, TxId, Value};
 
 use crate::tx::Tx;
@@ -23,8 +24,8 @@ pub(crate) fn payee(tx_id: &TxId) -> ChainAddress {
 /// The choice that is voted for under these rules. If the rules vote on calls, a number becomes the
 /// amount and bytes become the call data.
 pub(crate) fn choice(rules: &Rules, tx_id: &TxId, choice: Choice) -> Choice {
-    if rules.chain().kind() == ChainKind::Bitcoin && !tx_id.is_rules() {
-        return in_bitcoin(rules, tx_id, choice);
+    if rules.exclusion().is_some() && !tx_id.is_rules() {
+        return as_payment(rules, tx_id, choice);
     }
     if rules.safe().is_none() || tx_id.is_rules() {
         return choice;
@@ -114,34 +115,61 @@ pub(crate) fn batch_payload(marker: &[u8], amount: u64, multi_send: &[u8]) -> Ve
     .concat()
 }
 
-/// A number becomes the amount. A small number gets 1,000 satoshis more, so that it is not dust.
-fn in_bitcoin(rules: &Rules, tx_id: &TxId, choice: Choice) -> Choice {
-    let satoshis = match choice.value() {
+/// A number becomes the amount. A small number gets 1,000 units more, so that it is not dust.
+fn as_payment(rules: &Rules, tx_id: &TxId, choice: Choice) -> Choice {
+    let amount = match choice.value() {
         Some(Value::Number(small @ ..1_000)) => 1_000 + small,
         Some(Value::Number(amount)) => (*amount).min(u32::MAX.into()),
         Some(value @ Value::Data(data)) if output(value).is_none() => 2_000 + u64::from(data[0]),
         _ => return choice,
     };
-    let payment = BitcoinPayment {
-        script: [&[0, 20], &payee(tx_id).0[..]].concat(),
-        satoshis,
-        network: rules.chain().chain_id.clone(),
+    let (chain, payee) = (rules.chain(), &payee(tx_id).0[..]);
+    let chain_id = chain.chain_id.clone();
+    let bytes = match &chain.cosmos {
+        Some(network) => CosmosPayment {
+            payee: bech32::encode::<Bech32>(Hrp::parse_unchecked(&network.prefix), payee)
+                .unwrap_or_default(),
+            denom: network.denom.clone(),
+            amount: amount.to_string(),
+            memo: String::new(),
+            chain_id,
+        }
+        .encode_to_vec(),
+        None if chain.kind() == ChainKind::Solana => SolanaPayment {
+            payee: [payee, &[0; 12]].concat(),
+            mint: Vec::new(),
+            amount,
+            chain_id,
+        }
+        .encode_to_vec(),
+        None => BitcoinPayment {
+            script: [&[0, 20], payee].concat(),
+            satoshis: amount,
+            network: chain_id,
+        }
+        .encode_to_vec(),
     };
-    quorate_testkit::data(&payment.encode_to_vec()).into()
+    quorate_testkit::data(&bytes).into()
 }
 
-/// The output that a Bitcoin payment asks for.
-pub(crate) fn output(value: &Value) -> Option<TxOut> {
-    let Value::Data(bytes) = value else {
-        return None;
-    };
-    let payment = BitcoinPayment::decode(&bytes[..])
-        .ok()
-        .filter(|it| it.network == "regtest")?;
-    Some(TxOut {
-        value: bitcoin::Amount::from_sat(payment.satoshis),
-        script_pubkey: payment.script.into(),
-    })
+/// An address as a transaction names it, and the amount that it gets.
+pub(crate) type Output = (Vec<u8>, u64);
+
+/// What a payment on Bitcoin, Cosmos or Solana asks for, and the name of its unit.
+fn payment(value: &Value) -> Option<(Output, &'static str)> {
+    if let Some(it) = read_value::<BitcoinPayment>(value).filter(|it| it.network == "regtest") {
+        Some(((it.script, it.satoshis), "sat"))
+    } else if let Some(it) = read_value::<SolanaPayment>(value).filter(|it| it.amount > 0) {
+        Some(((it.payee, it.amount), "lamports"))
+    } else {
+        let it: CosmosPayment = read_value(value)?;
+        Some(((it.payee.into(), it.amount.parse().ok()?), "uatom"))
+    }
+}
+
+/// The output of such a payment.
+pub(crate) fn output(value: &Value) -> Option<Output> {
+    Some(payment(value)?.0)
 }
 
 /// A choice that repeats another ballot's payment, with the same payment marker.
@@ -166,8 +194,8 @@ pub(crate) fn again(value: &Value) -> Option<(u64, Tx)> {
 
 /// A value in few words.
 pub(crate) fn words(value: &Value) -> String {
-    if let Some(output) = output(value) {
-        return format!("{} sat", output.value.to_sat());
+    if let Some(((_, amount), unit)) = payment(value) {
+        return format!("{amount} {unit}");
     }
     if let Some(amount) = batch_amount(value) {
         return format!("{amount} in a batch");

@@ -1,7 +1,8 @@
 //! Runs the corpus, which holds every schedule that has ever failed, as a script.
 //!
 //! The scripts in `corpus/` failed because of a bug that is now fixed, and must never fail again.
-//! A few of them catch a mutant that random schedules rarely find.
+//! A few of them catch a mutant that random schedules rarely find. A line `# reaches: ` names a
+//! situation without which a script would prove nothing.
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs)]
 
 use std::path::PathBuf;
@@ -49,7 +50,12 @@ fn no_schedule_fails_that_failed_once() {
                 continue;
             }
         };
-        if let Some(failure) = runner.run(&Arc::new(plan)).failure {
+        let outcome = runner.run(&Arc::new(plan));
+        if let Some(situation) = header(&text, "reaches").filter(|it| !outcome.reached.contains(it))
+        {
+            failed.push(format!("{name} no longer reaches this: {situation}"));
+        }
+        if let Some(failure) = outcome.failure {
             failed.push(format!(
                 "{name}: {} at {} ms: {}",
                 failure.invariant, failure.at_ms, failure.detail

@@ -7,7 +7,7 @@ use quorate_protocol::wire::RequestAct;
 use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_protocol::{Choice, Value};
 use quorate_sim::liars::LiarKind;
-use quorate_sim::plan::bitcoin::BitcoinAct;
+use quorate_sim::plan::account::AccountAct;
 use quorate_sim::plan::{Act, Disk, Forgery, Handed, Noise, Plan, TimedAct, Way, draw};
 use quorate_sim::tx::Tx;
 use quorate_testkit::Cluster;
@@ -69,7 +69,7 @@ fn number(act: &Act) -> usize {
         Act::Rules { .. } => 34,
         Act::Request { .. } => 35,
         Act::Limit { .. } => 36,
-        Act::Bitcoin(_) => 37,
+        Act::Account(_) => 37,
     }
 }
 
@@ -228,8 +228,8 @@ fn examples() -> Vec<(&'static str, Act)> {
             },
         ),
         (
-            "bitcoin pause node2 for 200",
-            Act::Bitcoin(BitcoinAct::Pause { node: 1, for_ms }),
+            "account pause node2 for 200",
+            Act::Account(AccountAct::Pause { node: 1, for_ms }),
         ),
         ("poor for 200", Act::Poor { for_ms }),
         (

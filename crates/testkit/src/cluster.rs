@@ -16,7 +16,10 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Choice, Domain, NodeId, PublicKey, Rules, TxId, Value};
 
 use crate::CHAINS;
-use crate::scheme::{FakeVerifier, fake_approval, fake_key, fake_signature, real_approval};
+use crate::multisig::native_asset;
+use crate::scheme::{
+    FakeVerifier, ed25519_key, fake_approval, fake_key, fake_signature, real_approval,
+};
 
 /// A time to start tests at: milliseconds since the Unix epoch, in November 2026.
 pub const NOW: u64 = 1_795_000_000_000;
@@ -134,7 +137,10 @@ struct Keys {
 
 impl Keys {
     fn new(cluster: &str, kind: ChainKind, node_id: &str) -> Self {
-        let owns = matches!(kind, ChainKind::Ethereum | ChainKind::Bitcoin);
+        let owns = matches!(
+            kind,
+            ChainKind::Ethereum | ChainKind::Bitcoin | ChainKind::Cosmos
+        );
         let chain = || {
             let hash = blake3::hash(format!("{cluster}/{node_id}/chain").as_bytes());
             let mut address = ChainAddress::ZERO;
@@ -150,22 +156,30 @@ impl Keys {
     }
 
     fn record(&self, cluster_name: &str, kind: ChainKind) -> wire::SignedMemberRecord {
+        let solana =
+            (kind == ChainKind::Solana).then(|| ed25519_key(&self.node).verifying_key().to_bytes());
         let record = wire::MemberRecord {
             cluster_name: cluster_name.into(),
             node_id: self.node_id.to_string(),
             scheme: SignatureScheme::Ed25519.into(),
             vote_key: self.vote.bytes.to_vec(),
             node_key: self.node.bytes.to_vec(),
-            chain_address: self.chain.map(|chain| chain.0.to_vec()).unwrap_or_default(),
+            chain_address: self
+                .chain
+                .map(|chain| chain.0.to_vec())
+                .or(solana.map(Vec::from))
+                .unwrap_or_default(),
         }
         .encode_to_vec();
         let message = [Domain::Member.tag(), &record].concat();
         let chain = self.chain.map(|chain| match kind {
-            ChainKind::Bitcoin => real_approval(&chain, &message),
+            ChainKind::Bitcoin | ChainKind::Cosmos => real_approval(&chain, &message),
             _ => fake_approval(&chain, &message),
         });
+        let solana =
+            solana.map(|it| fake_signature(&PublicKey::ed25519(it), Domain::Member, &record));
         wire::SignedMemberRecord {
-            chain_signature: chain.unwrap_or_default(),
+            chain_signature: chain.or(solana).unwrap_or_default(),
             vote_signature: fake_signature(&self.vote, Domain::Member, &record),
             node_signature: fake_signature(&self.node, Domain::Member, &record),
             record,
@@ -246,7 +260,15 @@ impl Cluster {
             let keys = Keys::new(&seed, kind, self.node_id(*i).as_str());
             records.insert(self.node_id(*i), keys.record(name, kind));
         }
-        self.rules.amended(records, t, settings)
+        let moves = records != self.rules.records() || t != self.t();
+        match native_asset(kind).filter(|_| moves) {
+            Some(asset) => {
+                let start = format!("{}/0", self.rules.epoch() + 1);
+                self.rules
+                    .amended_from(records, t, settings, (&start, &[asset.into()]))
+            }
+            None => self.rules.amended(records, t, settings),
+        }
     }
 
     /// The same trustees under other rules; who is no member there keeps its index and its keys.

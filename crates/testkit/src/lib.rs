@@ -33,4 +33,6 @@ pub const CHAINS: quorate_protocol::Chains = &[
     &quorate_ledger_rules::LedgerRules::Ledger,
     &quorate_ethereum_rules::EthereumRules,
     &quorate_bitcoin_rules::BitcoinRules,
+    &quorate_cosmos_rules::CosmosRules,
+    &quorate_solana_rules::SolanaRules,
 ];

@@ -1,22 +1,34 @@
-//! Gives a [`Cluster`] what it needs on Bitcoin.
+//! Gives a [`Cluster`] what it needs on Bitcoin, Cosmos and Solana.
 //!
-//! The account recovers its keys from the member records, so the chain keys are real secp256k1 keys.
-//! As in the rest of the fake scheme, a secret key follows from its public name.
+//! The rules of these chains verify chain signatures themselves, so the chain keys are real keys. As
+//! in the rest of the fake scheme, a secret key follows from a public name.
 
 use bitcoin::{OutPoint, ScriptBuf, WPubkeyHash, hashes::Hash as _};
+use ed25519_dalek::Signer as _;
 use prost::Message as _;
 use quorate_bitcoin_rules::{digests, txid_of};
 use quorate_protocol::Value;
 use quorate_protocol::attempt::{Attempt, Draft};
-use quorate_protocol::statement::{AttemptBody, AttemptSignatureBody};
+use quorate_protocol::multisig::FIRST_START;
+use quorate_protocol::statement::{AttemptBody, AttemptSignatureBody, KeyRole};
 use quorate_protocol::wire::{
-    BitcoinPayment, ChainKind, ChainTarget, PayloadEncoding, SignedStatement,
+    BitcoinPayment, ChainKind, ChainTarget, CosmosNetwork, PayloadEncoding, SignedStatement,
 };
 
-use crate::scheme::sign;
+use crate::scheme::{ed25519_key, sign};
 use crate::{Cluster, Options, data};
 
 const NETWORK: &str = "regtest";
+const DENOM: &str = "uatom";
+
+/// What a handover must name, on a chain where it names its assets.
+pub(crate) fn native_asset(kind: ChainKind) -> Option<&'static str> {
+    match kind {
+        ChainKind::Cosmos => Some(DENOM),
+        ChainKind::Solana => Some(quorate_solana_rules::SOL),
+        _ => None,
+    }
+}
 
 /// A made-up coin. Number 0 is the root of [`Options::bitcoin`].
 pub fn coin(number: u64) -> OutPoint {
@@ -46,6 +58,39 @@ impl Options {
         };
         self
     }
+
+    /// The same with payments on a Cosmos SDK chain.
+    pub fn cosmos(mut self) -> Self {
+        let network = CosmosNetwork {
+            prefix: "cosmos".into(),
+            denom: DENOM.into(),
+            symbol: "ATOM".into(),
+            decimals: 6,
+        };
+        self.chain = ChainTarget {
+            kind: ChainKind::Cosmos.into(),
+            chain_id: "test-1".into(),
+            encoding: PayloadEncoding::CosmosPayment.into(),
+            confirmations: 1,
+            start: FIRST_START.into(),
+            cosmos: Some(network),
+            ..ChainTarget::default()
+        };
+        self
+    }
+
+    /// The same with payments on Solana.
+    pub fn solana(mut self) -> Self {
+        self.chain = ChainTarget {
+            kind: ChainKind::Solana.into(),
+            chain_id: quorate_solana_rules::NETWORKS[1].1.into(),
+            encoding: PayloadEncoding::SolanaPayment.into(),
+            confirmations: 1,
+            start: FIRST_START.into(),
+            ..ChainTarget::default()
+        };
+        self
+    }
 }
 
 impl Cluster {
@@ -63,10 +108,17 @@ impl Cluster {
     /// What the chain key of member `i` returns for an attempt.
     ///
     /// # Panics
-    /// If the cluster does not pay on Bitcoin.
+    /// If the cluster does not pay through attempts.
     pub fn sign_attempt(&self, i: usize, attempt: &Attempt) -> Vec<u8> {
+        let digests = match attempt.rules.chain().kind() {
+            ChainKind::Solana => {
+                let key = ed25519_key(self.key(i, KeyRole::Node));
+                return key.sign(&attempt.built.transaction).to_bytes().into();
+            }
+            ChainKind::Cosmos => vec![attempt.built.id],
+            _ => digests(attempt).expect("an attempt on Bitcoin"),
+        };
         let signer = self.chain_address(i).expect("a chain key");
-        let digests = digests(attempt).expect("an attempt on Bitcoin");
         let compact = |digest| sign(&signer, digest).into_iter().take(64);
         digests.into_iter().flat_map(compact).collect()
     }

@@ -142,6 +142,11 @@ pub(crate) fn sign(signer: &ChainAddress, digest: [u8; 32]) -> Vec<u8> {
     [&compact[..], &[27 + id.to_i32() as u8]].concat()
 }
 
+/// A real Ed25519 key, whose secret is a member's fake node key.
+pub(crate) fn ed25519_key(node_key: &PublicKey) -> ed25519_dalek::SigningKey {
+    bytes_of(node_key).into()
+}
+
 /// An approval from which the public key can be recovered.
 pub(crate) fn real_approval(signer: &ChainAddress, message: &[u8]) -> Vec<u8> {
     sign(signer, keccak(&[message]))

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use quorate_sim::golden;
 use quorate_sim::hunt::Runner;
 use quorate_sim::plan::draw::{self, Family};
-use quorate_sim::plan::{ChainKind, Plan};
+use quorate_sim::plan::{Act, ChainKind, Plan};
 use quorate_sim::world::World;
 use quorate_sim::world::happening::{Happening, Invariant, Sort};
 
@@ -55,14 +55,22 @@ fn plans(count: usize) -> Fallible<Vec<(String, Plan)>> {
             is_latest: true,
             ..script.plan()?
         };
-        if plan.chain != ChainKind::Bitcoin {
+        if !plan.chain.has_attempts() {
             plans.push((format!("--scenario {}", script.name), plan));
         }
     }
-    // The specification does not model how the log is ordered, and `Trace.tla` has no attempts.
+    // The specification does not model how the log is ordered, and `Trace.tla` has no attempts
+    // and no pauses.
+    let is_modelled = |plan: &Plan| {
+        plan.is_latest
+            && !plan
+                .steps
+                .iter()
+                .any(|it| matches!(it.act, Act::Account(_)))
+    };
     let families = Family::ALL
         .iter()
-        .filter(|it| !matches!(it, Family::Pbft | Family::Bitcoin));
+        .filter(|it| **it != Family::Pbft && it.chain().is_none());
     for (family, first) in families.zip((1..).step_by(1_000)) {
         for chain in [ChainKind::Ledger, ChainKind::Safe] {
             // The length of a trace grows with the square of the number of nodes.
@@ -71,7 +79,7 @@ fn plans(count: usize) -> Fallible<Vec<(String, Plan)>> {
             };
             for seed in (first..)
                 .filter(fits)
-                .filter(|it| draw::of_family(*it, *family).is_latest)
+                .filter(|it| is_modelled(&draw::of_family(*it, *family)))
                 .take(count)
             {
                 let name = format!("--scenario {} --seed {seed}", family.name());

@@ -85,12 +85,12 @@ impl Runner {
         if self.clusters.len() >= KEPT {
             self.clusters.clear();
         }
-        // The submitters are not part of the rules, and a Safe does not use confirmations.
+        // The submitters are not part of the rules, and only two chains use confirmations.
         let ruled = Shape {
             submitters: 0,
             confirmations: match plan.chain {
                 ChainKind::Ledger | ChainKind::Bitcoin => shape.confirmations,
-                ChainKind::Safe => 0,
+                ChainKind::Safe | ChainKind::Cosmos | ChainKind::Solana => 0,
             },
             ..shape.clone()
         };
@@ -124,6 +124,8 @@ fn options(plan: &Plan) -> Options {
     match plan.chain {
         ChainKind::Ledger => options,
         ChainKind::Safe => options.ethereum(),
+        ChainKind::Cosmos => options.cosmos(),
+        ChainKind::Solana => options.solana(),
         ChainKind::Bitcoin => {
             let mut options = options.bitcoin();
             options.chain.confirmations = shape.confirmations;

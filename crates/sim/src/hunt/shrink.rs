@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::hunt::Runner;
-use crate::plan::bitcoin::BitcoinAct;
+use crate::plan::account::AccountAct;
 use crate::plan::{Act, ChainKind, Disk, Handed, Noise, Plan, TimedAct};
 use crate::tx::Tx;
 
@@ -286,7 +286,7 @@ fn about_others(act: &Act, moved: &impl Fn(usize) -> Option<usize>) -> Option<Ac
         | Act::ReRead { node }
         | Act::KeysAway { node, .. }
         | Act::Astray { node, .. }
-        | Act::Bitcoin(BitcoinAct::Terms { node, .. } | BitcoinAct::Pause { node, .. })
+        | Act::Account(AccountAct::Terms { node, .. } | AccountAct::Pause { node, .. })
         | Act::Unban { node }
         | Act::StoreAway {
             node: Some(node), ..
@@ -322,7 +322,7 @@ fn about_others(act: &Act, moved: &impl Fn(usize) -> Option<usize>) -> Option<Ac
         | Act::ChainAway { node: None, .. }
         | Act::Poor { .. }
         | Act::Reorganise { .. }
-        | Act::Bitcoin(BitcoinAct::Deposit { .. } | BitcoinAct::Root { .. })
+        | Act::Account(_)
         | Act::DropWaiting
         | Act::Fee { .. }
         | Act::Unexpected

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::plan::bitcoin::BitcoinAct;
+use crate::plan::account::AccountAct;
 use crate::plan::draw::{self, Family};
-use crate::plan::{Act, Disk, Plan, Way};
+use crate::plan::{Act, ChainKind, Disk, Plan, Way};
 use crate::world::{Failure, Outcome};
 
 /// A schedule that failed.
@@ -69,6 +69,8 @@ pub struct Tally {
     pub liars: BTreeMap<&'static str, u64>,
     /// How many schedules had a fault of this kind.
     pub faults: BTreeMap<&'static str, u64>,
+    /// How many schedules reached each situation of [`Outcome::reached`] on each chain.
+    pub reached: BTreeMap<&'static str, BTreeMap<ChainKind, u64>>,
     /// The smallest schedule of all.
     pub least: Option<Size>,
     /// All schedules together.
@@ -175,12 +177,18 @@ fn kind(act: &Act) -> &'static str {
             Way::Idles => "deliverer idle",
             Way::Dawdles => "deliverer late",
             Way::Shuffles => "deliverer out of order",
+            Way::Refuses => "endpoint refuses sends",
         },
-        Act::Bitcoin(act) => match act {
-            BitcoinAct::Deposit { .. } => "deposit",
-            BitcoinAct::Terms { .. } => "other fee settings",
-            BitcoinAct::Pause { .. } => "trustee paused",
-            BitcoinAct::Root { .. } => "new root",
+        Act::Account(act) => match act {
+            AccountAct::Deposit { .. } => "deposit",
+            AccountAct::Terms { .. } => "other fee settings",
+            AccountAct::Pause { .. } => "trustee paused",
+            AccountAct::Root { .. } => "new root",
+            AccountAct::GiveUp { .. } => "given up",
+            AccountAct::Drain { .. } => "no money",
+            AccountAct::Minimum { .. } => "fee too low",
+            AccountAct::Empty { .. } => "empty blocks",
+            AccountAct::Unverified { .. } => "new account unverified",
         },
         Act::Poor { .. } => "no money",
         Act::KeysAway { .. } => "keys away",
@@ -222,6 +230,14 @@ impl Tally {
             &mut self.faults,
             acts.filter(|act| act.is_fault()).map(kind),
         );
+        for name in outcome.reached {
+            *self
+                .reached
+                .entry(name)
+                .or_default()
+                .entry(plan.chain)
+                .or_default() += 1;
+        }
         if let Some(failure) = outcome.failure {
             self.failures.push(Found {
                 seed: plan.seed,

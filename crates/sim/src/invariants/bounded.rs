@@ -1,10 +1,13 @@
 //! An engine's memory and timers are bounded by the number of open ballots, and an engine never
 //! writes to a full queue. A peer that cannot keep up is resynchronised later, and no node waits
 //! for it.
+//!
+//! Of the collected ballots, a node keeps four that show a deep reorganisation, and at most 256 whose
+//! results it had not checked on the chain when they were collected, or that the chain may have undone.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::{Effect, Event, StreamId};
+use quorate_engine::{ChainAnswer, ChainAsk, Effect, Event, StreamId, Ticket};
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::frame;
@@ -19,6 +22,10 @@ use crate::world::happening::{Happening, Invariant, Sort};
 pub(super) struct Bounded {
     /// Streams whose queues are full.
     full: BTreeSet<(usize, StreamId)>,
+    /// The looks under way at results that are not collected, and their nonces.
+    looks: BTreeMap<(usize, Ticket), u64>,
+    /// The nonces for which each process has had the answer to such a look.
+    checked: BTreeSet<(usize, u64)>,
 }
 
 impl Invariant for Bounded {
@@ -27,7 +34,14 @@ impl Invariant for Bounded {
     }
 
     fn watches(&self) -> &'static [Sort] {
-        &[Sort::Stream, Sort::Send, Sort::Write, Sort::Died]
+        &[
+            Sort::Stream,
+            Sort::Send,
+            Sort::Write,
+            Sort::Died,
+            Sort::AskChain,
+            Sort::Seen,
+        ]
     }
 
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
@@ -36,6 +50,17 @@ impl Invariant for Bounded {
                 match event {
                     Event::QueueFull { stream } => {
                         self.full.insert((*place, *stream));
+                    }
+                    Event::Chain { ticket, answer } => {
+                        if let (Some(nonce), ChainAnswer::Seen(_)) =
+                            (self.looks.remove(&(*place, *ticket)), answer)
+                        {
+                            let state = world.store().views()[0].state();
+                            let is_kept = state
+                                .reserved_for(nonce)
+                                .is_some_and(|it| state.ballot(it).is_some());
+                            self.checked.extend(is_kept.then_some((*place, nonce)));
+                        }
                     }
                     // An engine ignores a notice that arrives before the stream is up.
                     Event::StreamUp { stream, .. }
@@ -58,11 +83,19 @@ impl Invariant for Bounded {
                         )),
                     }
                 }
-                Effect::Write { .. } => judge(world, *place),
+                Effect::Write { .. } => self.judge(world, *place),
+                Effect::Chain {
+                    ticket,
+                    ask: ChainAsk::Look { reservation, hint },
+                } if hint.concluded.is_some() => {
+                    self.looks.insert((*place, *ticket), reservation.nonce);
+                    Ok(())
+                }
                 _ => Ok(()),
             },
             Happening::Died { place, .. } => {
                 self.full.retain(|(machine, _)| machine != place);
+                self.checked.retain(|(machine, _)| machine != place);
                 Ok(())
             }
             _ => Ok(()),
@@ -71,76 +104,86 @@ impl Invariant for Bounded {
 
     fn ends(&mut self, world: &World) -> Result<(), String> {
         (0..world.places().len()).try_for_each(|place| {
-            judge(world, place)?;
-            at_rest(world, place)
+            self.judge(world, place)?;
+            self.at_rest(world, place)
         })
     }
 }
 
-/// Checks that an idle engine has nothing waiting for the log and no unanswered requests.
-fn at_rest(world: &World, place: usize) -> Result<(), String> {
-    let engine = world.places()[place].engine();
-    let Some(engine) = engine.filter(|_| is_asked(world) && !world.is_liar(place)) else {
-        return Ok(());
-    };
-    let load = engine.load();
-    let most = followed(engine.state()) + world.cluster().n();
-    match load.own_votes + load.held_votes > 0 || load.questions > most {
-        true => Err(format!(
-            "{} is idle but still holds {load:?}",
-            world.node_id(place)
-        )),
-        false => Ok(()),
+impl Bounded {
+    /// Checks that an idle engine has nothing waiting for the log and no unanswered requests.
+    fn at_rest(&self, world: &World, place: usize) -> Result<(), String> {
+        let engine = world.places()[place].engine();
+        let Some(engine) = engine.filter(|_| is_asked(world) && !world.is_liar(place)) else {
+            return Ok(());
+        };
+        let load = engine.load();
+        let most = self.followed(world, place, engine.state()) + world.cluster().n();
+        match load.own_votes + load.held_votes > 0 || load.questions > most {
+            true => Err(format!(
+                "{} is idle but still holds {load:?}",
+                world.node_id(place)
+            )),
+            false => Ok(()),
+        }
     }
-}
 
-/// The ballots in memory, and the collected ones that a node may watch for a reorganisation.
-fn followed(state: &LogState) -> usize {
-    let reserved = state
-        .reserved_nonces()
-        .filter_map(|it| state.reserved_for(it));
-    let collected = reserved.filter(|it| state.collected(it).is_some());
-    state.ballots().count() + collected.count()
-}
+    /// The ballots in memory, and the collected ones that a node may watch for a reorganisation.
+    fn followed(&self, world: &World, place: usize, state: &LogState) -> usize {
+        let is_collected = |nonce: &u64| {
+            state
+                .reserved_for(*nonce)
+                .is_some_and(|it| state.collected(it).is_some())
+        };
+        let is_sure = world.undone_ms.is_none()
+            && world.sees_clearly()
+            && !world.is_misled(world.places()[place].member());
+        let (checked, others): (Vec<_>, Vec<_>) = state
+            .reserved_nonces()
+            .filter(is_collected)
+            .partition(|it| is_sure && self.checked.contains(&(place, *it)));
+        state.ballots().count() + (checked.len() + others.len()).min(4 + others.len().min(256))
+    }
 
-fn judge(world: &World, place: usize) -> Result<(), String> {
-    let Some(engine) = world.places()[place].engine() else {
-        return Ok(());
-    };
-    let unfinished = engine.state().ballots().filter(|it| !is_final(it.state));
-    let listed = engine.state().unfinished().map(|it| &it.tx_id);
-    if !listed.eq(unfinished.map(|it| &it.tx_id)) {
-        return Err(format!(
-            "{} has a wrong list of unfinished ballots",
-            world.node_id(place)
-        ));
-    }
-    // Assumption `store`: otherwise an engine may stop permanently and keep everything it holds.
-    if !honest_store(world) {
-        return Ok(());
-    }
-    let load = engine.load();
-    let open = followed(engine.state());
-    // A transaction is known because the log has it, a vote for it is on its
-    // way there, or a client or the journal is being asked about it.
-    let caused = open + load.own_votes + load.held_votes + load.requests + load.questions;
-    let bounds = [
-        ("transactions", load.transactions, caused),
-        // There is one timer for each stream and each pending item, and five more. Attempts add one.
-        (
-            "timers",
-            load.timers,
-            load.transactions + 2 * load.streams + 5 + usize::from(world.bitcoin().is_some()),
-        ),
-        ("requests", load.requests, world.clients().len()),
-    ];
-    for (what, found, most) in bounds {
-        if found > most {
+    fn judge(&self, world: &World, place: usize) -> Result<(), String> {
+        let Some(engine) = world.places()[place].engine() else {
+            return Ok(());
+        };
+        let unfinished = engine.state().ballots().filter(|it| !is_final(it.state));
+        let listed = engine.state().unfinished().map(|it| &it.tx_id);
+        if !listed.eq(unfinished.map(|it| &it.tx_id)) {
             return Err(format!(
-                "{} holds {found} {what}, more than {most}: {load:?}, {open} ballots",
+                "{} has a wrong list of unfinished ballots",
                 world.node_id(place)
             ));
         }
+        // Assumption `store`: otherwise an engine may stop permanently and keep everything it holds.
+        if !honest_store(world) {
+            return Ok(());
+        }
+        let load = engine.load();
+        let open = self.followed(world, place, engine.state());
+        // A transaction is known because the log has it, a vote for it is on its
+        // way there, or a client or the journal is being asked about it.
+        let caused = open + load.own_votes + load.held_votes + load.requests + load.questions;
+        let bounds = [
+            ("transactions", load.transactions, caused),
+            // There is one timer for each stream and each pending item, and five more. Attempts add one.
+            (
+                "timers",
+                load.timers,
+                load.transactions + 2 * load.streams + 5 + usize::from(world.multisig().is_some()),
+            ),
+            ("requests", load.requests, world.clients().len()),
+        ];
+        for (what, found, most) in bounds {
+            if found > most {
+                return Err(format!(
+                    "{} holds {found} {what}, more than {most}: {load:?}, {open} ballots",
+                    world.node_id(place)
+                ));
+            }
+        }
+        Ok(())
     }
-    Ok(())
 }

@@ -15,7 +15,7 @@ use quorate_protocol::{Choice, NodeId, Value};
 use super::limited::limited_amount;
 use super::{banned_by, honest_store};
 use crate::plan::Act;
-use crate::plan::bitcoin::BitcoinAct;
+use crate::plan::account::AccountAct;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -76,7 +76,7 @@ impl Invariant for Burned {
 fn agree(world: &World, ballot: &Ballot) -> bool {
     // A trustee that has paused does not agree, and its node abstains.
     let has_paused = world.plan().steps.iter().any(|step| match step.act {
-        Act::Bitcoin(BitcoinAct::Pause { node, .. }) if !world.is_liar_member(node) => {
+        Act::Account(AccountAct::Pause { node, .. }) if !world.is_liar_member(node) => {
             let vote = ballot.votes.get(world.node_id(node));
             vote.is_some_and(|it| it.vote.body.choice == Choice::Abstention)
         }

@@ -108,7 +108,7 @@ pub(super) fn limited_amount(value: &Value) -> Option<u64> {
     let amount = match value {
         Value::Number(number) => *number,
         other => match calls::output(other) {
-            Some(output) => output.value.to_sat(),
+            Some((_, amount)) => amount,
             None => calls::batch_amount(other)
                 .or_else(|| Call::read(other).ok()?.amount.0.try_into().ok())?,
         },

@@ -4,7 +4,6 @@
 //!
 //! This needs the assumptions `store`, `trustees` and `progress`. After a change of the rules it also
 //! needs `endpoints` and `upgraded`, and the reason for a failure is checked under `finality`.
-//! On Bitcoin, all progress after a change of the rules needs `finality`.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +15,7 @@ use quorate_protocol::wire::{
 
 use super::{clocks, honest_store};
 use crate::plan::Act;
+use crate::plan::account::AccountAct;
 use crate::tx::Tx;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
@@ -134,7 +134,12 @@ impl Liveness {
                     |act: &Act| matches!(act, Act::Revert { tx } if tx.id() == ballot.tx_id);
                 let stated = match observed {
                     _ if ballot.given_up => true,
-                    _ if world.bitcoin().is_some() => false,
+                    // On Cosmos, a signed payment fails if the owners have taken the money out.
+                    _ if world.multisig().is_some() => {
+                        observed == Some(ChainOutcome::Reverted)
+                            && steps
+                                .any(|it| matches!(it.act, Act::Account(AccountAct::Drain { .. })))
+                    }
                     // A failed ballot stays failed, whatever replaces the undone blocks.
                     _ if world.safe().is_some_and(|safe| safe.broken_ms().is_some()) => true,
                     Some(outcome) if world.safe().is_some() => {

@@ -140,6 +140,8 @@ macro_rules! invariants {
 }
 
 invariants! {
+    cancelled Cancelled,
+    afforded Afforded,
     agreement Agreement,
     threshold Threshold,
     once Once,
@@ -162,7 +164,9 @@ invariants! {
     single Single,
     limited Limited,
     signed Signed,
+    steady Steady,
     thrifty Thrifty,
+    spent Spent,
     rationed Rationed,
     drained Drained,
     lawful Lawful,

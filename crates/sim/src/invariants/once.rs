@@ -10,7 +10,8 @@
 //! applies.
 //!
 //! On Bitcoin, no payee is paid twice and no nonce is executed twice, whatever stores, disks and
-//! endpoints do. Between two roots, this needs the assumption `trustees`.
+//! endpoints do. Between two roots, this needs the assumption `trustees`. On Solana, only the
+//! part about nonces needs that assumption, and on Cosmos the part about payees always does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +23,7 @@ use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::board_event::Event;
 
 use super::{honest_store, is_binding};
+use crate::plan::ChainKind;
 use crate::world::World;
 use crate::world::chain::Mined;
 use crate::world::happening::{Happening, Invariant, Sort};
@@ -79,7 +81,7 @@ impl Invariant for Once {
             } => match world.safe() {
                 Some(_) => self.delivers(world, *place, delivery),
                 // The invariant `signed` has checked the attempt, and anybody can send it.
-                None if world.bitcoin().is_some() => Ok(()),
+                None if world.multisig().is_some() => Ok(()),
                 None => sends(world, *place, delivery),
             },
             _ => Ok(()),
@@ -134,20 +136,28 @@ impl Once {
 
     fn mined(&self, world: &World, mined: &Mined) -> Result<(), String> {
         let nonce = mined.nonce;
-        let root = |it| world.bitcoin().and_then(|chain| chain.root_of(it));
+        let root = |it| world.multisig().and_then(|chain| chain.root_of(it));
         let all = || {
             world
                 .mined()
                 .filter(|it| root(it) == root(mined) || is_binding(world))
         };
+        let paid = world.mined().filter(|it| {
+            it.payee == mined.payee
+                && match world.plan().chain {
+                    ChainKind::Solana => true,
+                    ChainKind::Cosmos => is_binding(world),
+                    _ => root(it) == root(mined) || is_binding(world),
+                }
+        });
         if let Some(payee) = mined.payee.filter(|_| !mined.foreign)
-            && all().filter(|other| other.payee == Some(payee)).count() > 1
+            && let nonces @ [_, _, ..] = &*Vec::from_iter(paid.map(|it| it.nonce))
         {
-            let paid = all().filter(|other| other.payee == Some(payee));
-            let nonces: Vec<u64> = paid.map(|other| other.nonce).collect();
             return Err(format!("{payee} is paid twice, with the nonces {nonces:?}"));
         }
-        if all().filter(|it| it.nonce == nonce).count() > 1 {
+        if all().filter(|it| it.nonce == nonce).count() > 1
+            && (world.plan().chain != ChainKind::Solana || is_binding(world))
+        {
             return Err(format!("nonce {nonce} is executed twice"));
         }
         if mined.foreign {

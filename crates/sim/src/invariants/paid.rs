@@ -206,10 +206,10 @@ impl Paid {
                 .iter()
                 .any(|it| it.0 == mined.nonce)
         };
-        // On Bitcoin a nonce also ends with its anchor, which needs the assumption `finality`.
+        // A nonce also ends with its anchor or its sequence, which needs the assumption `finality`.
         let is_void = || {
             world
-                .bitcoin()
+                .multisig()
                 .zip(nonce)
                 .is_some_and(|(chain, nonce)| !chain.may_pay(nonce) || is_finality_broken(world))
         };

@@ -1,6 +1,7 @@
 //! Attempts grow the replicated log at a bounded rate, and only while a ballot waits for the chain.
 //! A member gets 16 attempts for each step that t members have taken together, and one more for each
 //! hour. This holds for what the log accepts from a liar, and for what an honest node proposes.
+//! On Cosmos and Solana, the log accepts that many for the payment of each nonce and for its cancellation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +12,7 @@ use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::{Domain, NodeId};
 
+use crate::plan::ChainKind;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -21,7 +23,7 @@ const HOUR_MS: u64 = 60 * 60 * 1_000;
 #[derive(Default)]
 pub(super) struct Rationed {
     complete: BTreeSet<AttemptId>,
-    /// The number of give-ups and changes of rules.
+    /// The number of give-ups and changes of rules, and of nonces where each has its own quota.
     renewals: usize,
     /// When a ballot last stopped waiting. It may have waited earlier in the same segment.
     ended_ms: Option<u64>,
@@ -44,6 +46,9 @@ impl Invariant for Rationed {
                 for event in &entry.events {
                     match event.event {
                         Some(Event::GivenUp(_) | Event::RulesChanged(_)) => self.renewals += 1,
+                        Some(Event::Reserved(_)) if world.plan().chain != ChainKind::Bitcoin => {
+                            self.renewals += 1
+                        }
                         Some(Event::Concluded(_)) => self.ended_ms = Some(world.now_ms()),
                         _ => {}
                     }
@@ -52,12 +57,19 @@ impl Invariant for Rationed {
             }
             Happening::Accepted { view, attempt } => {
                 let state = world.store().views()[*view].state();
-                let count = state
-                    .attempts()
-                    .iter()
-                    .filter(|it| it.by == attempt.by)
+                let own = || state.attempts().iter().filter(|it| it.by == attempt.by);
+                let alike = own()
+                    .filter(|it| (it.slot(), &it.cancelled) == (attempt.slot(), &attempt.cancelled))
                     .count();
-                self.check(world, state, &attempt.by, count)
+                if world.plan().chain != ChainKind::Bitcoin
+                    && alike > QUOTA + (world.now_ms() / HOUR_MS) as usize
+                {
+                    return Err(format!(
+                        "{} has made {alike} attempts for one nonce",
+                        attempt.by
+                    ));
+                }
+                self.check(world, state, &attempt.by, own().count())
             }
             Happening::Effect {
                 place,

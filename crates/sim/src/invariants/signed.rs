@@ -1,28 +1,30 @@
 //! A node signs only an attempt whose segment t members have stored. Its transaction pays exactly
 //! the certified ballots of its range that are not given up, and keeps the change in the account.
 //!
-//! A paused node signs only cancellations. The chain demands t signatures, so after N − t + 1 honest
-//! nodes have paused, only the attempts that one of them has already signed can pay.
+//! A paused node signs only cancellations, and payments that its operator has chosen during this pause
+//! and that a complete rival already pays. The chain demands t signatures, so after N − t + 1 honest
+//! nodes have paused, only the payments that one of them has already signed can be made.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bitcoin::Transaction;
-use bitcoin::consensus::deserialize;
-use quorate_engine::{ChainAsk, Effect, Record};
+use quorate_engine::{ChainAsk, Effect, Event, OperatorAct, Record};
+use quorate_protocol::TxId;
 use quorate_protocol::attempt::Attempt;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::BallotState;
 
 use crate::calls;
 use crate::world::World;
-use crate::world::bitcoin::script_of;
 use crate::world::happening::{Happening, Invariant, Sort};
+use crate::world::multisig::Multisig;
 
 /// The invariant described in the module comment.
 #[derive(Default)]
 pub(super) struct Signed {
     /// The members that have ever stored each segment.
     holders: BTreeMap<Vec<u8>, BTreeSet<usize>>,
+    /// The payments that each machine's operator lets be paid.
+    chosen: BTreeMap<usize, Vec<TxId>>,
 }
 
 impl Invariant for Signed {
@@ -31,11 +33,40 @@ impl Invariant for Signed {
     }
 
     fn watches(&self) -> &'static [Sort] {
-        &[Sort::OtherEffect, Sort::AskChain]
+        &[
+            Sort::OtherEffect,
+            Sort::AskChain,
+            Sort::OtherEvent,
+            Sort::Died,
+        ]
     }
 
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
-        let (Happening::Effect { place, effect }, Some(_)) = (what, world.bitcoin()) else {
+        match what {
+            Happening::Died { place, .. }
+            | Happening::Event {
+                place,
+                event:
+                    Event::Operate {
+                        act: OperatorAct::Pause(_),
+                        ..
+                    },
+            } => drop(self.chosen.remove(place)),
+            Happening::Event {
+                place,
+                event:
+                    Event::Operate {
+                        act: OperatorAct::ResolveRelated { let_pay, .. },
+                        ..
+                    },
+            } => self
+                .chosen
+                .entry(*place)
+                .or_default()
+                .extend(let_pay.clone()),
+            _ => {}
+        }
+        let (Happening::Effect { place, effect }, Some(_)) = (what, world.multisig()) else {
             return Ok(());
         };
         match effect {
@@ -80,17 +111,40 @@ impl Signed {
         {
             return Err("fewer than t members have stored it");
         }
-        let only_cancels = carried_out(state, attempt)? == 0 && !attempt.draft.nonces.is_empty();
-        match journal.policy.paused.is_some() && !only_cancels {
-            true => Err("its trustee has paused"),
-            false => Ok(()),
+        let paid = carried_out(world.multisig().ok_or("there is no chain")?, state, attempt)?;
+        let is_chosen = |nonce: &u64| {
+            self.chosen
+                .get(&place)
+                .zip(state.reserved_for(*nonce))
+                .is_some_and(|(all, it)| all.contains(it))
+        };
+        let is_payable = |nonce: &u64| {
+            state
+                .attempts()
+                .iter()
+                .any(|it| it.slot() == attempt.slot() && it.is_complete() && it.pays(*nonce))
+        };
+        match () {
+            () if journal.policy.paused.is_none() => Ok(()),
+            () if attempt.draft.nonces.is_empty() || !paid.iter().all(is_chosen) => {
+                Err("its trustee has paused")
+            }
+            () if !paid.iter().all(is_payable) => {
+                Err("it is paused, and no complete rival pays the same")
+            }
+            () => Ok(()),
         }
     }
 }
 
-/// Compares the transaction with its ballots, and counts those that it does not cancel.
-fn carried_out(state: &LogState, attempt: &Attempt) -> Result<usize, &'static str> {
-    let (mut owners, mut outputs, mut count) = (&attempt.rules, Vec::new(), 0);
+/// Compares the transaction with its ballots, and returns the nonces that it does not cancel.
+fn carried_out(
+    own: &Multisig,
+    state: &LogState,
+    attempt: &Attempt,
+) -> Result<Vec<u64>, &'static str> {
+    let found = own.chain.read(attempt).ok_or("it is not valid")?.outputs;
+    let (mut outputs, mut paid) = (Vec::new(), Vec::new());
     for nonce in attempt.draft.nonces.clone() {
         let ballot = state
             .reserved_for(nonce)
@@ -102,21 +156,17 @@ fn carried_out(state: &LogState, attempt: &Attempt) -> Result<usize, &'static st
         if ballot.state != BallotState::Submitted || ballot.certificate.is_none() {
             return Err("one of their ballots is not SUBMITTED with a certificate");
         }
-        count += 1;
+        paid.push(nonce);
         match ballot.tx_id.is_rules() {
-            true => owners = &state.changing().ok_or("no change is decided")?.rules,
+            true => {
+                let next = &state.changing().ok_or("no change is decided")?.rules;
+                outputs.push((own.chain.address(next), found.first().map_or(0, |it| it.1)));
+            }
             false => outputs.extend(ballot.value.as_ref().and_then(calls::output)),
         }
     }
-    let tx: Transaction = deserialize(&attempt.built.transaction).map_err(|_| "it is not valid")?;
-    match &tx.output[..] {
-        [change, paid @ .., digest]
-            if change.script_pubkey == script_of(&owners.chain().account)
-                && paid == outputs
-                && digest.value.to_sat() == 0 =>
-        {
-            Ok(count)
-        }
-        _ => Err("its outputs differ from what the trustees have decided"),
+    match found == outputs {
+        true => Ok(paid),
+        false => Err("its outputs differ from what the trustees have decided"),
     }
 }

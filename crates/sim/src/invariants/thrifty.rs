@@ -1,17 +1,21 @@
-//! A node signs no fee above its trustee's ceiling, and none above twice its estimate unless a
-//! replacement needs it. The fees of an attempt and of all that must execute before it stay within
-//! the daily ceiling, whichever rivals the chain takes, and also after a lost disk.
+//! A node signs no fee above its trustee's ceiling. The fees of an attempt and of all that must execute
+//! before it stay within the daily ceiling, whichever rivals the chain takes, and also after a lost disk.
+//! The daily ceiling does not stop a cancellation that pays only what its complete rivals pay.
+//! On Solana, all this applies to the proposer, whose wallet pays.
+//!
+//! A first attempt pays at most twice the node's own estimate. On Bitcoin, a replacement pays more only
+//! to outbid its rival. Elsewhere it pays at most 2.5 times the estimate, or a price that was refused.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use bitcoin::Transaction;
-use bitcoin::consensus::deserialize;
 use quorate_bitcoin_rules::LEAST_RATE;
 use quorate_engine::{ChainAnswer, ChainAsk, Effect, Event};
-use quorate_protocol::attempt::{Attempt, Ceilings};
+use quorate_protocol::attempt::{Attempt, AttemptId, Ceilings, Exclusion};
+use quorate_protocol::state::LogState;
 
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
+use crate::world::multisig::{Content, Multisig};
 
 /// A day, less the time by which an attempt can precede its first signature.
 const DAY_MS: u64 = 23 * 60 * 60 * 1_000;
@@ -21,6 +25,8 @@ const DAY_MS: u64 = 23 * 60 * 60 * 1_000;
 pub(super) struct Thrifty {
     /// The ceilings that each machine's engine was last given.
     ceilings: BTreeMap<usize, Ceilings>,
+    /// The attempts that each machine has planned to send.
+    complete: BTreeSet<(usize, AttemptId)>,
 }
 
 impl Invariant for Thrifty {
@@ -43,6 +49,8 @@ impl Invariant for Thrifty {
                     },
             } => {
                 self.ceilings.insert(*place, plan.ceilings);
+                self.complete
+                    .extend(plan.send.iter().map(|it| (*place, *it)));
                 Ok(())
             }
             Happening::Effect {
@@ -52,7 +60,7 @@ impl Invariant for Thrifty {
                         ask: ChainAsk::Sign(attempt),
                         ..
                     },
-            } => {
+            } if attempt.concerns(world.node_id(*place)) => {
                 let name = world.node_id(*place);
                 let bounds = self
                     .bounds(world, *place, attempt)
@@ -78,61 +86,82 @@ impl Thrifty {
         attempt: &Attempt,
     ) -> Option<[(u64, u64, &'static str); 4]> {
         let (chain, machine, ceilings) = (
-            world.bitcoin()?,
+            world.multisig()?,
             &world.places()[place],
             self.ceilings.get(&place)?,
         );
-        let (tx, fee): (Transaction, _) = (
-            deserialize(&attempt.built.transaction).ok()?,
-            attempt.built.fee,
-        );
-        let has: u64 = tx
-            .input
-            .iter()
-            .filter_map(|it| chain.amount(&it.previous_output))
-            .sum();
-        let true_fee = has.saturating_sub(tx.output.iter().map(|it| it.value.to_sat()).sum());
+        let (content, fee) = (chain.chain.read(attempt)?, attempt.built.fee);
+        let (state, trustee) = (machine.engine()?.state(), chain.trustees[machine.member()]);
 
         let counts = |it: &Attempt| !it.only_cancels() && !it.is_handover;
-        let parent = |tx: &Transaction| chain.candidates.get(&tx.input[0].previous_output.txid);
-        let earlier = std::iter::successors(parent(&tx), |it| parent(&it.tx));
-        let earlier =
-            earlier.filter(|it| counts(&it.attempt) && world.now_ms() < it.signed_ms + DAY_MS);
-        let daily = if counts(attempt) {
-            fee + earlier.map(|it| it.attempt.built.fee).sum::<u64>()
-        } else {
-            0
-        };
+        let parent = |it: &Attempt| chain.candidates.get(&it.built.parent?);
+        let mut earlier = Vec::from_iter(std::iter::successors(parent(attempt), |it| {
+            parent(&it.attempt)
+        }));
+        let has_anchor = attempt.rules.exclusion() == Some(Exclusion::Anchor);
+        if !has_anchor && super::honest_store(world) {
+            // Without parents, the executed attempts count that this node has seen complete.
+            let executed = world
+                .mined()
+                .filter(|it| it.nonce != attempt.draft.nonces.start)
+                .filter_map(|it| chain.candidates.get(&*it.tx_hash));
+            earlier.extend(executed.filter(|it| {
+                self.complete.contains(&(place, it.attempt.built.id))
+                    && it.attempt.concerns(world.node_id(place))
+            }));
+        }
+        earlier.retain(|it| counts(&it.attempt) && world.now_ms() < it.signed_ms + DAY_MS);
+        let is_payable = |nonce| rivals(chain, state, attempt).any(|it| it.0.pays(nonce));
+        let only_removes = !attempt.cancelled.is_empty()
+            && attempt
+                .draft
+                .nonces
+                .clone()
+                .all(|it| !attempt.pays(it) || is_payable(it));
+        let daily = u64::from(counts(attempt) && !only_removes)
+            * (fee + earlier.iter().map(|it| it.attempt.built.fee).sum::<u64>());
 
-        let (size, rate) = (
-            size_of(attempt)?,
-            LEAST_RATE.max(*chain.highest_rates.get(&machine.member())?),
-        );
-        let rivals = machine
-            .engine()?
-            .state()
+        let is_first = !state
             .attempts()
             .iter()
-            .filter(|it| it.is_complete() && it.slot() == attempt.slot());
-        let replacing = rivals.filter_map(|it| {
-            Some((it.built.fee + size).max(it.built.fee * size * 13 / (10 * size_of(it)?)))
-        });
+            .any(|it| it.slot() == attempt.slot() && it.is_complete());
+        // A refused transaction on Cosmos may have had a tenth less gas, and so a higher price.
+        let known = content.fee_at(trustee.highest_price.max(if has_anchor {
+            LEAST_RATE
+        } else {
+            trustee.refused_price * 9 / 8
+        }));
+        let most = match () {
+            () if trustee.has_guessed => u64::MAX,
+            () if has_anchor || is_first => rivals(chain, state, attempt)
+                .map(|it| outbid(&it.1, &content))
+                .fold(2 * known, u64::max),
+            () => known * 5 / 2,
+        };
         Some([
-            (true_fee, fee, "the stated fee"),
+            (content.fee, fee, "the stated fee"),
             (fee, ceilings.max_fee, "its ceiling"),
             (daily, ceilings.max_daily_fees, "its daily ceiling"),
-            (
-                fee,
-                replacing.fold(2 * rate * size / 1_000, u64::max),
-                "the most that its estimate allows",
-            ),
+            (content.fee, most, "the most that its estimate allows"),
         ])
     }
 }
 
-/// Slightly more than the size of the signed transaction, in vB.
-fn size_of(attempt: &Attempt) -> Option<u64> {
-    let tx: Transaction = deserialize(&attempt.built.transaction).ok()?;
-    let witness = 10 + 73 * attempt.rules.threshold() + 34 * attempt.rules.total();
-    Some((tx.base_size() + 3 + tx.input.len() * witness / 4) as u64)
+/// The complete attempts that an attempt may have to outbid. Only Bitcoin has such a rule.
+pub(super) fn rivals<'a>(
+    own: &'a Multisig,
+    state: &'a LogState,
+    attempt: &'a Attempt,
+) -> impl Iterator<Item = (&'a Attempt, Content)> {
+    let all = state.attempts().iter().filter(|it| {
+        it.slot() == attempt.slot()
+            && it.is_complete()
+            && it.rules.exclusion() == Some(Exclusion::Anchor)
+    });
+    all.filter_map(|it| Some((&**it, own.chain.read(it)?)))
+}
+
+/// Slightly more than a replacement must pay.
+pub(super) fn outbid(old: &Content, new: &Content) -> u64 {
+    (old.fee + new.fee_at(1_000)).max(new.fee_at(old.price() * 13 / 10))
 }

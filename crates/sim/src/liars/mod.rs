@@ -349,7 +349,7 @@ liars! {
     FalseObserver "false-observer" false_observer Beside::Engine,
     /// Stamps operations and votes early or late.
     ClockLiar "clock-liar" clock_liar Beside::Nothing,
-    /// Proposes bad attempts on Bitcoin, and withholds its chain signatures.
+    /// Proposes bad attempts, and withholds its chain signatures.
     Spoiler "spoiler" spoiler Beside::Engine,
 }
 

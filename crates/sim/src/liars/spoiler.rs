@@ -1,6 +1,6 @@
-//! On Bitcoin, this liar proposes bad attempts and publishes no chain signature. It floods the log,
-//! inflates fees, understates inputs, splits batches, names wrong anchors, and chooses fees that only
-//! some members accept. Its attempts need a view of the chain, so `world::bitcoin` makes them.
+//! This liar proposes bad attempts, and withholds its chain signatures from the log. It floods the log,
+//! and chooses fees that are too low, too high, or acceptable to only some members. Its attempts need a
+//! view of the chain, so the models in `world::multisig` make them.
 //!
 //! Expected result: honest nodes sign only acceptable attempts, and propose their own if need be.
 //! The log accepts only the liar's quota. A bad attempt is not punished.

@@ -11,8 +11,9 @@ use super::{Act, ChainKind, Handed, Noise, Plan, Shape, TimedAct};
 use crate::liars::LiarKind;
 use crate::tx::Tx;
 
-mod bitcoin;
+mod account;
 mod faults;
+mod incidents;
 mod limits;
 mod pbft;
 mod requests;
@@ -48,6 +49,10 @@ pub enum Family {
     Pbft,
     /// The cluster pays on Bitcoin, under the faults of any other family.
     Bitcoin,
+    /// The same on Cosmos.
+    Cosmos,
+    /// The same on Solana.
+    Solana,
 }
 
 impl Family {
@@ -66,7 +71,19 @@ impl Family {
         Self::Rules,
         Self::Pbft,
         Self::Bitcoin,
+        Self::Cosmos,
+        Self::Solana,
     ];
+
+    /// The chain with attempts on which it always pays, if it has one.
+    pub fn chain(self) -> Option<ChainKind> {
+        match self {
+            Self::Bitcoin => Some(ChainKind::Bitcoin),
+            Self::Cosmos => Some(ChainKind::Cosmos),
+            Self::Solana => Some(ChainKind::Solana),
+            _ => None,
+        }
+    }
 
     /// Its name on the command line.
     pub fn name(self) -> &'static str {
@@ -84,6 +101,8 @@ impl Family {
             Self::Rules => "rules",
             Self::Pbft => "pbft",
             Self::Bitcoin => "bitcoin",
+            Self::Cosmos => "cosmos",
+            Self::Solana => "solana",
         }
     }
 
@@ -110,6 +129,8 @@ impl Family {
             Self::Rules => "members, keys and t change under load; a node misses several epochs",
             Self::Pbft => "PBFT orders the log while primaries die or lie and the members change",
             Self::Bitcoin => "payments in bitcoin meet rising fees, bad attempts and lost anchors",
+            Self::Cosmos => "payments on Cosmos meet rising fees, bad attempts and lost sequences",
+            Self::Solana => "payments on Solana meet rising fees, bad attempts and expiry",
         }
     }
 }
@@ -127,10 +148,7 @@ pub fn plan(seed: u64) -> Plan {
 
 /// The family of a seed.
 pub fn family(seed: u64) -> Family {
-    match bitcoin::has(seed) {
-        true => Family::Bitcoin,
-        false => general_family(seed),
-    }
+    account::family(seed).unwrap_or_else(|| general_family(seed))
 }
 
 fn general_family(seed: u64) -> Family {
@@ -153,33 +171,28 @@ fn general_family(seed: u64) -> Family {
 
 /// Where decided values of a seed go in a family.
 pub fn chain(seed: u64, family: Family) -> ChainKind {
-    match family {
-        Family::Bitcoin => ChainKind::Bitcoin,
-        _ => safe::chain(seed),
-    }
+    family.chain().unwrap_or_else(|| safe::chain(seed))
 }
 
-/// How many members there are in the schedule of a seed, whichever its family.
+/// How many members there are in the schedule of a seed. If the seed is run in another family
+/// than its own, a chain may allow fewer.
 pub fn nodes(seed: u64) -> usize {
     nodes_by(&mut dice(seed))
 }
 
 /// The plan of a seed in a family.
 pub fn of_family(seed: u64, family: Family) -> Plan {
-    let is_bitcoin = family == Family::Bitcoin;
     let mut draw = Draw {
         rng: dice(seed),
-        family: if is_bitcoin {
-            bitcoin::base(seed)
-        } else {
-            family
-        },
+        family: family.chain().map_or(family, |_| account::base(seed)),
+        chain: chain(seed, family),
     };
     let mut plan = draw.plan(seed);
-    match is_bitcoin {
-        true => draw.bitcoin(&mut plan),
+    match draw.chain.has_attempts() {
+        true => draw.account(&mut plan),
         false => safe::choose(&mut plan, family),
     }
+    draw.incident(&mut plan);
     requests::choose(&mut plan);
     limits::choose(&mut plan);
     requests::make_batches(&mut plan);
@@ -209,6 +222,7 @@ fn nodes_by(rng: &mut Rng) -> usize {
 struct Draw {
     rng: Rng,
     family: Family,
+    chain: ChainKind,
 }
 
 impl Draw {
@@ -282,7 +296,7 @@ impl Draw {
     }
 
     fn shape(&mut self) -> Shape {
-        let nodes = nodes_by(&mut self.rng);
+        let nodes = nodes_by(&mut self.rng).min(account::most_nodes(self.chain));
         // Usually two thirds, as in practice. With half or less, two values can both get t votes,
         // and the liars test what happens then.
         let threshold = match self.rng.bool() {
@@ -300,7 +314,7 @@ impl Draw {
         };
         Shape {
             nodes,
-            threshold,
+            threshold: threshold.max(self.least_threshold(nodes)),
             dissent,
             silence,
             vote_timeout_ms: self.pick(&[2_000, 5_000, 10_000]),

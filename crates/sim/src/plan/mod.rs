@@ -13,7 +13,7 @@ use quorate_protocol::wire::{DissentPolicy, RequestAct, SilencePolicy};
 use crate::liars::LiarKind;
 use crate::tx::Tx;
 
-pub mod bitcoin;
+pub mod account;
 pub mod draw;
 pub mod text;
 
@@ -84,6 +84,17 @@ pub enum ChainKind {
     Safe,
     /// A multisig account on Bitcoin, which pays through attempts.
     Bitcoin,
+    /// A multisig account on a Cosmos SDK chain, with sequences.
+    Cosmos,
+    /// A multisig account on Solana, with payment markers.
+    Solana,
+}
+
+impl ChainKind {
+    /// Whether it pays through attempts.
+    pub fn has_attempts(self) -> bool {
+        !matches!(self, Self::Ledger | Self::Safe)
+    }
 }
 
 /// The rules of a plan's cluster.
@@ -190,7 +201,8 @@ pub enum Handed {
     Signed(i64),
 }
 
-/// A fault in a member's own access to a chain with a Safe. Bitcoin has `Lags`, `Lies` and `Idles`.
+/// A fault in a member's own access to the chain. `Hides`, `Dawdles` and `Shuffles` need a Safe,
+/// and `Refuses` needs a chain with attempts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Way {
     /// Its endpoint is seconds behind.
@@ -199,12 +211,14 @@ pub enum Way {
     Hides,
     /// Its endpoint makes things up.
     Lies,
-    /// Its deliverer does nothing.
+    /// Its sends are accepted, and then lost.
     Idles,
     /// Its deliverer sends much later than it could.
     Dawdles,
     /// Its deliverer sends in any order.
     Shuffles,
+    /// Its endpoint answers queries, but refuses every send.
+    Refuses,
 }
 
 /// What became of a crashed node's disk.
@@ -429,8 +443,8 @@ pub enum Act {
         /// What was in them is lost, not waiting again.
         drop: bool,
     },
-    /// A step that has an effect only on Bitcoin.
-    Bitcoin(bitcoin::BitcoinAct),
+    /// A step that has an effect only where trustees own the account.
+    Account(account::AccountAct),
     /// The chain drops its pending transactions.
     DropWaiting,
     /// The chain takes nothing below this attempt's fee from now on.

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! nodes 5               # N
-//! chain safe            # or bitcoin; ledger if left out
+//! chain safe            # or bitcoin, cosmos or solana; ledger if left out
 //! pbft 200              # PBFT's view timeout; `unbounded` and `manual` may follow
 //! threshold 4           # t; two thirds of N, rounded up, if left out
 //! dissent abort         # or outvote
@@ -41,7 +41,7 @@
 //! ```
 //!
 //! The other steps have a similar form. See how [`Act`] is printed below, and the examples in
-//! `golden/`. [`super::bitcoin`] has the steps for that chain.
+//! `golden/`. [`super::account`] has the steps that begin with `account`.
 
 use std::fmt;
 
@@ -171,7 +171,13 @@ impl Forgery {
 
 impl ChainKind {
     /// All of them.
-    pub const ALL: &[Self] = &[Self::Ledger, Self::Safe, Self::Bitcoin];
+    pub const ALL: &[Self] = &[
+        Self::Ledger,
+        Self::Safe,
+        Self::Bitcoin,
+        Self::Cosmos,
+        Self::Solana,
+    ];
 
     /// Its name in a plan's text.
     pub fn name(self) -> &'static str {
@@ -179,6 +185,8 @@ impl ChainKind {
             Self::Ledger => "ledger",
             Self::Safe => "safe",
             Self::Bitcoin => "bitcoin",
+            Self::Cosmos => "cosmos",
+            Self::Solana => "solana",
         }
     }
 }
@@ -192,6 +200,7 @@ impl Way {
         Self::Idles,
         Self::Dawdles,
         Self::Shuffles,
+        Self::Refuses,
     ];
 
     /// Its name in a plan's text.
@@ -203,6 +212,7 @@ impl Way {
             Self::Idles => "idles",
             Self::Dawdles => "dawdles",
             Self::Shuffles => "shuffles",
+            Self::Refuses => "refuses",
         }
     }
 }
@@ -447,7 +457,7 @@ impl fmt::Display for ActText<'_> {
             Act::KeysAway { node, for_ms } => self.away(f, "keys", Some(*node), *for_ms),
             Act::Reorganise { depth, drop: false } => write!(f, "reorganise {depth}"),
             Act::Reorganise { depth, drop: true } => write!(f, "reorganise {depth} lost"),
-            Act::Bitcoin(act) => write!(f, "bitcoin {}", act.text(self.nodes)),
+            Act::Account(act) => write!(f, "account {}", act.text(self.nodes)),
             Act::DropWaiting => f.write_str("drop waiting"),
             Act::Fee { attempt } => write!(f, "fee {attempt}"),
             Act::Unexpected => f.write_str("stranger"),

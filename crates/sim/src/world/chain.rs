@@ -27,8 +27,11 @@ pub struct Mined {
     /// Sent by somebody else than the nodes, or by operators to cancel; of a Safe, whatever
     /// is no payment of the trustees' multi-send.
     pub foreign: bool,
-    /// Whom a Safe or a Bitcoin account has paid with it.
+    /// Whom an account with owners has paid with it. A multisig account names its payee by a hash.
     pub payee: Option<ChainAddress>,
+    /// What has left such an account beside the fee: each address, with its amount. The first nonce of
+    /// a transaction has all.
+    pub outputs: Vec<(Vec<u8>, u64)>,
 }
 
 #[derive(Clone, Debug)]
@@ -100,6 +103,7 @@ impl Chain {
                 block,
                 foreign: next.foreign,
                 payee: None,
+                outputs: Vec::new(),
             };
             self.mined.insert(nonce, mined.clone());
             changes.push(Change::Mined(mined));

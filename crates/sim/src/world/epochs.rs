@@ -26,7 +26,7 @@ const LOOK_MS: u64 = 500;
 pub(super) struct Epochs {
     /// Each an [`Act::Rules`]; the first is under way.
     wanted: VecDeque<Act>,
-    /// A new root for Bitcoin, which goes before those changes.
+    /// A new starting point, which goes before those changes.
     pub(super) start: Option<String>,
     /// The rules that the trustees want now. They are kept, because deriving an account is slow.
     next: Option<Arc<Rules>>,
@@ -91,12 +91,12 @@ impl World {
         let mut ballots = self.store.views[0].state().ballots();
         able.len() >= self.rules().threshold()
             && !self.pbft_may_stall()
-            // Assumption `finality`: no new attempt can spend an earlier address or an earlier root.
-            && (self.bitcoin.is_none() || self.rules().epoch() == 1 || self.broken_ms().is_none())
+            // Assumption `progress`: no new attempt can spend an earlier address or an earlier root.
+            && !self.multisig().is_some_and(|it| it.is_uprooted)
             && self.plan.liars.len() < self.least_threshold()
             // Assumption `upgraded`: only former members could observe an old result that is undone.
-&& (self.rules().epoch() == 1 || self.undone_ms.is_none() || self.is_upgraded())
-// With old rules a nonce that t falsely see taken ends the ballot.
+            && (self.rules().epoch() == 1 || self.undone_ms.is_none() || self.is_upgraded())
+            // With old rules a nonce that t falsely see taken ends the ballot.
             && (self.rules().epoch() == 1 || self.sees_clearly() && ballots.all(enough))
     }
 
@@ -202,7 +202,7 @@ impl World {
             // The wish for a new root may have come after the proposal.
             let proposed = state
                 .proposals()
-                .find(|(_, it)| self.bitcoin.is_some() && it.tx_id == tx.id());
+                .find(|(_, it)| self.multisig.is_some() && it.tx_id == tx.id());
             let digest = proposed.map_or(next.digest(), |(_, it)| it.rules.digest());
             for member in members {
                 self.client(member, tx, rules_value(digest).into(), Handed::Choice);
@@ -221,7 +221,7 @@ impl World {
 
     /// The trustees learn of new rules from the first branch that enacts them.
     pub(super) fn adopt_rules(&mut self, cluster: Arc<Cluster>) {
-        match cluster.rules().starts_afresh() {
+        match cluster.rules().starts_afresh() && cluster.rules().handover().is_none() {
             true => self.epochs.start = None,
             false => drop(self.epochs.wanted.pop_front()),
         }

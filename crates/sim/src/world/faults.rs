@@ -229,7 +229,7 @@ impl World {
                 self.faults.poor = now + for_ms;
             }
             Act::Reorganise { depth, drop } => self.reorganise(*depth, *drop),
-            Act::Bitcoin(act) => self.bitcoin_act(*act),
+            Act::Account(act) => self.account_act(*act),
             Act::DropWaiting => self.drop_waiting(),
             Act::Fee { attempt } => self.set_fee(*attempt),
             Act::Unexpected => self.unexpected(),

@@ -63,6 +63,8 @@ fn quiet_plan(cluster: &Cluster) -> Plan {
         chain: match rules.chain().kind() {
             ChainKind::Ethereum => plan::ChainKind::Safe,
             ChainKind::Bitcoin => plan::ChainKind::Bitcoin,
+            ChainKind::Cosmos => plan::ChainKind::Cosmos,
+            ChainKind::Solana => plan::ChainKind::Solana,
             _ => plan::ChainKind::Ledger,
         },
         shape: Shape {

@@ -4,8 +4,8 @@ use quorate_engine::Now;
 use quorate_protocol::NodeId;
 use quorate_testkit::{Cluster, NOW};
 
-use super::bitcoin::BitcoinChain;
 use super::chain::Mined;
+use super::multisig::Multisig;
 use super::safe::SafeChain;
 use super::store::Store;
 use super::{Client, Machine, World};
@@ -97,27 +97,27 @@ impl World {
         self.safe.as_ref()
     }
 
-    pub(crate) fn bitcoin(&self) -> Option<&BitcoinChain> {
-        self.bitcoin.as_ref()
+    pub(crate) fn multisig(&self) -> Option<&Multisig> {
+        self.multisig.as_ref()
     }
 
     /// Whether the chain itself demands the signatures of t trustees.
     pub(crate) fn has_owners(&self) -> bool {
-        self.safe.is_some() || self.bitcoin.is_some()
+        self.safe.is_some() || self.multisig.is_some()
     }
 
     /// When such a chain last undid a final block.
     pub(crate) fn broken_ms(&self) -> Option<u64> {
         self.safe()
             .and_then(SafeChain::broken_ms)
-            .or_else(|| self.bitcoin()?.broken_ms)
+            .or_else(|| self.multisig()?.broken_ms)
     }
 
     /// What the chain has in its blocks, by nonce.
     pub fn mined(&self) -> impl Iterator<Item = &Mined> {
         let safe = self.safe.iter().flat_map(SafeChain::done);
-        let bitcoin = self.bitcoin.iter().flat_map(|it| &it.done);
-        safe.chain(bitcoin).chain(self.chain.mined())
+        let multisig = self.multisig.iter().flat_map(|it| &it.done);
+        safe.chain(multisig).chain(self.chain.mined())
     }
 
     /// Whether so few endpoints lie that any t equal observations include a true one.

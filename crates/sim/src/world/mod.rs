@@ -7,7 +7,6 @@
 //! store go through `log`. `look` gives read-only access, and `hand` lets a test control the world
 //! without a plan. In some plans, `pbft` takes the place of the store.
 
-pub(crate) mod bitcoin;
 mod blocks;
 mod branches;
 pub mod chain;
@@ -20,13 +19,16 @@ pub mod happening;
 mod liars;
 mod log;
 mod look;
+pub(crate) mod multisig;
 mod net;
+mod operators;
 pub(crate) mod panics;
 mod paying;
 mod pbft;
 mod people;
 mod place;
 mod process;
+mod progress;
 mod queue;
 pub mod safe;
 pub mod store;
@@ -37,7 +39,6 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use quorate_engine::{Effect, Engine, Event};
-use quorate_protocol::NodeId;
 use quorate_testkit::Cluster;
 
 use crate::liars::Beside;
@@ -56,9 +57,6 @@ use store::Store;
 
 pub use clients::Client;
 pub use place::{Journal, Machine};
-
-/// How long a world runs after the faults end if liveness is not required of it.
-const UNSURE_MS: u64 = 30_000;
 
 /// The time to notice that a concluded transaction was undone. Nodes check every 15 s, and need as
 /// long again to agree.
@@ -94,6 +92,8 @@ pub struct Outcome {
     pub took_ms: u64,
     /// A digest of all that happened: equal plans have equal ones.
     pub fingerprint: u64,
+    /// The situations around fees and cancellations that it has reached.
+    pub reached: BTreeSet<&'static str>,
 }
 
 /// The complete state of one simulation run.
@@ -110,8 +110,10 @@ pub struct World {
     pub(super) chain: Chain,
     /// In the ledger's place, where trustees own the paying account.
     pub(super) safe: Option<SafeChain>,
-    bitcoin: Option<bitcoin::BitcoinChain>,
+    multisig: Option<multisig::Multisig>,
     net: Net,
+    operators: operators::Operators,
+    reached: BTreeSet<&'static str>,
     faults: Faults,
     pub(super) clients: Vec<Client>,
     /// Nonces of submissions that were given up.
@@ -160,8 +162,10 @@ impl World {
             store: Store::new(cluster.clone()),
             chain,
             safe: SafeChain::new(cluster.rules(), plan.seed),
-            bitcoin: bitcoin::BitcoinChain::new(cluster.rules(), plan.seed),
+            multisig: multisig::Multisig::new(cluster.rules(), plan.seed),
             net: Net::default(),
+            operators: operators::Operators::default(),
+            reached: BTreeSet::new(),
             faults: Faults::new(cluster.n()),
             clients: Vec::new(),
             cancellations: Vec::new(),
@@ -219,7 +223,7 @@ impl World {
                 self.schedule(1, Due::Dial(a, b));
             }
         }
-        self.bitcoin_block();
+        self.next_block();
         self.schedule(plan.calm_ms, Due::Calm);
     }
 
@@ -236,6 +240,7 @@ impl World {
             took_ms: self.now,
             fingerprint: self.fingerprint,
             failure: self.failure,
+            reached: self.reached,
         };
         (outcome, self.story)
     }
@@ -288,118 +293,6 @@ impl World {
             }
         }
         self.invariants = invariants;
-    }
-
-    /// All that can end has ended.
-    fn rests(&self) -> bool {
-        if self.awaits_keys() {
-            return false;
-        }
-        if !self.is_live() && self.now >= self.plan.calm_ms + UNSURE_MS {
-            // An accusation may be on its way to the log.
-            return self.unexplained_refusal().is_none()
-                || self.now >= self.plan.calm_ms + 2 * UNSURE_MS;
-        }
-        let asking = self.clients.iter().any(|client| {
-            !client.is_done() && !self.is_liar_member(client.node) && self.may_answer(client)
-        });
-        if asking || self.wants_rules() || self.has_requests_under_way() {
-            return false;
-        }
-        // What was undone is noticed in the end.
-        if self
-            .broken_ms()
-            .is_some_and(|at| self.now < at + NOTICED_MS)
-        {
-            return false;
-        }
-        // A node that could not reach the chain until the faults ended needs one more look.
-        let looking = |at| at + NOTICED_MS..self.plan.calm_ms + NOTICED_MS / 2;
-        if self
-            .undone_ms
-            .is_some_and(|at| looking(at).contains(&self.now))
-        {
-            return false;
-        }
-        // A failure that lying endpoints have faked is corrected at the nodes' next look.
-        if self.bitcoin().is_some()
-            && !self.sees_clearly()
-            && self.now < self.plan.calm_ms + NOTICED_MS
-        {
-            return false;
-        }
-        let alive = self.is_live();
-        alive
-            && self.unexplained_refusal().is_none()
-            && self.pbft_straggler().is_none()
-            && !self.holds_votes()
-            && !self.awaits_operators()
-            && self.store.views.iter().all(|view| {
-                view.state().ballots().all(|ballot| {
-                    let called = ballot.roll_called || ballot.deadline_ms().is_none();
-                    quorate_protocol::ballot::is_final(ballot.state) && called && ballot.is_proven()
-                })
-            })
-    }
-
-    /// Whether liveness is required once the faults end: the store is honest, the threshold
-    /// tolerates the liars, t other members are unbanned and may sign, and one of them holds the
-    /// chain key.
-    pub fn is_live(&self) -> bool {
-        let view = &self.store.views[0];
-        if !self.store.is_honest() {
-            return false;
-        }
-        let signs = |member: &usize| {
-            let place = &self.places[*member];
-            let stopped = place.engine.as_deref().is_some_and(Engine::is_stopped);
-            !stopped && !view.state().is_banned(&place.node_id)
-        };
-        let able: Vec<usize> = self.honest().filter(signs).collect();
-        self.are_enough(&able) && able.iter().any(|i| *i < self.plan.shape.submitters)
-    }
-
-    /// Whether an honest engine holds a vote that the log may lack. In the end such a vote is
-    /// recorded, refused or too old. If the engine keeps it for ever, `bounded` fails.
-    fn holds_votes(&self) -> bool {
-        let mut honest = self.places.iter().enumerate();
-        honest.any(|(index, place)| {
-            let holds = |engine: &Engine| {
-                let load = engine.load();
-                engine.is_member() && load.own_votes + load.held_votes > 0
-            };
-            !self.is_liar(index) && place.engine().is_some_and(holds)
-        })
-    }
-
-    /// Finds an honest member that refuses a peer although the log has neither a ban of that peer
-    /// nor an accusation by this member. This is briefly normal while an accusation is on its way.
-    pub fn unexplained_refusal(&self) -> Option<(&NodeId, &NodeId)> {
-        let state = self.store.views[0].state();
-        let judged = self.places.iter().enumerate().filter(|(index, place)| {
-            let is_behind = |engine: &Engine| engine.state().revision() < state.revision();
-            // A banned member's accusations reach the log no more.
-            !self.is_liar(*index)
-                && !place.engine().is_none_or(is_behind)
-                && !state.is_banned(self.node_id(*index))
-        });
-        let refusals = judged.flat_map(|(index, place)| {
-            let own = self.node_id(index);
-            place.unwelcome().map(move |refused| (own, refused))
-        });
-        refusals.into_iter().find(|(own, refused)| {
-            let accused = state.member(refused);
-            let accused = accused.is_some_and(|m| m.accusations.contains_key(*own));
-            !accused
-                && !state.is_banned(refused)
-                && [own, refused].iter().all(|id| self.rules().is_member(id))
-        })
-    }
-
-    fn may_answer(&self, client: &Client) -> bool {
-        let stopped = |place: &Machine| place.engine.as_deref().is_none_or(Engine::is_stopped);
-        let mut machines = self.places.iter().filter(|p| p.member == client.node);
-        machines.any(|place| !stopped(place))
     }
 
     /// The process that must run for this to happen.
@@ -460,7 +353,7 @@ impl World {
             }
             Due::Reconcile(place) => self.reconcile(place),
             Due::Calm => self.calm_down(),
-            Due::Block => self.bitcoin_block(),
+            Due::Block => self.next_block(),
             Due::Rest => {}
         }
     }

@@ -1,5 +1,5 @@
-//! Dispatches each request to the ledger, the Safe or Bitcoin, whichever the plan uses, so that the
-//! rest of the world can treat all kinds of chain alike.
+//! Dispatches each request to the ledger, the Safe or a multisig account, whichever the plan uses, so
+//! that the rest of the world can treat all kinds of chain alike.
 
 use quorate_engine::{ChainAnswer, ChainAsk, Effect};
 
@@ -46,9 +46,9 @@ impl World {
             return Some(self.safe_answer(place, ask));
         }
         let unavailable = |why: &str| Some(ChainAnswer::Unavailable(why.into()));
-        if self.bitcoin.is_some() {
+        if self.multisig.is_some() {
             return self
-                .bitcoin_answer(place, ask)
+                .multisig_answer(place, ask)
                 .or_else(|| unavailable("the endpoint or the key is unavailable"));
         }
         if self.faults.chain_away(self.places[place].member, self.now) {
@@ -89,8 +89,8 @@ impl World {
         if self.safe.is_some() {
             return self.safe_unexpected();
         }
-        if let Some(bitcoin) = &mut self.bitcoin {
-            bitcoin.spend_anchor(self.cluster.rules());
+        if let Some(multisig) = &mut self.multisig {
+            multisig.chain.recover(self.cluster.rules(), u64::MAX);
             return;
         }
         let nonce = self.chain.next_nonce();
@@ -109,9 +109,9 @@ impl World {
     /// The chain drops its last blocks.
     pub(super) fn reorganise(&mut self, depth: u32, lost: bool) {
         self.advance_chain();
-        let changes = match (&mut self.safe, &mut self.bitcoin) {
+        let changes = match (&mut self.safe, &mut self.multisig) {
             (Some(safe), _) => safe.reorganise(depth, lost, self.now),
-            (_, Some(bitcoin)) => bitcoin.reorganise(depth, lost, self.now),
+            (_, Some(multisig)) => multisig.reorganise(self.cluster.rules(), depth, lost, self.now),
             _ => self.chain.reorganise(depth, lost),
         };
         for change in changes {
@@ -122,9 +122,9 @@ impl World {
     /// The chain forgets what waits for a block.
     pub(super) fn drop_waiting(&mut self) {
         self.advance_chain();
-        match (&mut self.safe, &mut self.bitcoin) {
+        match (&mut self.safe, &mut self.multisig) {
             (Some(safe), _) => safe.drop_waiting(),
-            (_, Some(bitcoin)) => bitcoin.drop_waiting(),
+            (_, Some(multisig)) => multisig.chain.drop_waiting(),
             _ => self.chain.drop_waiting(),
         }
     }
@@ -132,11 +132,11 @@ impl World {
     /// Fees rise, unless `attempt` is 0. The ledger has no fees, and drops what waits instead.
     pub(super) fn set_fee(&mut self, attempt: u32) {
         self.advance_chain();
-        match (&mut self.safe, &mut self.bitcoin) {
+        match (&mut self.safe, &mut self.multisig) {
             (Some(safe), _) => safe.dear = attempt > 0,
-            // Bitcoin's rate stays when the faults end, so nodes must raise their fees.
+            // The market's price stays when the faults end, so nodes must raise their fees.
             (_, Some(_)) if self.calm => {}
-            (_, Some(bitcoin)) => bitcoin.set_fee(attempt),
+            (_, Some(multisig)) => multisig.set_fee(attempt),
             _ => self.chain.drop_waiting(),
         }
     }
@@ -156,7 +156,7 @@ impl World {
         self.advance_chain();
         match self.safe {
             Some(_) => self.safe_repair(),
-            None if self.bitcoin.is_some() => {}
+            None if self.multisig.is_some() => {}
             None => {
                 self.cancel();
                 self.ledger_repair();

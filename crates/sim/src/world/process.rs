@@ -7,7 +7,7 @@ use quorate_testkit::FakeVerifier;
 
 use super::{Due, Hand, Journal, Machine, World};
 use crate::liars::Beside;
-use crate::plan::Disk;
+use crate::plan::{ChainKind, Disk};
 use crate::world::happening::Happening;
 
 impl World {
@@ -75,6 +75,9 @@ impl World {
             .approving(place.journal.approvals.clone())
             .governed(place.mandate.clone(), place.journal.policy.clone())
             .remembering(place.journal.addresses.values().cloned());
+        if matches!(self.plan.chain, ChainKind::Cosmos | ChainKind::Solana) {
+            engine = engine.verifying_destinations();
+        }
         if let Some(address) = place.advertises.clone() {
             engine = engine.advertising(address);
         }
@@ -165,8 +168,8 @@ impl World {
         if let Some(safe) = &mut self.safe {
             safe.die(index, disk);
         }
-        if let Some(bitcoin) = &mut self.bitcoin {
-            bitcoin.followers.remove(&index);
+        if let Some(multisig) = &mut self.multisig {
+            multisig.die(index);
         }
         self.lose_streams(index);
         self.schedule(down_ms.max(1), Due::Start(index));

@@ -54,7 +54,7 @@ pub(super) enum Due {
     People,
     /// An epoch has begun.
     Epoch,
-    /// Bitcoin gets its next block.
+    /// A chain with attempts gets its next block, and the operators look at the account.
     Block,
     /// The faults are over.
     Calm,

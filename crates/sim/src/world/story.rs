@@ -18,7 +18,7 @@ use crate::world::World;
 use crate::world::chain::Mined;
 use crate::world::happening::Happening;
 
-mod bitcoin;
+mod account;
 mod faults;
 mod pbft;
 mod words;
@@ -127,7 +127,7 @@ impl Story {
                 self.line(
                     world,
                     ["board", "board/2"][*view],
-                    &bitcoin::accepted(attempt),
+                    &account::accepted(attempt),
                 );
             }
             Happening::Event { event, .. } => {
@@ -265,7 +265,7 @@ impl Story {
             Effect::Chain {
                 ask: ChainAsk::Sign(attempt),
                 ..
-            } => format!("signs {}", bitcoin::name(attempt)),
+            } => format!("signs {}", account::name(attempt)),
             Effect::Close { stream, goodbye } => {
                 let Some(peer) = self.peers.get(stream) else {
                     return;

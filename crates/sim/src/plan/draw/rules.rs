@@ -108,7 +108,9 @@ impl Draw {
             let least = match self.family {
                 // Little is guaranteed during a fork unless t is high.
                 Family::LyingStore => (2 * shape.nodes).div_ceil(3).min(honest.len()),
-                _ => 0,
+                _ => self
+                    .least_threshold(honest.len() + liars.len())
+                    .min(honest.len()),
             };
             let threshold = self.rng.usize(least.max(liars.len() + 1)..=honest.len());
             at_ms += self.rng.u64(0..span_ms / 3);

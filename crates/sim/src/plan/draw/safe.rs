@@ -46,7 +46,7 @@ pub(super) fn choose(plan: &mut Plan, family: Family) {
     let mut misled: BTreeSet<usize> = plan.liars.keys().copied().collect();
     for _ in 0..rng.usize(0..most) {
         let node = rng.usize(0..plan.shape.nodes);
-        let way = Way::ALL[rng.usize(0..Way::ALL.len())];
+        let way = Way::ALL[rng.usize(0..Way::Refuses as usize)];
         if way == Way::Lies && !misled.contains(&node) {
             if misled.len() >= spared {
                 continue;

@@ -16,7 +16,7 @@ use crate::calls;
 use crate::liars::LiarKind;
 use crate::plan::Pbft;
 
-mod bitcoin;
+mod account;
 
 /// The most nodes of a plan.
 const MOST_NODES: usize = 100;
@@ -347,7 +347,7 @@ impl Reader {
         let right = "vote, crash, backup, pause, twin, sleep, partition, bridge, one-way, break, full, slow, \
                      clock, store, replies, watch, re-read, audit, chain, way, poor, keys, \
                      reorganise, drop, fee, stranger, revert, give, impostor, unban, collect, \
-                     request, approve, decline, withdraw, cancel, limit, bitcoin, forge, roll or fork";
+                     request, approve, decline, withdraw, cancel, limit, account, forge, roll or fork";
         Ok(match words.next(right)? {
             "vote" => Act::Vote {
                 node: self.member(words)?,
@@ -503,7 +503,7 @@ impl Reader {
             "fee" => Act::Fee {
                 attempt: words.parse("a number")?,
             },
-            "bitcoin" => Act::Bitcoin(self.bitcoin(words)?),
+            "account" | "bitcoin" => Act::Account(self.account(words)?),
             "stranger" => Act::Unexpected,
             "revert" => Act::Revert { tx: words.tx()? },
             "give" => {

@@ -103,6 +103,13 @@ impl Account {
         let payload = packed.map_or_else(|| tx.data.clone(), <[u8]>::to_vec);
         let payload = self.as_batch(&payload, &tx).unwrap_or(payload);
         let payee = packed.and_then(|packed| self.pay(packed, block, poor));
+        let mut outputs = BTreeMap::<Vec<u8>, u64>::new();
+        let first = payee.and(packed).and_then(read_packed);
+        for (to, amount, ..) in
+            std::iter::successors(first, |it| read_packed(it.3)).filter(|it| it.1 > 0)
+        {
+            *outputs.entry(to.0.into()).or_default() += u64::try_from(amount).unwrap_or(u64::MAX);
+        }
         let mined = Mined {
             nonce,
             payload,
@@ -111,6 +118,7 @@ impl Account {
             block,
             foreign,
             payee,
+            outputs: outputs.into_iter().collect(),
         };
         self.done.push(mined.clone());
         Some(mined)

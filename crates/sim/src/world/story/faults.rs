@@ -158,6 +158,7 @@ impl Story {
                     Way::Idles => ("the deliverer of", "does nothing"),
                     Way::Dawdles => ("the deliverer of", "sends late"),
                     Way::Shuffles => ("the deliverer of", "sends in any order"),
+                    Way::Refuses => ("the endpoint of", "refuses sends"),
                 };
                 (
                     format!("{begins} {node} {ends}"),
@@ -187,7 +188,7 @@ impl Story {
                 (format!("the chain drops {blocks}{rest}"), None)
             }
             Act::DropWaiting => ("the chain drops all pending transactions".into(), None),
-            Act::Bitcoin(act) => (super::bitcoin::act(world, *act), None),
+            Act::Account(act) => (super::account::act(world, *act), None),
             Act::Fee { attempt } => {
                 let said = match attempt {
                     0 => "the chain takes the first fee again".into(),

@@ -1,8 +1,8 @@
-//! Describes attempts and Bitcoin's own steps for the story.
+//! Describes attempts and the steps of an account for the story.
 
 use quorate_protocol::attempt::Attempt;
 
-use crate::plan::bitcoin::BitcoinAct;
+use crate::plan::account::AccountAct;
 use crate::world::World;
 use crate::world::story::seconds;
 
@@ -26,12 +26,12 @@ pub(super) fn accepted(attempt: &Attempt) -> String {
     said
 }
 
-pub(super) fn act(world: &World, act: BitcoinAct) -> String {
+pub(super) fn act(world: &World, act: AccountAct) -> String {
     match act {
-        BitcoinAct::Deposit { satoshis, times } => {
-            format!("the account is sent {times} × {satoshis} satoshis")
+        AccountAct::Deposit { units, times } => {
+            format!("the account is sent {times} × {units} units")
         }
-        BitcoinAct::Terms {
+        AccountAct::Terms {
             node,
             percent,
             ceilings,
@@ -41,13 +41,24 @@ pub(super) fn act(world: &World, act: BitcoinAct) -> String {
             ceilings.max_fee,
             ceilings.max_daily_fees
         ),
-        BitcoinAct::Pause { node, for_ms } => format!(
+        AccountAct::Pause { node, for_ms } => format!(
             "the trustee of {} pauses for {} s",
             world.node_id(node),
             seconds(for_ms)
         ),
-        BitcoinAct::Root { is_mistyped: false } => "the trustees want a new root".into(),
-        BitcoinAct::Root { is_mistyped: true } => {
+        AccountAct::GiveUp { tx, related } => format!(
+            "the operators give {} up (related payments: {})",
+            tx.id(),
+            related.name()
+        ),
+        AccountAct::Drain { left } => format!("the owners take all but {left} units out"),
+        AccountAct::Minimum { percent } => format!("mempools demand {percent}% of the usual price"),
+        AccountAct::Empty { for_ms } => format!("blocks are empty for {} s", seconds(for_ms)),
+        AccountAct::Unverified { for_ms } => {
+            format!("no new account can be verified for {} s", seconds(for_ms))
+        }
+        AccountAct::Root { is_mistyped: false } => "the trustees want a new root".into(),
+        AccountAct::Root { is_mistyped: true } => {
             "the trustees want a root that does not exist".into()
         }
     }

@@ -1,5 +1,5 @@
-//! Turns a plan of any other family into one that pays on Bitcoin. Attempts come seconds after the
-//! votes, so the faults last longer, and more payments arrive meanwhile.
+//! Turns a plan of any other family into one that pays through attempts. Attempts come seconds after
+//! the votes, so the faults last longer, and more payments arrive meanwhile.
 
 use fastrand::Rng;
 use quorate_protocol::Value;
@@ -7,12 +7,12 @@ use quorate_protocol::attempt::Ceilings;
 
 use super::{Draw, Family, LEAST};
 use crate::liars::LiarKind;
-use crate::plan::bitcoin::{self, BitcoinAct, ROOT_SATOSHIS};
+use crate::plan::account::{self, AccountAct, FUNDS};
 use crate::plan::{Act, BLOCK_MS, ChainKind, Handed, Plan, TimedAct, Way};
 use crate::tx::Tx;
 
 /// The later payments have this number and the next ones.
-const FIRST: u32 = 30;
+pub(super) const FIRST: u32 = 30;
 
 /// The time within which the additional steps occur.
 const SPAN_MS: u64 = 16_000;
@@ -21,9 +21,34 @@ fn dice(seed: u64) -> Rng {
     Rng::with_seed(seed ^ 0x6269_7463_6f69_6e01)
 }
 
-/// Whether a seed belongs to this family.
-pub(super) fn has(seed: u64) -> bool {
-    dice(seed).u32(0..10) == 0
+/// The family of a seed, if it pays through attempts.
+pub(super) fn family(seed: u64) -> Option<Family> {
+    let family = match dice(seed).u32(0..100) {
+        0..6 => Family::Bitcoin,
+        6..10 => Family::Cosmos,
+        10..13 => Family::Solana,
+        _ => return None,
+    };
+    (super::nodes(seed) <= most_nodes(family.chain()?)).then_some(family)
+}
+
+pub(super) fn most_nodes(chain: ChainKind) -> usize {
+    match chain {
+        ChainKind::Cosmos => quorate_cosmos_rules::MAX_KEYS,
+        ChainKind::Solana => quorate_solana_rules::MAX_KEYS,
+        _ => super::MOST_NODES,
+    }
+}
+
+/// The votes of all trustees for one of the later payments.
+pub(super) fn pay(nodes: usize, number: u32, amount: u64) -> Vec<Act> {
+    let vote = |node| Act::Vote {
+        node,
+        tx: Tx(FIRST + number),
+        choice: Value::Number(amount).into(),
+        handed: Handed::Choice,
+    };
+    (0..nodes).map(vote).collect()
 }
 
 /// The family that supplies the other faults.
@@ -37,8 +62,23 @@ pub(super) fn base(seed: u64) -> Family {
 }
 
 impl Draw {
-    pub(super) fn bitcoin(&mut self, plan: &mut Plan) {
-        (plan.chain, plan.is_latest) = (ChainKind::Bitcoin, true);
+    pub(super) fn least_threshold(&self, nodes: usize) -> usize {
+        match self.chain {
+            ChainKind::Cosmos => nodes / 2 + 1,
+            _ => 1,
+        }
+    }
+
+    /// Signatures make a transaction on Solana about so much dearer than elsewhere.
+    pub(super) fn fee_scale(&self) -> u64 {
+        match self.chain {
+            ChainKind::Solana => 25,
+            _ => 1,
+        }
+    }
+
+    pub(super) fn account(&mut self, plan: &mut Plan) {
+        (plan.chain, plan.is_latest) = (self.chain, true);
         plan.shape.confirmations = self.rng.u32(2..=4);
         plan.noise.anybody = self.pick(&[0, 300, 1_000]);
         for kind in plan.liars.values_mut() {
@@ -56,20 +96,23 @@ impl Draw {
             plan.calm_ms += SPAN_MS;
         }
         self.adapt_faults(plan);
-        for acts in self.bitcoin_acts(plan) {
+        for acts in self.account_acts(plan) {
             let at_ms = self.rng.u64(0..SPAN_MS);
             plan.steps
                 .extend(acts.into_iter().map(|act| TimedAct { at_ms, act }));
         }
         let are_tight = self.one_in(3);
         for node in 0..plan.shape.nodes {
-            let factor = if are_tight { 1 } else { 1_000 };
+            let factor = self.fee_scale() * if are_tight { 1 } else { 1_000 };
             let ceilings = Ceilings {
                 max_fee: factor * self.rng.u64(500..4_000),
                 max_daily_fees: factor * self.rng.u64(1_000..6_000),
             };
-            let percent = self.pick(&[40, 80, 100, 100, 120, 150, 150, 300]);
-            let act = Act::Bitcoin(BitcoinAct::Terms {
+            let percent = match plan.chain {
+                ChainKind::Bitcoin if self.one_in(30) => 0,
+                _ => self.pick(&[40, 80, 100, 100, 120, 150, 150, 300]),
+            };
+            let act = Act::Account(AccountAct::Terms {
                 node,
                 percent,
                 ceilings,
@@ -80,7 +123,7 @@ impl Draw {
         plan.calm_ms = plan.calm_ms.max(SPAN_MS + 2_500);
     }
 
-    fn one_in(&mut self, count: u32) -> bool {
+    pub(super) fn one_in(&mut self, count: u32) -> bool {
         self.rng.u32(0..count) == 0
     }
 
@@ -94,7 +137,7 @@ impl Draw {
                 }
                 Act::Reorganise {
                     depth: depth @ 8.., ..
-                } => *depth /= (bitcoin::BLOCK_MS / BLOCK_MS) as u32,
+                } => *depth /= (account::BLOCK_MS / BLOCK_MS) as u32,
                 Act::Unexpected if !loses_anchor => *act = Act::DropWaiting,
                 Act::Revert { tx } => *act = Act::GiveUp { tx: *tx },
                 Act::Poor { .. } | Act::AuditAway { .. } => {
@@ -113,28 +156,23 @@ impl Draw {
     }
 
     /// The additional acts. Those of one group happen together.
-    fn bitcoin_acts(&mut self, plan: &Plan) -> Vec<Vec<Act>> {
+    fn account_acts(&mut self, plan: &Plan) -> Vec<Vec<Act>> {
         let (shape, mut groups) = (&plan.shape, Vec::new());
-        let pay = |number, amount| {
-            let vote = |node| Act::Vote {
-                node,
-                tx: Tx(FIRST + number),
-                choice: Value::Number(amount).into(),
-                handed: Handed::Choice,
-            };
-            Vec::from_iter((0..shape.nodes).map(vote))
-        };
-        let deposit = |satoshis, times| vec![Act::Bitcoin(BitcoinAct::Deposit { satoshis, times })];
+        let pay = |number, amount| pay(shape.nodes, number, amount);
+        let deposit = |units, times| vec![Act::Account(AccountAct::Deposit { units, times })];
         for number in 1..4 {
             groups.push(pay(number, 1));
             let (node, for_ms) = (self.node(shape), self.pick(&[1_000, 4_000, 10_000]));
             let astray = |node, way| Act::Astray { node, way, for_ms };
-            let pause = |node| Act::Bitcoin(BitcoinAct::Pause { node, for_ms });
+            let pause = |node| Act::Account(AccountAct::Pause { node, for_ms });
             groups.push(match self.rng.u32(0..20) {
-                0..6 => vec![astray(node, self.pick(&[Way::Lags, Way::Lies, Way::Idles]))],
+                0..6 => vec![astray(
+                    node,
+                    self.pick(&[Way::Lags, Way::Lies, Way::Idles, Way::Refuses]),
+                )],
                 6 => (0..shape.nodes).map(|it| astray(it, Way::Lies)).collect(),
                 7..10 => self.side(shape).into_iter().map(pause).collect(),
-                10 | 11 => vec![Act::Bitcoin(BitcoinAct::Root {
+                10 | 11 => vec![Act::Account(AccountAct::Root {
                     is_mistyped: self.rng.bool(),
                 })],
                 12 | 13 => (0..LEAST.0 as u32)
@@ -147,12 +185,17 @@ impl Draw {
         }
         if self.one_in(8) {
             // This payment needs deposits, and sometimes more than one transaction can spend.
-            groups.push(pay(0, ROOT_SATOSHIS + 50_000_000));
+            groups.push(pay(0, FUNDS + 50_000_000));
             groups.push(if self.one_in(6) {
                 deposit(1_000_000, 55)
             } else {
                 deposit(30_000_000, 2)
             });
+        }
+        if self.family == Family::Rules && self.one_in(2) {
+            groups.push(vec![Act::Account(AccountAct::Unverified {
+                for_ms: SPAN_MS,
+            })]);
         }
         if self.family == Family::LyingStore {
             groups.push(vec![Act::Fork {

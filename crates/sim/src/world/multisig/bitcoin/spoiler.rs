@@ -4,19 +4,12 @@ use bitcoin::OutPoint;
 use fastrand::Rng;
 use quorate_bitcoin_rules::{MAX_DEPOSITS, Parameters, View, root_of};
 use quorate_protocol::attempt::{Draft, Work};
-use quorate_protocol::wire::log_message::Said;
 
-use crate::world::World;
-
-/// How often the spoilers of one schedule lie.
-const MOST_LIES: usize = 40;
-
-/// How many attempts a flood has.
-const FLOOD: u64 = 40;
+use crate::world::multisig::model::spoiled_fees;
 
 /// A draft for all waiting nonces that takes any coin as its anchor. That coin may be a deposit, a
 /// root that does not exist, a spent anchor, or the anchor of another nonce or another branch.
-fn on_any_anchor(rng: &mut Rng, work: &Work, view: &View) -> Option<Draft> {
+pub(super) fn on_any_anchor(rng: &mut Rng, work: &Work, view: &View) -> Option<Draft> {
     let may_be_spent = rng.u32(0..4) == 0;
     let coins = view
         .coins
@@ -46,13 +39,10 @@ fn on_any_anchor(rng: &mut Rng, work: &Work, view: &View) -> Option<Draft> {
     })
 }
 
-fn distort(rng: &mut Rng, view: &View, draft: Draft) -> Option<Vec<Draft>> {
-    let (mut it, mut nonces, mut copies) = (Parameters::read(&draft)?, draft.nonces, 1);
+pub(super) fn distort(rng: &mut Rng, view: &View, draft: Draft) -> Option<Vec<Draft>> {
+    let (mut it, mut nonces) = (Parameters::read(&draft)?, draft.nonces);
+    let mut fees = it.fee + 1..it.fee + 2;
     match rng.u32(0..10) {
-        0 => (it.fee, copies) = (it.fee * 5, FLOOD),
-        1 => it.fee *= rng.u64(3..50),
-        // Only the members with the highest or the lowest estimates accept these.
-        2 | 3 => it.fee = it.fee * rng.choice([45, 60, 170, 220])? / 100,
         4 => rng.choice(&mut it.inputs)?.1 /= 2,
         5 => nonces.end = rng.u64(nonces.start..=nonces.end),
         6 => it.inputs.truncate(1),
@@ -71,39 +61,14 @@ fn distort(rng: &mut Rng, view: &View, draft: Draft) -> Option<Vec<Draft>> {
             );
         }
         8 => nonces.end += 1,
-        // These rivals are acceptable.
-        _ => copies = 2,
+        _ => fees = spoiled_fees(rng, it.fee),
     }
-    let copy = |_| {
-        it.fee += 1;
+    let copy = |fee| {
+        it.fee = fee;
         Draft {
             nonces: nonces.clone(),
             parameters: it.encode(),
         }
     };
-    Some((0..copies).map(copy).collect())
-}
-
-impl World {
-    pub(super) fn spoil(
-        &mut self,
-        place: usize,
-        work: &Work,
-        view: &View,
-        honest: Option<Draft>,
-    ) -> Option<()> {
-        let chain = self.bitcoin.as_mut().filter(|it| it.spoiled < MOST_LIES)?;
-        let drafts = match chain.rng.u32(0..3) {
-            0 => vec![on_any_anchor(&mut chain.rng, work, view)?],
-            _ => distort(&mut chain.rng, view, honest?)?,
-        };
-        chain.spoiled += 1;
-        let machine = &self.places[place];
-        let cluster = &self.store.views[machine.view].branch.cluster;
-        let numbered = (chain.spoiled as u64 * FLOOD..).zip(drafts);
-        let said =
-            numbered.map(|(number, it)| Said::Attempt(cluster.attempt(machine.member, number, it)));
-        self.log_compose(place, said.collect(), self.wall(place), 1);
-        Some(())
-    }
+    Some(fees.map(copy).collect())
 }

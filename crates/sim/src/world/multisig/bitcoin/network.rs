@@ -9,11 +9,10 @@ use bitcoin::secp256k1::{PublicKey, Secp256k1};
 use bitcoin::sighash::SighashCache;
 use bitcoin::transaction::Version;
 use bitcoin::{BlockHash, OutPoint, Script, Transaction, TxIn, TxOut, Txid, ecdsa};
+use quorate_protocol::sends::Sent;
 
 use crate::world::blocks::Blocks;
-
-/// The market's usual fee rate, in satoshis for 1,000 vB.
-pub(super) const USUAL_RATE: u64 = 2_000;
+use crate::world::multisig::model::Market;
 
 /// A valid transaction.
 #[derive(Clone)]
@@ -21,7 +20,7 @@ pub(super) struct Valid {
     pub(super) tx: Transaction,
     pub(super) txid: Txid,
     /// `None` for a transaction that was made outside Quorate. It always pays enough.
-    fee: Option<u64>,
+    pub(super) fee: Option<u64>,
 }
 
 impl Valid {
@@ -43,8 +42,6 @@ pub(super) struct Network {
     pub(super) mempool: Vec<Valid>,
     /// Every output of the best chain, and the transaction that has spent it.
     pub(super) coins: BTreeMap<OutPoint, (TxOut, Option<Txid>)>,
-    /// Miners take nothing from the mempool below this rate.
-    pub(super) rate: u64,
     made: u32,
 }
 
@@ -97,30 +94,40 @@ impl Network {
     }
 
     /// Applies the relay policy. A replacement must raise the rate, and pay for its own size.
-    pub(super) fn relay(&mut self, tx: Transaction) -> Option<()> {
+    pub(super) fn relay(&mut self, tx: Transaction, minimum: u64) -> Option<Sent> {
         let is_dust = |it: &TxOut| it.value < it.script_pubkey.minimal_non_dust();
-        if self.mempool.iter().any(|it| it.tx == tx) || tx.output.iter().any(is_dust) {
-            return None;
+        let txid = tx.compute_txid();
+        if self.mempool.iter().any(|it| it.txid == txid) {
+            return Some(Sent::Held);
         }
-        let new = self.validate(tx)?;
+        let new = self
+            .validate(tx)
+            .filter(|it| !it.tx.output.iter().any(is_dust))?;
+        if new.rate() < minimum.max(1_000) {
+            return Some(Sent::TooCheap("mempool min fee not met".into()));
+        }
         let conflicts = |old: &Valid| old.inputs().any(|it| new.inputs().any(|own| own == it));
-        let mut least = new.tx.vsize() as u64;
-        for old in self.mempool.iter().filter(|it| conflicts(it)) {
-            least += old.fee.filter(|_| old.rate() < new.rate())?;
+        let outbid = |sum, old: &Valid| Some(sum + old.fee.filter(|_| old.rate() < new.rate())?);
+        let least = self
+            .mempool
+            .iter()
+            .filter(|it| conflicts(it))
+            .try_fold(new.tx.vsize() as u64, outbid);
+        if least.is_none() || new.fee < least {
+            return Some(Sent::RivalHeld("insufficient fee".into()));
         }
-        new.fee.filter(|it| *it >= least)?;
         self.mempool.retain(|it| !conflicts(it));
         self.mempool.push(new);
-        Some(())
+        Some(Sent::Held)
     }
 
     /// Mines a block. The miner puts `private` first, whatever its fee is.
-    pub(super) fn mine(&mut self, private: Option<Valid>) {
+    pub(super) fn mine(&mut self, market: Market, private: Option<Valid>) {
         self.blocks.head += 1;
         private.into_iter().for_each(|it| self.include(it));
         for it in std::mem::take(&mut self.mempool) {
-            if it.inputs().all(|at| self.unspent(&at).is_some()) {
-                match it.rate() >= self.rate {
+            if it.rate() >= market.minimum && it.inputs().all(|at| self.unspent(&at).is_some()) {
+                match it.rate() >= market.price && !market.is_empty {
                     true => self.include(it),
                     false => self.mempool.push(it),
                 }
