@@ -16,7 +16,6 @@ use quorate_protocol::wire::{
 use quorate_protocol::{Choice, Domain, NodeId, PublicKey, Rules, TxId, Value};
 
 use crate::CHAINS;
-use crate::multisig::native_asset;
 use crate::scheme::{
     FakeVerifier, ed25519_key, fake_approval, fake_key, fake_signature, real_approval,
 };
@@ -261,7 +260,9 @@ impl Cluster {
             records.insert(self.node_id(*i), keys.record(name, kind));
         }
         let moves = records != self.rules.records() || t != self.t();
-        match native_asset(kind).filter(|_| moves) {
+        let denom = self.rules.chain().cosmos.as_ref().map(|it| &*it.denom);
+        let native = denom.or((kind == ChainKind::Solana).then_some(quorate_solana_rules::SOL));
+        match native.filter(|_| moves) {
             Some(asset) => {
                 let start = format!("{}/0", self.rules.epoch() + 1);
                 self.rules

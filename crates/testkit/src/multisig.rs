@@ -19,16 +19,6 @@ use crate::scheme::{ed25519_key, sign};
 use crate::{Cluster, Options, data};
 
 const NETWORK: &str = "regtest";
-const DENOM: &str = "uatom";
-
-/// What a handover must name, on a chain where it names its assets.
-pub(crate) fn native_asset(kind: ChainKind) -> Option<&'static str> {
-    match kind {
-        ChainKind::Cosmos => Some(DENOM),
-        ChainKind::Solana => Some(quorate_solana_rules::SOL),
-        _ => None,
-    }
-}
 
 /// A made-up coin. Number 0 is the root of [`Options::bitcoin`].
 pub fn coin(number: u64) -> OutPoint {
@@ -63,7 +53,7 @@ impl Options {
     pub fn cosmos(mut self) -> Self {
         let network = CosmosNetwork {
             prefix: "cosmos".into(),
-            denom: DENOM.into(),
+            denom: "uatom".into(),
             symbol: "ATOM".into(),
             decimals: 6,
         };

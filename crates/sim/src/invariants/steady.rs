@@ -4,6 +4,8 @@
 //! - A node has no estimate.
 //! - A transaction outbids a complete rival that pays a given-up payment.
 //! - A transaction pays the total fee of a larger complete rival, and 1 sat/vB more.
+//!
+//! A transaction from outside Quorate that keeps a rival out of the mempool falls under `owners`.
 
 use quorate_engine::{ChainAsk, Effect};
 use quorate_protocol::attempt::Attempt;
@@ -52,6 +54,13 @@ fn excess(world: &World, place: usize, attempt: &Attempt) -> Option<String> {
     let (content, state) = (own.chain.read(attempt)?, machine.engine()?.state());
     let forced = rivals(own, state, attempt).map(|(rival, other)| match () {
         () if !state.still_wants(rival) => outbid(&other, &content),
+        () if own
+            .candidates
+            .get(&rival.built.id)
+            .is_some_and(|it| it.is_outbid) =>
+        {
+            outbid(&other, &content)
+        }
         () if other.size > content.size => other.fee + content.fee_at(1_000),
         () => 0,
     });

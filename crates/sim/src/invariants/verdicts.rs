@@ -3,7 +3,7 @@
 //!
 //! A process stops signing when it sees a newer boot generation of itself. No node signs a decision
 //! for a payment that was given up, unless its nonce is already used and the decision can no longer
-//! move money.
+//! move money. On Solana, the payment marker takes the place of the nonce.
 //!
 //! A lost disk beside a lying store falls under the assumption `trustees`, and a nonce that only
 //! seems used under `endpoints`.
@@ -12,12 +12,14 @@ use std::collections::BTreeMap;
 
 use quorate_engine::Effect;
 use quorate_protocol::ballot::{Ballot, is_aborted, is_final};
+use quorate_protocol::multisig::Order;
 use quorate_protocol::statement::{AbortBody, DecisionBody};
 use quorate_protocol::wire::{AbortReason, BallotState};
 use quorate_protocol::{Domain, TxId};
 
 use super::parsed::parse;
 use super::{clocks, honest_store};
+use crate::plan::ChainKind;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -77,10 +79,17 @@ impl Outcomes {
                 let (_, body) = parsed.map_err(|error| error.to_string())?;
                 let ballot = log_state.ballot(&body.tx_id);
                 let nonce = body.reservation.as_ref().map(|r| r.nonce);
+                // Another branch can set the id's marker under another nonce.
+                let is_marked = |payload| {
+                    world.plan().chain == ChainKind::Solana
+                        && matches!(Order::read(payload), Some(Order::Pay { tx_id, .. }) if tx_id.user_id() == body.tx_id.user_id())
+                };
                 // A node trusts its own endpoint, and fewer than t endpoints lie.
                 let is_used = || {
                     world.is_misled(world.places()[place].member())
-                        || world.mined().any(|mined| Some(mined.nonce) == nonce)
+                        || world
+                            .mined()
+                            .any(|mined| Some(mined.nonce) == nonce || is_marked(&mined.payload))
                 };
                 let is_over = |ballot: &Ballot| !ballot.given_up || is_final(ballot.state);
                 if !ballot.is_none_or(is_over) && !is_used() {

@@ -344,6 +344,7 @@ impl World {
                 .map(effect)
                 .collect::<Option<_>>()?,
             is_public: !attempt.is_paid_by_proposer() || self.is_liar_id(&attempt.by),
+            is_outbid: false,
             signed_ms: self.now,
             attempt,
             content,

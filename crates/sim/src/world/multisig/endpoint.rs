@@ -7,7 +7,7 @@ use quorate_protocol::wire::BallotState;
 use quorate_protocol::wire::log_message::Said;
 
 use super::STALLED_MS;
-use super::model::{Asker, FLOOD};
+use super::model::{Asker, FLOOD, OUTSIDE};
 use crate::liars::LiarKind;
 use crate::plan::Way;
 use crate::world::World;
@@ -76,6 +76,7 @@ impl World {
                     () => own.chain.relay(own.market, candidate, &delivery.call),
                 };
                 candidate.is_public = true;
+                candidate.is_outbid |= matches!(&answer, Sent::RivalHeld(why) if why == OUTSIDE);
                 let (trustee, is_cheap) = (
                     &mut own.trustees[member],
                     matches!(answer, Sent::TooCheap(_)),

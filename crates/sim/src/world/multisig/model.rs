@@ -18,6 +18,9 @@ use crate::world::chain::Mined;
 /// How many attempts a flood has.
 pub(super) const FLOOD: u64 = 40;
 
+/// The words with which a mempool keeps a transaction that the owners have made outside Quorate.
+pub(super) const OUTSIDE: &str = "the owners have spent the same coin";
+
 /// What a transaction does, according to its bytes.
 pub(crate) struct Content {
     /// What goes to other addresses than the account's.
@@ -47,6 +50,8 @@ pub(crate) struct Candidate {
     pub(crate) signed_ms: u64,
     /// Whether anybody can send it. On Solana, that takes the signature of the proposer's wallet.
     pub(super) is_public: bool,
+    /// Whether a mempool has preferred the owners' own transaction to it.
+    pub(crate) is_outbid: bool,
     /// What its outputs do for each nonce, according to the first signer's ballots.
     pub(super) effects: Vec<Mined>,
 }

@@ -12,7 +12,7 @@ use bitcoin::{BlockHash, OutPoint, Script, Transaction, TxIn, TxOut, Txid, ecdsa
 use quorate_protocol::sends::Sent;
 
 use crate::world::blocks::Blocks;
-use crate::world::multisig::model::Market;
+use crate::world::multisig::model::{Market, OUTSIDE};
 
 /// A valid transaction.
 #[derive(Clone)]
@@ -114,7 +114,18 @@ impl Network {
             .filter(|it| conflicts(it))
             .try_fold(new.tx.vsize() as u64, outbid);
         if least.is_none() || new.fee < least {
-            return Some(Sent::RivalHeld("insufficient fee".into()));
+            let is_outside = self
+                .mempool
+                .iter()
+                .any(|it| it.fee.is_none() && conflicts(it));
+            return Some(Sent::RivalHeld(
+                if is_outside {
+                    OUTSIDE
+                } else {
+                    "insufficient fee"
+                }
+                .into(),
+            ));
         }
         self.mempool.retain(|it| !conflicts(it));
         self.mempool.push(new);
