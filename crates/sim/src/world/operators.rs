@@ -21,6 +21,9 @@ use crate::plan::{Act, ChainKind};
 /// What operators keep in the account for fees.
 const RESERVE: u64 = 2_000_000;
 
+/// How long after the faults they wait for an undone payment of an earlier root.
+const RETURN_MS: u64 = 90_000;
+
 #[derive(Default)]
 pub(super) struct Operators {
     /// Until when each trustee wants to be paused.
@@ -325,6 +328,15 @@ impl World {
             if own.chain.balance(rules) < needed {
                 own.chain.deposit(rules, needed, 1);
             }
+        }
+        // Assumption `progress`: no new attempt can spend the anchor of an earlier root, so the owners
+        // spend it themselves if a payment that broken finality has undone does not return.
+        let is_overdue = own.broken_ms.is_some() && self.now > self.plan.calm_ms + RETURN_MS;
+        if let Some(it) = queue
+            .values()
+            .find(|it| is_overdue && it.rules.chain().start != rules.chain().start)
+        {
+            own.chain.recover(&it.rules, u64::MAX);
         }
         let stuck = Vec::from_iter(
             wanted()
