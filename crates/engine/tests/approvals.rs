@@ -170,6 +170,41 @@ fn t_operators_give_a_payment_up() {
     world.until(|w| w.state(&id) == Some(BallotState::Confirmed));
 }
 
+#[test]
+fn earlier_and_signed_later_payments_are_related_and_resuming_forgets_the_choice_to_pay() {
+    use quorate_protocol::wire::RelatedChoice::{GiveUp, LetPay, Unspecified};
+    let (mut world, ids) = (four(), ["before", "unwanted", "after"].map(tx));
+    for id in &ids {
+        for i in 0..3 {
+            world.submit(i, id, payment(), Wait::Recorded);
+        }
+        world.until(|w| {
+            w.engine(0)
+                .state()
+                .ballot(id)
+                .is_some_and(|it| it.certificate.is_some())
+        });
+    }
+    let choose = |give_up: usize, let_pay: usize| OperatorAct::ResolveRelated {
+        tx_id: ids[1].clone(),
+        give_up: vec![ids[give_up].clone()],
+        let_pay: vec![ids[let_pay].clone()],
+    };
+    for (act, first) in [
+        (choose(2, 0), LetPay),
+        (choose(0, 2), LetPay),
+        (OperatorAct::Pause(None), Unspecified),
+    ] {
+        world.operate(0, act);
+        world.run(1_000);
+        let related = world.engine(0).related(&ids[1]);
+        assert_eq!(
+            Vec::from_iter(related.iter().map(|it| (it.comes_before, it.choice()))),
+            [(true, first), (false, GiveUp)]
+        );
+    }
+}
+
 /// Given up before anybody has decided it, and handed over as its cancellation.
 fn give_up_undecided(world: &mut ByHand) -> TxId {
     let id = tx("invoice-17");

@@ -155,7 +155,7 @@ async fn sending(rpc: &Rpc, rules: &Rules) -> Option<Finding> {
         {
             Finding::warning(
                 "sending",
-                format!("a test suggests that no endpoint would accept a payment: {why}"),
+                format!("a test transaction has not reached a mempool: {why}"),
             )
         }
         _ => Finding::new("sending", Ok("an endpoint takes transactions".into())),

@@ -448,6 +448,7 @@ impl Worker {
         if let Some(Refused { kind, words, times }) =
             self.queue.refused().filter(|it| waits && it.times > 1)
         {
+            let words = words.trim_end_matches(kind.advice()).trim_end_matches(". ");
             troubles.push(refused(format!(
                 "the endpoint has not taken this node's last {times} transactions: {words}. The \
                  node keeps trying, and other nodes deliver in their turn. {}",
