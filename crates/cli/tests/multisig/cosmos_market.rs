@@ -91,7 +91,7 @@ impl Market {
         self.lose_sends(false);
         self.alice().until_ready_says("insufficient fee");
         self.all_run("give-up unwanted");
-        self.alice().until("status unwanted", "--related pay");
+        self.alice().until("status unwanted", "--let-pay");
         assert_eq!(self.paid(), before);
         self.all_run("give-up unwanted --related pay");
         self.0.until_state("wanted", "CONFIRMED");
