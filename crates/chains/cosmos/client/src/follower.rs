@@ -20,7 +20,10 @@ use crate::results::Used;
 use crate::settings::CosmosSettings;
 
 /// How long a simulation's success is relied on, and its failure.
-const SIMULATED: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(5)];
+const SIMULATED: [Duration; 2] = [Duration::from_secs(40), Duration::from_secs(5)];
+
+/// A success is renewed before it expires. Otherwise a payment's wait and its alert would end for a moment.
+const RENEWED: Duration = Duration::from_secs(30);
 
 /// How often the chain's parameters and the earlier addresses are read.
 const SELDOM: Duration = Duration::from_secs(3_600);
@@ -250,7 +253,12 @@ impl Cosmos {
             });
             // A failure ends the round, so repeating one must not come before a cancellation.
             wanted.sort_by_key(|(key, _)| matches!(state.view.gas.get(key), Some(Err(_))));
-            wanted.retain(|(key, _)| !state.simulated.contains_key(key));
+            wanted.retain(|(key, _)| {
+                state
+                    .simulated
+                    .get(key)
+                    .is_none_or(|at| at.elapsed() >= RENEWED)
+            });
             wanted
         };
         let (mut left, mut unsimulated) = (due.len(), None);
