@@ -215,7 +215,7 @@ release: ## Build quorate, quorate-node and the Debian package reproducibly, int
 interop: build ## Test a dev cluster with grpcurl
 	@tools/setup interop
 	python3 tools/interop/run.py $(QUORATE) $(TOOLS)
-	PATH=$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/start/setup.md docs/clients.md
+	PATH=$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/operate/by-hand.md docs/build/clients.md
 	PATH=$(TOOLS)/bin:$$PATH tools/session $(QUORATE) tools/interop/dev.md README.md
 
 # SDKS selects languages, and SDK_SEED selects the mutated proofs and random calls.
@@ -273,7 +273,7 @@ browser: build ## Test the web pages and the HTTP API in Chromium, and save scre
 	node tools/browser/proxy.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 
 .PHONY: deploy-test
-deploy-test: build ## Follow docs/deploy.md with the Debian package and docs/guides/withdraw.md, and check the Helm chart
+deploy-test: build ## Follow docs/operate/deploy.md with the Debian package and docs/recover/money.md, and check the Helm chart
 	@tools/setup deploy
 	$(MAKE) --jobs 2 --output-sync deploy-test-package deploy-test-withdrawal
 

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Makes the keys and certificates of a whole cluster in one place, for a first look
 # and for tests: certs/ca.crt, certs/ca.key, certs/node1.crt, certs/node1.key and so
-# on (docs/start/setup.md says what each is). Calls `quorate certs`, which does the work.
+# on (docs/operate/by-hand.md says what each is). Calls `quorate certs`, which does the work.
 #
 #   certs/generate-certs.sh [--cluster NAME] [--nodes N] [--threshold T]
 #                           [--chain none] [--dir DIR] [--san HOST]...
 #
 # Real trustees do not do this: each makes its own keys on its own machine, see
-# docs/start/setup.md. What is there already is kept, so a second run changes nothing.
+# docs/operate/by-hand.md. What is there already is kept, so a second run changes nothing.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/.." && pwd)

@@ -1,6 +1,6 @@
 ----------------------------- MODULE Properties -----------------------------
 (* What the protocol guarantees under the assumptions `trustees` and         *)
-(* `upgraded` of docs/security.md. The properties that need a record of the  *)
+(* `upgraded` of docs/design/security.md. The properties that need a record of the  *)
 (* past or fairness are in the models.                                       *)
 EXTENDS Quorate
 

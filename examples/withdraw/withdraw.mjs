@@ -1,4 +1,4 @@
-// Empties a Safe with Safe's own SDK, and without Quorate. docs/guides/withdraw.md has the procedure.
+// Empties a Safe with Safe's own SDK, and without Quorate. docs/recover/money.md has the procedure.
 import { readFileSync, writeFileSync } from "node:fs";
 import Safe, { createERC20TokenTransferTransaction, EthSafeSignature } from "@safe-global/protocol-kit";
 import * as Keystore from "ox/Keystore";

@@ -1,4 +1,4 @@
-// Starts a gateway behind nginx, with the configuration that docs/proxy.md gives.
+// Starts a gateway behind nginx, with the configuration that docs/operate/proxy.md gives.
 
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -7,7 +7,7 @@ import { createServer } from "node:net";
 import { join, resolve } from "node:path";
 import { setTimeout } from "node:timers/promises";
 
-const MANUAL = readFileSync(new URL("../../docs/proxy.md", import.meta.url), "utf8");
+const MANUAL = readFileSync(new URL("../../docs/operate/proxy.md", import.meta.url), "utf8");
 
 /** The text that the manual writes into a file. @param {string} file */
 function written(file) {

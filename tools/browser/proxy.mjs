@@ -1,4 +1,4 @@
-// Uses the pages in Chromium through nginx, with the configuration that docs/proxy.md gives.
+// Uses the pages in Chromium through nginx, with the configuration that docs/operate/proxy.md gives.
 //
 //     node tools/browser/proxy.mjs QUORATE TOOLS_DIR PICTURES_DIR
 

@@ -1,4 +1,4 @@
-"""Renders the Helm chart as docs/kubernetes.md says, and runs the nodes with the files of its pod.
+"""Renders the Helm chart as docs/operate/kubernetes.md says, and runs the nodes with the files of its pod.
 
     test_chart.py QUORATE
 
@@ -38,7 +38,7 @@ def shell(command):
 
 
 def from_page(start, section="Install"):
-    page = (ROOT / "docs/kubernetes.md").read_text().replace("\\\n", "").partition(f"## {section}\n")[2]
+    page = (ROOT / "docs/operate/kubernetes.md").read_text().replace("\\\n", "").partition(f"## {section}\n")[2]
     return re.search(rf"^ *{start} (.*)", page, re.MULTILINE)[1]
 
 

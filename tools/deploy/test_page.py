@@ -1,4 +1,4 @@
-"""Builds the Debian package, and follows docs/deploy.md with it, word for word.
+"""Builds the Debian package, and follows docs/operate/deploy.md with it, word for word.
 
     test_page.py QUORATE TOOLS [--directories]
 
@@ -10,7 +10,7 @@ A command begins with `NAME# ` for one trustee, or with `each# ` for the five fo
 What people do in between stands in comments: `<!-- alice sends FILE to each -->`, and
 `<!-- each funds WORDS -->` for the address that `setup accept` has printed after those words.
 
-As root, two more trustees then add a second account, by the steps of docs/accounts.md.
+As root, two more trustees then add a second account, by the steps of docs/operate/accounts.md.
 """
 
 import json
@@ -190,8 +190,8 @@ def check_accounts(server):
 
 
 def check_usb_override() -> None:
-    """Asks systemd what the unit allows with the override for USB tokens from docs/keys.md."""
-    blocks = re.findall(r"```ini\n(.*?)```", (ROOT / "docs/keys.md").read_text(), flags=re.DOTALL)
+    """Asks systemd what the unit allows with the override for USB tokens from docs/operate/keys.md."""
+    blocks = re.findall(r"```ini\n(.*?)```", (ROOT / "docs/operate/keys.md").read_text(), flags=re.DOTALL)
     (override,) = (block for block in blocks if "usb" in block)
     with tempfile.TemporaryDirectory() as directory:
         unit = Path(directory, "quorate.service")
@@ -216,7 +216,7 @@ def main():
             (server.home / package.name).symlink_to(package)
         reader = Reader(servers, tools)
         try:
-            reader.follow((ROOT / "docs/deploy.md").read_text())
+            reader.follow((ROOT / "docs/operate/deploy.md").read_text())
             if isolated:
                 reader.follow(TWO_ACCOUNTS)
         except AssertionError:
@@ -228,7 +228,7 @@ def main():
             check_accounts(servers["heidi"])
             check_restore(servers["carol"])
             check_installation(servers["bob"])
-    print(f"docs/deploy.md works, with a {'network namespace' if isolated else 'directory'} for each trustee")
+    print(f"docs/operate/deploy.md works, with a {'network namespace' if isolated else 'directory'} for each trustee")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Follows docs/guides/withdraw.md on the account of a stopped cluster, and then starts that cluster again.
+"""Follows docs/recover/money.md on the account of a stopped cluster, and then starts that cluster again.
 
     test_withdrawal.py QUORATE TOOLS
 """
@@ -157,7 +157,7 @@ def check() -> None:
     node = f"{QUORATE} run --config etc/config.toml --set node.health_addr=none --log-level warn > node.log 2>&1"
     with serving(NAMES, node):
         pay("before")
-    command, sdk = (ROOT / "docs/guides/withdraw.md").read_text().split("## Without any Quorate software")
+    command, sdk = (ROOT / "docs/recover/money.md").read_text().split("## Without any Quorate software")
     follow(sdk, "error: The plan has nonce 1, but the account is at nonce 2…")
     follow(command, "The chain has already executed this plan.")
     assert int(rpc("eth_getBalance", RECIPIENT, "latest"), 16) == 8 * ETHER
@@ -166,7 +166,7 @@ def check() -> None:
         pay("after")
         until("the alert", lambda: re.search("orphan_submission|nonce_taken", Path("alice/node.log").read_text()))
     assert int(rpc("eth_getBalance", PAYEE, "latest"), 16) == 2 * ETHER
-    print("docs/guides/withdraw.md moves ether and tokens without a node, and the cluster pays again afterwards")
+    print("docs/recover/money.md moves ether and tokens without a node, and the cluster pays again afterwards")
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ use crate::rpc::RpcError;
 pub const NEW_ID_ADVICE: &str = "Use an endpoint of the cluster's chain. If that chain has announced \
     an upgrade with a new id, nodes cannot pay any more, but t trustees can move the money with \
     `quorate chain recover plan --new-chain-id ID`. Each trustee must take the id from that \
-    announcement, and not from an endpoint or a plan. See docs/guides/withdraw.md";
+    announcement, and not from an endpoint or a plan. See docs/recover/money.md";
 
 /// What a recovery moves. Trustees get it from each other, so it holds no bytes to sign.
 #[derive(Clone, Debug)]

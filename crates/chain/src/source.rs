@@ -22,7 +22,7 @@ pub enum SourceError {
     /// A block that was final has been replaced.
     #[error(
         "block {0} was final and has been replaced, so events that were paid may no longer exist. \
-         Run `quorate pause`, and follow \"When a watcher stops\" in docs/bridge.md"
+         Run `quorate pause`, and follow \"When a watcher stops\" in docs/build/bridge.md"
     )]
     Replaced(u64),
 }

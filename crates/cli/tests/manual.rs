@@ -17,7 +17,7 @@ fn is_true(pages: &[&str]) {
 #[test]
 #[ignore = "needs Python"]
 fn the_playground() {
-    is_true(&["docs/playground.md"]);
+    is_true(&["docs/start/playground.md"]);
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn payments_on_the_ledger() {
 #[test]
 #[ignore = "needs Python"]
 fn five_changes_of_the_rules() {
-    is_true(&["docs/start/setup.md", "docs/operate/rules.md"]);
+    is_true(&["docs/operate/by-hand.md", "docs/operate/rules.md"]);
 }
 
 #[test]
@@ -42,24 +42,24 @@ fn a_gateway_with_curl_and_behind_nginx() {
     let path = format!("PATH={}:{tools}/bin:{others}", own.display());
     is_true(&[
         &path,
-        "docs/start/setup.md",
-        "docs/http.md",
-        "docs/proxy.md",
+        "docs/operate/by-hand.md",
+        "docs/build/http.md",
+        "docs/operate/proxy.md",
     ]);
 }
 
 #[test]
 #[ignore = "needs Python"]
 fn the_simulator() {
-    is_true(&["docs/simulator.md"]);
+    is_true(&["docs/design/simulator.md"]);
 }
 
 #[test]
 #[ignore = "needs Python"]
 fn pbft_by_itself_and_under_a_cluster() {
     is_true(&[
-        "docs/start/setup.md",
-        "docs/pbft.md",
+        "docs/operate/by-hand.md",
+        "docs/design/pbft.md",
         "crates/cli/tests/hybrid.md",
     ]);
 }
@@ -69,7 +69,7 @@ fn pbft_by_itself_and_under_a_cluster() {
 fn five_changes_of_the_rules_with_pbft() {
     is_true(&[
         "QUORATE_STORAGE_COORDINATOR=pbft",
-        "docs/start/setup.md",
+        "docs/operate/by-hand.md",
         "docs/operate/rules.md",
     ]);
 }
@@ -79,7 +79,7 @@ fn five_changes_of_the_rules_with_pbft() {
 fn members_that_missed_a_pbft_handover_catch_up_from_one_peer() {
     is_true(&[
         "QUORATE_STORAGE_COORDINATOR=pbft",
-        "docs/start/setup.md",
+        "docs/operate/by-hand.md",
         "crates/cli/tests/late_members.md",
     ]);
 }
@@ -88,10 +88,10 @@ fn members_that_missed_a_pbft_handover_catch_up_from_one_peer() {
 #[ignore = "needs Python"]
 fn audit_backup_and_certificates() {
     is_true(&[
-        "docs/start/setup.md",
-        "docs/audit.md",
-        "docs/recovery.md",
-        "docs/operations.md",
+        "docs/operate/by-hand.md",
+        "docs/operate/audit.md",
+        "docs/recover/data.md",
+        "docs/operate/monitoring.md",
     ]);
 }
 

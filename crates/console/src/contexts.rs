@@ -106,7 +106,7 @@ impl Context {
                 let hint = match own {
                     Some(_) => format!("its accounts are {}", self.account_names().join(", ")),
                     None => "it names no accounts, so leave out --account and QUORATE_ACCOUNT. \
-                             docs/accounts.md says how to add one"
+                             docs/operate/accounts.md says how to add one"
                         .into(),
                 };
                 return Err(Failure::named(

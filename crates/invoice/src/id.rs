@@ -1,7 +1,7 @@
 //! Derives transaction ids from invoice numbers, and says which ids could mean the same invoice.
 //!
 //! An id is what keeps an invoice from being paid twice, so the results of these functions must
-//! never change. docs/spreadsheets.md specifies them.
+//! never change. docs/pay/spreadsheets.md specifies them.
 
 /// What separates the payee from the invoice number in a derived id.
 const BETWEEN: &str = "::";

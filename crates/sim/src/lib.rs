@@ -3,7 +3,7 @@
 //!
 //! A [`plan::Plan`] describes one run, called a schedule, and is generated from a seed or read from
 //! a script. A [`hunt::Runner`] runs it. The same plan always gives the same result, so every
-//! failure can be replayed. See `docs/simulator.md` for how to use the simulator.
+//! failure can be replayed. See `docs/design/simulator.md` for how to use the simulator.
 
 mod by_hand;
 mod calls;

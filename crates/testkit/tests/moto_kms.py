@@ -1,7 +1,7 @@
 """Serves AWS KMS with moto on the loopback address, until standard input ends.
 
 It creates a user and some keys, and prints them as one line of JSON. moto verifies each request's
-signature, and the user has only the two permissions that docs/keys.md asks for.
+signature, and the user has only the two permissions that docs/operate/keys.md asks for.
 """
 
 import json

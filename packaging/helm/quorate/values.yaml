@@ -1,4 +1,4 @@
-# docs/kubernetes.md says how to get these values from `quorate setup`.
+# docs/operate/kubernetes.md says how to get these values from `quorate setup`.
 
 image:
   # Required. Build the image from docker/Dockerfile.
@@ -52,10 +52,10 @@ service:
 persistence:
   # The journal needs a block device. Do not use a network file system.
   storageClass: ""
-  # To change the size later, follow docs/kubernetes.md.
+  # To change the size later, follow docs/operate/kubernetes.md.
   size: 20Gi
 
-# The default is the value of the installed StatefulSet, or else Parallel. See docs/kubernetes.md.
+# The default is the value of the installed StatefulSet, or else Parallel. See docs/operate/kubernetes.md.
 podManagementPolicy: ""
 
 # An existing ServiceAccount, such as one with an IAM role for AWS KMS.

@@ -8,7 +8,7 @@
 // replicated log. Applying a segment of the log produces operations. Each operation that
 // changes the state becomes one entry, and the entry's events describe the change.
 //
-// Row numbers refer to the state table in docs/protocol.md.
+// Row numbers refer to the state table in docs/design/protocol.md.
 
 package quoratev1
 
@@ -27,7 +27,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// The state of a ballot. docs/protocol.md has the table of all state changes.
+// The state of a ballot. docs/design/protocol.md has the table of all state changes.
 type BallotState int32
 
 const (
@@ -1000,7 +1000,7 @@ type StateChanged struct {
 	From BallotState `protobuf:"varint,1,opt,name=from,proto3,enum=quorate.v1.BallotState" json:"from,omitempty"`
 	// The new state.
 	To BallotState `protobuf:"varint,2,opt,name=to,proto3,enum=quorate.v1.BallotState" json:"to,omitempty"`
-	// The row of the state table in docs/protocol.md that caused the change.
+	// The row of the state table in docs/design/protocol.md that caused the change.
 	Row uint32 `protobuf:"varint,3,opt,name=row,proto3" json:"row,omitempty"`
 	// A human-readable sentence that explains the change.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`

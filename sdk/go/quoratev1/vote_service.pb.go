@@ -1013,7 +1013,7 @@ type StatePassed struct {
 	State BallotState `protobuf:"varint,1,opt,name=state,proto3,enum=quorate.v1.BallotState" json:"state,omitempty"`
 	// When the ballot entered the state, in milliseconds since the Unix epoch.
 	AtMs uint64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	// The row of the state table in docs/protocol.md that led to this state.
+	// The row of the state table in docs/design/protocol.md that led to this state.
 	Row           uint32 `protobuf:"varint,3,opt,name=row,proto3" json:"row,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1078,7 +1078,7 @@ type RulesSummary struct {
 	// The number of equal votes that decide a ballot, t.
 	Threshold uint32 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
 	// A conventional figure for the number of Byzantine trustees that are tolerated:
-	// floor((N - t) / 2). docs/security.md states the exact guarantees.
+	// floor((N - t) / 2). docs/design/security.md states the exact guarantees.
 	Tolerated uint32 `protobuf:"varint,3,opt,name=tolerated,proto3" json:"tolerated,omitempty"`
 	// What happens to a ballot when a trustee dissents.
 	Dissent DissentPolicy `protobuf:"varint,4,opt,name=dissent,proto3,enum=quorate.v1.DissentPolicy" json:"dissent,omitempty"`

@@ -29,7 +29,7 @@ Examples:
   quorate policy explain --pay acme --amount \"1250.50 USDC\"
 
 The node reads policy.toml in its data directory, or the file that node.policy names. It reads the
-file again when the file changes. docs/policy.md describes the format.";
+file again when the file changes. docs/operate/policy.md describes the format.";
 
 /// Write, check, explain and replay this trustee's own policy
 #[derive(Debug, Args)]
@@ -113,7 +113,7 @@ impl FileArgs {
             let is_of_book = error.cause.contains("address book");
             let hint = missing.as_deref().filter(|_| is_of_book);
             let mut hint = hint
-                .unwrap_or("docs/policy.md describes every key")
+                .unwrap_or("docs/operate/policy.md describes every key")
                 .to_owned();
             if is_of_book && rules.is_none() {
                 hint += ". If the cluster does not pay on Ethereum, name its rules with --rules";

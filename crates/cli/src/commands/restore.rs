@@ -30,7 +30,7 @@ Every file returns to its former path, and files that exist are kept. Make sure 
 cannot start again, because two nodes with the same keys get the trustee banned.
 
 A backup can revive a revoked TLS certificate or a looser policy. The trustee therefore stays paused
-until you confirm both with `quorate resume`. docs/recovery.md has the steps.";
+until you confirm both with `quorate resume`. docs/recover/data.md has the steps.";
 
 /// Restore a trustee from a backup
 #[derive(Debug, Args)]
@@ -112,7 +112,7 @@ pub(crate) fn run(args: &RestoreArgs, out: Out) -> Outcome {
     out.line(match args.dry_run {
         true => "The backup is intact. Nothing was restored.".to_owned(),
         false => format!(
-            "The trustee is restored, and paused. Next, as docs/recovery.md describes:\n  \
+            "The trustee is restored, and paused. Next, as docs/recover/data.md describes:\n  \
              1. Repeat every revocation, and every change of the rules file, the policy and the \
              address book, since the backup.\n  \
              2. Put back any secret that is listed as missing. Run `quorate doctor --config {0}`, \

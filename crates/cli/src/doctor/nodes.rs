@@ -129,7 +129,7 @@ fn one(node: &Seen, findings: &mut Findings) {
         .find(|it| it.name == "QuorateStoreTampering");
     if let Some(alert) = tampering {
         let advice = "if another node holds a different log, follow \"Resolve a fork\" in \
-                      docs/recovery.md. This warning ends five minutes after the last such alert";
+                      docs/recover/data.md. This warning ends five minutes after the last such alert";
         findings.warn("board", (name, &alert.detail), advice);
     }
     for warning in &info.warnings {
@@ -162,19 +162,21 @@ fn one(node: &Seen, findings: &mut Findings) {
         };
         let found = format!("{}: {}", warning.cause, warning.detail);
         let page = match warning.cause.as_str() {
-            "automation_stopped" | "watcher_doubtful" if found.contains("watcher:") => "bridge",
-            "paused" | "policy_invalid" | "automation_stopped" => "policy",
-            "signer_slow" => "keys",
-            "passkeys_missing" => "guides/people",
-            "ids_unchecked" => "accounts",
-            "webhook_failing" => "notifications",
-            "waits_for_money" => "approvals",
-            "destination_unverified" => "operate/rules",
-            _ => "operations",
+            "automation_stopped" | "watcher_doubtful" if found.contains("watcher:") => {
+                "docs/build/bridge.md"
+            }
+            "paused" | "policy_invalid" | "automation_stopped" => "docs/operate/policy.md",
+            "signer_slow" => "docs/operate/keys.md",
+            "passkeys_missing" => "docs/operate/people.md",
+            "ids_unchecked" => "docs/operate/accounts.md",
+            "webhook_failing" => "docs/build/notifications.md",
+            "waits_for_money" => "docs/pay/repeat.md",
+            "destination_unverified" => "docs/operate/rules.md",
+            _ => "docs/operate/monitoring.md",
         };
         let advice = match warning.cause.as_str() {
             "waits_for_money" => format!(
-                "fund the account that `quorate info` shows, or withdraw the approval (see docs/{page}.md)"
+                "fund the account that `quorate info` shows, or withdraw the approval (see {page})"
             ),
             "approval_held" => {
                 "read the warnings in `quorate inbox`. Remove their cause, or decline the request"
@@ -184,12 +186,12 @@ fn one(node: &Seen, findings: &mut Findings) {
                 "correct the file, and then check it with `quorate addresses`".to_owned()
             }
             "overloaded" => "send fewer ballots, or give the nodes faster machines (see \"Back \
-                 pressure\" in docs/clients.md)"
+                 pressure\" in docs/build/clients.md)"
                 .to_owned(),
             "payment_stuck" => "follow QuorateSubmissionStuck in docs/alerts.md, and never pay a \
                  waiting payment by other means"
                 .to_owned(),
-            _ => format!("docs/{page}.md has the procedure"),
+            _ => format!("{page} has the procedure"),
         };
         findings.add(level, "ready", (name, found), &advice);
     }
@@ -204,7 +206,7 @@ fn one(node: &Seen, findings: &mut Findings) {
     }
     if let Some(pbft) = info.pbft.as_ref().filter(|it| !it.active) {
         let advice = "start every node that is down, and do not stop any other node until this \
-             one takes part in PBFT again (see docs/pbft.md)";
+             one takes part in PBFT again (see docs/design/pbft.md)";
         findings.warn("pbft", (name, &pbft.summary), advice);
     }
     expiry(findings, name, info.certificate_not_after_ms, clock_ms());
@@ -318,7 +320,7 @@ fn together(seen: &[Seen], findings: &mut Findings) {
     alike(
         &of(|info| info.version.clone()),
         ("version", Level::Warn),
-        "finish the upgrade, so that all nodes run the same version (see docs/operations.md)",
+        "finish the upgrade, so that all nodes run the same version (see docs/operate/monitoring.md)",
         findings,
     );
 }

@@ -73,7 +73,7 @@ async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
             Some((true, _)) => continue,
             Some((false, sequel)) => sequel,
             // An older node gives no advice.
-            None if ballot.advice.is_empty() => "follow docs/guides/repeat.md".to_owned(),
+            None if ballot.advice.is_empty() => "follow docs/pay/repeat.md".to_owned(),
             None => ballot.advice,
         };
         let found = format!("FAILED at {}: {}", clock(ballot.since_ms), ballot.reason);

@@ -59,7 +59,7 @@ pub(super) async fn examine(
             "signer",
             (name, format!("the running node cannot sign: {why}")),
             "repair the signer, or the node's access to it. A service has its own environment and \
-             sandbox, which docs/keys.md describes",
+             sandbox, which docs/operate/keys.md describes",
         );
     }
     // The rehearsal has reported keys that cannot be opened.

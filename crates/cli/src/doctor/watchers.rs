@@ -8,7 +8,7 @@ use quorate_node::run::rules::pinned_rules;
 
 use super::Findings;
 
-const ADVICE: &str = "follow \"When a watcher stops\" in docs/bridge.md";
+const ADVICE: &str = "follow \"When a watcher stops\" in docs/build/bridge.md";
 
 pub(crate) async fn examine(config: &Path, findings: &mut Findings) {
     // The checks of the machine report a configuration that cannot be read.

@@ -1,4 +1,4 @@
-//! Sets up a cluster with the single commands of docs/start/setup.md, on Ethereum or on a chain
+//! Sets up a cluster with the single commands of docs/operate/by-hand.md, on Ethereum or on a chain
 //! without a server. Each trustee has a home of its own, and only public files travel between homes.
 
 use quorate_ethereum_rules::ChainAddress;

@@ -12,7 +12,7 @@ use crate::common::test_chain::address;
 use crate::common::trustee::{CONFIG, Trustee, accept_with};
 use crate::common::{Run, text, until};
 
-const PAGE: &str = include_str!("../../../../docs/guides/move-from-a-safe.md");
+const PAGE: &str = include_str!("../../../../docs/operate/move-from-a-safe.md");
 const NAMES: [&str; 3] = ["alice", "bob", "carol"];
 
 pub(super) const PAYEE: &str = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";

@@ -55,13 +55,13 @@ macro_rules! findings {
 
 findings! {
     NotFailed = "NOT_FAILED", Decisive, NEVER,
-        "The request replaces a payment that has not [failed](../guides/repeat.md#replace-a-failed-payment) \
+        "The request replaces a payment that has not [failed](../pay/repeat.md#replace-a-failed-payment) \
          with the same payee and amount.";
     OtherAccount = "OTHER_ACCOUNT", Decisive, NEVER,
-        "The id is also used on [another of your accounts](../accounts.md#an-id-is-paid-on-one-account). Your \
+        "The id is also used on [another of your accounts](../operate/accounts.md#an-id-is-paid-on-one-account). Your \
          node refuses it once your trustee has approved it there, if both nodes run on one machine.";
     Replacement = "REPLACEMENT", Decisive, [Warn, Warn, Hold, Refuse, Refuse],
-        "The payment [replaces a failed one](../guides/repeat.md#replace-a-failed-payment). Check in a block \
+        "The payment [replaces a failed one](../pay/repeat.md#replace-a-failed-payment). Check in a block \
          explorer that the first was not made.";
     AccountBlocked = "ACCOUNT_BLOCKED", Decisive, [Refuse, Delay, Delay, Hold, Refuse],
         "The account takes no new payments until the operators have repaired it. A ballot that others have \
@@ -79,7 +79,7 @@ findings! {
     BatchHeld = "BATCH_HELD", Decisive, DELAYS,
         "The batch is approved, but your node withholds its vote because the simulation now fails.";
     PaidByEarlierCluster = "PAID_BY_EARLIER_CLUSTER", Decisive, WARNS,
-        "An earlier cluster has paid this id from [the same Safe](../guides/move-from-a-safe.md), so the \
+        "An earlier cluster has paid this id from [the same Safe](../operate/move-from-a-safe.md), so the \
          payment would fail.";
     UnpayablePayee = "UNPAYABLE_PAYEE", Decisive, UNPAYABLE,
         "The payee cannot be paid correctly on [Cosmos](../chains/cosmos.md#tokens-and-chain-memos) or \
@@ -104,10 +104,10 @@ findings! {
     DuplicateRow = "DUPLICATE_ROW", Decisive, WARNS,
         "The same payee, amount and chain memo appear twice in this list or batch. Both will be paid.";
     SameInvoice = "SAME_INVOICE", Decisive, [Refuse, Warn, Warn, Warn, Skip],
-        "The invoice already has [another id](../spreadsheets.md#ids), with the same payee and about the same \
+        "The invoice already has [another id](../pay/spreadsheets.md#ids), with the same payee and about the same \
          amount.";
     SimilarId = "SIMILAR_ID", Decisive, WARNS,
-        "The invoice may have [another id](../spreadsheets.md#ids). In a file, this is a doubt that `--yes` \
+        "The invoice may have [another id](../pay/spreadsheets.md#ids). In a file, this is a doubt that `--yes` \
          cannot pass.";
     DoubtfulId = "DOUBTFUL_ID", Decisive, DOUBT,
         "A number format shows an id with characters that an id cannot have, so the stored number is used. Or \
@@ -120,10 +120,10 @@ findings! {
         "Something looks like a payment, but is on another worksheet, above the header, joined to the header, \
          or inside a cell. Two stray double quotes in CSV put whole rows inside a cell.";
     NumberFormat = "NUMBER_FORMAT", Decisive, DOUBT,
-        "A separator may have changed an [amount](../spreadsheets.md#amounts), or a spreadsheet may have \
+        "A separator may have changed an [amount](../pay/spreadsheets.md#amounts), or a spreadsheet may have \
          changed a chain memo.";
     DataOverrides = "DATA_OVERRIDES", Decisive, OF_INPUT,
-        "A call in a [Transaction Builder file](../calls.md) has both data and a function that disagree, and \
+        "A call in a [Transaction Builder file](../pay/calls.md) has both data and a function that disagree, and \
          the data is used.";
     FileWithoutChain = "FILE_WITHOUT_CHAIN", Decisive, OF_INPUT,
         "A Transaction Builder file does not name its network.";
@@ -133,28 +133,28 @@ findings! {
     FormerAddress = "FORMER_ADDRESS", Decisive, WARNS,
         "The address was removed from your book. Find out why somebody still wants to pay it.";
     ApprovalRevoked = "APPROVAL_REVOKED", Decisive, WARNS,
-        "A person's approval [no longer counts](../policy.md#when-certificates-or-payees-change).";
+        "A person's approval [no longer counts](../operate/policy.md#when-certificates-or-payees-change).";
     FinalityBroken = "FINALITY_BROKEN", Decisive, WARNS,
         "The payment is CONFIRMED, but [the chain may have undone \
-         it](../guides/repeat.md#when-the-chain-undoes-a-payment).";
+         it](../pay/repeat.md#when-the-chain-undoes-a-payment).";
     CompetingRequest = "COMPETING_REQUEST", Decisive, WARNS,
         "Another request has the same id and a different value. At most one of them is paid. Choose yours \
          with `--digest`, which `quorate status ID` shows.";
     BalanceTooLow = "BALANCE_TOO_LOW", Decisive, DELAYS,
         "The account cannot cover the payments. Those that do not fit [wait for \
-         money](../approvals.md#the-account-has-too-little-money) once they are approved. A single `transferFrom` does not wait, and fails.";
+         money](../pay/approvals.md#the-account-has-too-little-money) once they are approved. A single `transferFrom` does not wait, and fails.";
     LimitWait = "LIMIT_WAIT", Decisive, DELAYS,
-        "Your node's vote would wait for a [rolling limit](../policy.md#rolling-limits). The warning says \
+        "Your node's vote would wait for a [rolling limit](../operate/policy.md#rolling-limits). The warning says \
          until when, behind which payment, and whether the request expires first. It assumes that payments \
          are released in the order of your approvals.";
     LikelyDuplicate = "LIKELY_DUPLICATE", Decisive, WARNS,
         "The same payee and amount are open under another id, or in the last five days were paid or [failed \
-         without an abort proof](../guides/repeat.md#the-evidence-of-a-failure).";
+         without an abort proof](../pay/repeat.md#the-evidence-of-a-failure).";
     AmbiguousAmount = "AMBIGUOUS_AMOUNT", Decisive, OF_INPUT,
-        "An amount such as `3.000` is [read as 3](../spreadsheets.md#amounts), or a file names another unit \
+        "An amount such as `3.000` is [read as 3](../pay/spreadsheets.md#amounts), or a file names another unit \
          than the asset.";
     EarlierId = "EARLIER_ID", Decisive, OF_INPUT,
-        "A row of the file already has [another id](../spreadsheets.md#ids), which is used instead.";
+        "A row of the file already has [another id](../pay/spreadsheets.md#ids), which is used instead.";
     AccountUnchecked = "ACCOUNT_UNCHECKED", Decisive, OF_INPUT,
         "Another of your accounts did not answer, so the id may be used there.";
     PaidAlready = "PAID_ALREADY", Ordinary, [Skip, Skip, Skip, Hold, Skip],
@@ -192,7 +192,7 @@ findings! {
         "Your node's endpoint could make only some of the checks, for example because it lacks state \
          overrides in `eth_call`. The warning says what was not checked.";
     NotSigning = "NOT_SIGNING", Ordinary, [Skip, Refuse, Refuse, Refuse, Refuse],
-        "Your node cannot approve now, because it is [paused](../policy.md#pause) or has no valid policy.";
+        "Your node cannot approve now, because it is [paused](../operate/policy.md#pause) or has no valid policy.";
     FunctionNotShared = "FUNCTION_NOT_SHARED", Ordinary, OF_INPUT,
         "The cluster has not [finished its upgrade](../operate/upgrading.md), so the other trustees do not \
          see the name of the function that you gave.";
@@ -206,7 +206,7 @@ findings! {
         "A comment line, a total or a worksheet of the file is not read.";
     FirstFunction = "FIRST_FUNCTION", Ordinary, WARNS,
         "No recent payment has called this function of this contract. This is an [anomaly \
-         signal](../policy.md#anomaly-signals).";
+         signal](../operate/policy.md#anomaly-signals).";
     UnusualAmount = "UNUSUAL_AMOUNT", Ordinary, WARNS,
         "The amount is much larger than most recent payments. This is an anomaly signal.";
     LargeShare = "LARGE_SHARE", Ordinary, WARNS,

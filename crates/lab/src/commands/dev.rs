@@ -41,7 +41,7 @@ Examples:
   quorate dev status                                  in another terminal, while the cluster runs
   quorate dev lie node5 double-vote
 
-The subcommands inject faults into the running cluster. docs/playground.md has a guided tour.
+The subcommands inject faults into the running cluster. docs/start/playground.md has a guided tour.
 
 The cluster runs until Ctrl-C or SIGTERM. Its files are in ~/.local/share/quorate/dev unless you
 give --data-dir. If you start it again with the same directory, the same cluster continues, and

@@ -253,7 +253,7 @@ fn print_one(started: &Started, contexts: &Path, ui: &Ui, out: Out) {
         ));
         out.line(format!(
             "  quorate dev lie node{} double-vote{where_it_is}    # then vote; see \
-         docs/playground.md",
+         docs/start/playground.md",
             ready.nodes.len()
         ));
     }

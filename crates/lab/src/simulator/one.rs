@@ -125,7 +125,7 @@ impl Wanted {
 
 fn no_plan(name: &str, error: &PlanTextError) -> Failure {
     Failure::usage(format!("{name} is not a valid schedule: {error}")).hint(
-        "see docs/simulator.md for the script format; `quorate sim --scenario list` \
+        "see docs/design/simulator.md for the script format; `quorate sim --scenario list` \
          lists the built-in scripts",
     )
 }

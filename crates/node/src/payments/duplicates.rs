@@ -169,7 +169,7 @@ async fn voted_before(viewer: &Viewer<'_>, item: &Known) -> Result<Option<String
     };
     let advice = match viewer.rules.settlement().shares_markers() {
         true => format!("run `quorate vote --again {first}` instead, so that only one is paid"),
-        false => "follow docs/guides/repeat.md".into(),
+        false => "follow docs/pay/repeat.md".into(),
     };
     Ok(Some(format!(
         "the same payment already has votes in {names}. If you vote here too, both can be paid. \

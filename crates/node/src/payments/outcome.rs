@@ -98,14 +98,13 @@ impl Tries {
             FailureEvidence::Observed if self.has_attempts => format!(
                 "Check the account's transactions at an independent endpoint or block explorer. \
                  Only if none has made this payment, run `quorate request --replace {id}`. See \
-                 docs/guides/repeat.md."
+                 docs/pay/repeat.md."
             ),
             FailureEvidence::Observed => "Attempts share no payment marker in this cluster, so \
                  check the failure at an independent endpoint before you repeat the payment. See \
-                 docs/guides/repeat.md."
+                 docs/pay/repeat.md."
                 .to_owned(),
-            _ => "Do not repeat it until it has an abort proof. See docs/guides/repeat.md."
-                .to_owned(),
+            _ => "Do not repeat it until it has an abort proof. See docs/pay/repeat.md.".to_owned(),
         };
         format!("{claim} {step}")
     }

@@ -3,7 +3,7 @@
 //!
 //! An invariant sees everything that happens in the simulated world, which is more than any member
 //! knows, and it never influences the run. "Row N" refers to the table of ballot states in
-//! `docs/protocol.md`. An invariant that needs an assumption names its row in `docs/security.md`.
+//! `docs/design/protocol.md`. An invariant that needs an assumption names its row in `docs/design/security.md`.
 
 use quorate_engine::Now;
 use quorate_protocol::state::WITH_CURRENT_OBSERVERS;

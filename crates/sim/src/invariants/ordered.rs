@@ -30,7 +30,7 @@ impl Invariant for Ordered {
     }
 
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
-        // Too many liars break assumption `pbft` in docs/security.md. Lost disks excuse nothing here.
+        // Too many liars break assumption `pbft` in docs/design/security.md. Lost disks excuse nothing here.
         if !honest_store(world) {
             return Ok(());
         }

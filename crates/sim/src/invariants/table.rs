@@ -1,4 +1,4 @@
-//! Ballots change state only as the table in `docs/protocol.md` allows. Rows are tried from the
+//! Ballots change state only as the table in `docs/design/protocol.md` allows. Rows are tried from the
 //! top, and every vote and every ban re-evaluates the open ballots that it affects. Each move must
 //! be justified by its row, and every node's copy of the log's state must equal the store's.
 //!

@@ -25,7 +25,7 @@ impl Invariant for Welcome {
     }
 
     fn ends(&mut self, world: &World) -> Result<(), String> {
-        // Without assumption `pbft` in docs/security.md, an accusation may never reach the log.
+        // Without assumption `pbft` in docs/design/security.md, an accusation may never reach the log.
         if !honest_store(world) || world.pbft_may_stall() {
             return Ok(());
         }

@@ -3,7 +3,7 @@
 //! A liar has a trustee's keys and streams. It receives a [`Cue`] for everything that reaches it,
 //! and responds with any number of [`Lie`] actions. It does no I/O, so the simulator, the tests and
 //! `quorate test-byzantine` can all use the same liars. "Row N" refers to the table of ballot
-//! states in `docs/protocol.md`.
+//! states in `docs/design/protocol.md`.
 
 use prost::Message as _;
 use quorate_protocol::state::LogState;

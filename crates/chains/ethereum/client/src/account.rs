@@ -252,7 +252,7 @@ async fn check_adopted(
             false if has_moved => format!(
                 "the owners of {account} have used the nonce of the handover for something else, so \
                  this cluster can no longer adopt it: see \"If the nonce has moved\" in \
-                 docs/guides/move-from-a-safe.md"
+                 docs/operate/move-from-a-safe.md"
             ),
             false => format!(
                 "the owners of {account} have not handed it to this cluster yet: see `quorate safe adopt`"

@@ -82,7 +82,7 @@ impl Recovery for SafeRecovery<'_> {
             has_optional_checksum: true,
             has_memos: false,
             can_change_id: false,
-            page: "docs/guides/withdraw.md",
+            page: "docs/recover/money.md",
         }
     }
 

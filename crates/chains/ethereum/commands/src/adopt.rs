@@ -32,7 +32,7 @@ Examples:
 The cluster must have been set up with `quorate setup invite --safe ADDRESS`. Every trustee runs
 this command once, and sends the file of signatures to the next. The last one gets a Transaction
 Builder file, which the Safe's owners execute. Nothing changes on the Safe before that.
-docs/guides/move-from-a-safe.md has all steps.";
+docs/operate/move-from-a-safe.md has all steps.";
 
 #[derive(Debug, Args)]
 pub(super) struct AdoptArgs {
@@ -197,7 +197,7 @@ fn check(found: &Existing, rules: &Rules, planned: u64, args: &AdoptArgs) -> Out
         return Err(Failure::named("WRONG_NONCE", message).hint(match next < planned {
             true => "have the owners execute or reject their earlier transactions, and repeat this command",
             false => "this cluster can no longer adopt the Safe, which still belongs to its owners. Begin again \
-                      as \"If the nonce has moved\" in docs/guides/move-from-a-safe.md says",
+                      as \"If the nonce has moved\" in docs/operate/move-from-a-safe.md says",
         }));
     }
     if let Some(known) = rules

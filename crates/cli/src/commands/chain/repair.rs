@@ -27,7 +27,7 @@ moves no money from the Safe. The Safe's present owners pass the file on, and th
 the repair when enough of them have signed. On the development ledger, one run is enough.
 The other chains need no such repair.
 
-The node may be running. docs/recovery.md has the whole procedure.";
+The node may be running. docs/recover/data.md has the whole procedure.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]

@@ -56,9 +56,8 @@ pub(super) async fn run(args: UnpaidArgs, out: Out) -> Outcome {
     let (loaded, node) = args.file.load_for(&args.remote).await?;
     let mut watchers = loaded.watchers;
     if watchers.is_empty() {
-        return Err(
-            Failure::usage("the policy has no watcher").hint("docs/bridge.md describes watchers")
-        );
+        return Err(Failure::usage("the policy has no watcher")
+            .hint("docs/build/bridge.md describes watchers"));
     }
     let short = |name: &str| name.trim_start_matches("watcher:").to_owned();
     let names: Vec<_> = watchers.iter().map(|it| short(&it.name)).collect();

@@ -38,7 +38,7 @@ A payment that the chain has undone gets a warning, and a row `UNDONE ID` withou
 it is listed under `undone`. It counts as a payment only if it was paid again.
 
 A statement also has the opening and closing balances, the deposits and the fees. What these do not
-explain, and what no endpoint has any more, gets a line of its own. See docs/guides/statement.md.";
+explain, and what no endpoint has any more, gets a line of its own. See docs/pay/statements.md.";
 
 const DAY_MS: u64 = 86_400_000;
 

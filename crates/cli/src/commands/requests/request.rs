@@ -44,10 +44,10 @@ repeat the command, because what is already requested or paid does not change.
 
 A file is CSV or xlsx with at most 20,000 rows. It has the columns id, payee, amount and asset, or
 the columns id and value. The columns memo, chain_memo and account are optional.
-Nothing is requested unless the whole file is valid. docs/spreadsheets.md says how a file is read.
+Nothing is requested unless the whole file is valid. docs/pay/spreadsheets.md says how a file is read.
 
 A batch is a file from Safe's Transaction Builder, with at most 256 calls in 48 KiB. Its calls run
-in order, and a revert undoes all of them. docs/calls.md says how it is read and reviewed.
+in order, and a revert undoes all of them. docs/pay/calls.md says how it is read and reviewed.
 
 The command asks you to confirm a file, a batch, and a single request that has a warning. Without
 a terminal it fails instead, unless you give --yes. A spreadsheet with hidden rows, doubtful ids or

@@ -147,7 +147,7 @@ impl Book {
             let message = format!(
                 "if {failed} was paid after all, this pays it twice. Before you approve, check at \
                  an endpoint or block explorer that is independent of the trustees' providers that \
-                 the account has not made that payment (see docs/guides/repeat.md)"
+                 the account has not made that payment (see docs/pay/repeat.md)"
             );
             payment.warnings.push(Finding::Replacement.warning(message));
         }

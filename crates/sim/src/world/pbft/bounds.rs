@@ -1,4 +1,4 @@
-//! Handles runs that break assumption `pbft` in docs/security.md: fewer than a third of the members
+//! Handles runs that break assumption `pbft` in docs/design/security.md: fewer than a third of the members
 //! lie or have lost their votes. The members change during a run, so this cannot be checked when a
 //! plan is drawn or shrunk.
 
@@ -18,7 +18,7 @@ impl World {
         faulty.count() <= tolerated(rules.total())
     }
 
-    /// Once liars break assumption `pbft` in docs/security.md, PBFT counts as a lying store.
+    /// Once liars break assumption `pbft` in docs/design/security.md, PBFT counts as a lying store.
     pub(in crate::world) fn check_committee(&mut self) {
         if self.has_pbft() && !self.tolerates(|it| self.is_liar_member(it)) {
             self.store.views[0].forged = true;
@@ -46,7 +46,7 @@ impl World {
     }
 
     /// Whether members that have not recovered from a lost disk break assumption `pbft` in
-    /// docs/security.md. The log may then stop, but it must not fork and nobody may be banned.
+    /// docs/design/security.md. The log may then stop, but it must not fork and nobody may be banned.
     pub(crate) fn pbft_may_stall(&self) -> bool {
         let votes = |member: usize| {
             let instance = self.places[member].pbft.instance.as_ref();
@@ -57,7 +57,7 @@ impl World {
     }
 
     /// In a bounded plan, turns the loss of a disk into a power cut if it would break assumption
-    /// `pbft` in docs/security.md, so that the run still has to make progress.
+    /// `pbft` in docs/design/security.md, so that the run still has to make progress.
     pub(in crate::world) fn bound_loss(&self, place: usize, disk: Disk) -> Disk {
         let member = self.places[place].member;
         let is_faulty = |it| it == member || self.is_liar_member(it) || self.has_forgotten(it);

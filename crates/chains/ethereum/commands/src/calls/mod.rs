@@ -69,7 +69,7 @@ pub async fn wanted(
         let message =
             format!("--again could pay twice, because there are no payment markers {place}");
         return Err(Failure::named("NO_CALLS_HERE", message)
-            .hint("docs/guides/repeat.md says when `quorate request --replace ID` is safe"));
+            .hint("docs/pay/repeat.md says when `quorate request --replace ID` is safe"));
     }
     let safe = rules.safe().ok_or_else(|| {
         let message = format!(
@@ -236,7 +236,7 @@ fn leading(ballot: &Ballot) -> Outcome<Value> {
             ))
             .hint(
                 "request the intended payment under the same id with `quorate request`, which \
-                 cannot pay twice. Before you use a new tx_id, follow docs/guides/repeat.md",
+                 cannot pay twice. Before you use a new tx_id, follow docs/pay/repeat.md",
             )
         })
 }

@@ -56,7 +56,7 @@ impl Joining<'_> {
             out.note(
                 "note: no first start was recorded, because the node key is not new or the data \
                  directory is missing, read-only or used. Set pbft.recorded_dir as \"Lost PBFT \
-                 votes\" in docs/recovery.md describes",
+                 votes\" in docs/recover/data.md describes",
             );
         }
         let chain = self.invitation.chain();
