@@ -17,7 +17,7 @@ export CARGO_INCREMENTAL ?= 0
 SLOW := gossip_network:: two_hundred_members
 
 # `make help` prints these groups, and fails if a documented target is in none of them.
-#: To try Quorate: build demo dev bridge sim cluster cluster-down help
+#: To try Quorate: build demo dev docs bridge sim cluster cluster-down help
 #: For every contributor: quick test test-all test-outside verify fix
 #: For changes to the protocol: hunt soak fuzz limits mutants spec spec-full spec-mutants load-test
 #: For changes to payments: invoices spreadsheet libreoffice bridge-load solana-validator
@@ -49,6 +49,11 @@ demo: build ## Build, then run nine scenarios on five trustees; fails if any out
 dev: build ## Build, then run five trustees with sample invoices until Ctrl-C
 	@# A cluster that exists continues with the rules that it has.
 	$(QUORATE) dev $(if $(wildcard $(or $(XDG_DATA_HOME),$(HOME)/.local/share)/quorate/dev/genesis.rules),,--payments)
+
+.PHONY: docs
+docs: ## Build the manual as a searchable site in target/site, and check its links
+	@tools/setup docs
+	tools/site $(TOOLS)/bin/mdbook $(TARGET)/site
 
 .PHONY: bridge
 bridge: build ## Build, then pay deposits between two local chains in both directions, with no human step
