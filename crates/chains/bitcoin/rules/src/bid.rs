@@ -132,7 +132,7 @@ impl<'a> Bid<'a> {
             let answer = sends.last(&rival.attempt.built.id);
             let evidence = match last {
                 _ if rival.fee < outbid(&outdated, rival.size) => Some(Evidence::Underpriced),
-                // A rival with about the same fee is no better, but a mempool may have it instead.
+                // A rival with about the same fee gains nothing, but a mempool may have it instead.
                 // If its rate is much higher, then it needs no replacement there.
                 Some((before, evidence)) if !rival.replaces(&before) => {
                     evidence.filter(|_| rival.rate() < before.rate() * 5 / 4)
