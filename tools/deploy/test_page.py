@@ -10,6 +10,9 @@ A command begins with `NAME# ` for one trustee, or with `each# ` for the five fo
 What people do in between stands in comments: `<!-- alice sends FILE to each -->`, and
 `<!-- each funds WORDS -->` for the address that `setup accept` has printed after those words.
 
+The pages on the rules and on certificates continue with such commands. `tools/session` runs
+their other commands, which begin with `$ `.
+
 As root, two more trustees then add a second account, by the steps of docs/operate/accounts.md.
 """
 
@@ -216,7 +219,8 @@ def main():
             (server.home / package.name).symlink_to(package)
         reader = Reader(servers, tools)
         try:
-            reader.follow((ROOT / "docs/operate/deploy.md").read_text())
+            for page in ("docs/operate/deploy.md", "docs/operate/rules.md", "docs/operate/certificates.md"):
+                reader.follow((ROOT / page).read_text())
             if isolated:
                 reader.follow(TWO_ACCOUNTS)
         except AssertionError:

@@ -60,6 +60,8 @@ fn pbft_by_itself_and_under_a_cluster() {
     is_true(&[
         "docs/operate/by-hand.md",
         "docs/design/pbft.md",
+        "docs/operate/stores.md",
+        "docs/operate/keys.md",
         "crates/cli/tests/hybrid.md",
     ]);
 }
@@ -91,7 +93,7 @@ fn audit_backup_and_certificates() {
         "docs/operate/by-hand.md",
         "docs/operate/audit.md",
         "docs/recover/data.md",
-        "docs/operate/monitoring.md",
+        "docs/operate/certificates.md",
     ]);
 }
 

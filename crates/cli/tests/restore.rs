@@ -125,7 +125,7 @@ fn a_trustee_that_has_lost_everything_follows_the_page() {
     let mut before = tree(dave.home.path());
     let mut nodes: Vec<Running> = all.iter().map(Trustee::start).collect();
     decide(&all, "first");
-    for line in commands("docs/operate/monitoring.md", "Back up", &safe) {
+    for line in commands("docs/operate/backups.md", "Back up", &safe) {
         shell(dave, &line);
     }
     let key = dave.read("backup.key");
