@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::io::{Cursor, Write as _};
 
-use quorate_sheet::Options;
+use quorate_protocol::wire::ItemReview;
+use quorate_sheet::{Options, Payer};
 use zip::write::SimpleFileOptions;
 
 const FRAME: [(&str, &[u8]); 3] = [
@@ -35,7 +36,9 @@ pub fn sheets(bytes: &[u8]) {
             },
         ) {
             Err(errors) => assert!(!errors.is_empty()),
-            Ok(sheet) => {
+            Ok(mut sheet) => {
+                let mut reviews = vec![ItemReview::default(); sheet.rows.len()];
+                sheet.compare(&Payer::default(), &mut reviews);
                 let ids: BTreeSet<_> = sheet.rows.iter().map(|it| &it.item.tx_id).collect();
                 assert!(!ids.is_empty() && ids.len() == sheet.rows.len());
                 assert!(sheet.rows.is_sorted_by(|one, next| one.line < next.line));

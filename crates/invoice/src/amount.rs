@@ -7,6 +7,10 @@ use crate::quoted;
 /// What people put between groups of digits, apart from commas and points.
 pub const SPACES: [char; 6] = [' ', '\u{a0}', '\u{202f}', '\u{2009}', '\'', '’'];
 
+/// What follows a negative amount in its error. Nobody should be led to remove only the sign.
+pub const NEGATIVE: &str = "is negative, and cannot be paid. If it is a credit note, subtract it \
+                            from a payment to the same payee, or leave it out";
+
 /// The names of a currency, and what the symbols of the assets in that currency contain.
 const CURRENCIES: [(&[&str], &[&str]); 7] = [
     (&["$", "US$", "USD"], &["USD", "DAI"]),
@@ -71,6 +75,13 @@ impl FromStr for Written {
         }
         let is_unit = |c: char| c.is_alphabetic() || c.is_whitespace() || "$€£¥₿".contains(c);
         let number = text.trim_matches(is_unit);
+        let has_sign = number.starts_with(['-', '−', '–', '('])
+            || number
+                .strip_suffix('-')
+                .is_some_and(|it| !it.ends_with(['.', ',']));
+        if has_sign && number.contains(|c: char| c.is_ascii_digit()) {
+            return Err(refuse(NEGATIVE));
+        }
         let (digits, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
         let exponent = i32::from(exponent.parse::<i8>().map_err(|_| malformed())?);
         let readings = [('.', ','), (',', '.')].map(|(mark, gap)| {

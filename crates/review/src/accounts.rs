@@ -1,19 +1,52 @@
-//! Looks for the reviewed ids on the trustee's other accounts.
+//! Finds out which account pays, and looks for the reviewed ids on the trustee's other accounts.
 //!
 //! Nodes on one machine refuse to pay an id twice. This finds a second request before anybody has
 //! approved it, and is the only check if the nodes run on different machines.
 
 use std::time::Duration;
 
+use prost::Message as _;
+use quorate_client::Error;
 use quorate_invoice::Finding;
 use quorate_protocol::TxId;
-use quorate_protocol::wire::{Payment, RequestItem};
+use quorate_protocol::wire::{
+    GetAddressBookRequest, GetRulesRequest, Payment, RequestItem, RulesDocument,
+};
+use quorate_sheet::Payer;
 
 use crate::notices::Notice;
 use crate::session::Session;
 
 /// How long a stalled account may delay the review of another.
-const PATIENCE: Duration = Duration::from_secs(3);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Asks the node what it pays from. The accounts of the context count too, because a node knows
+/// only those on its own machine, and an older node names none.
+pub(crate) async fn payer(session: Session<'_>) -> Result<Payer, Error> {
+    let book = session
+        .client
+        .get_address_book(GetAddressBookRequest::default())
+        .await?;
+    let rules = session
+        .client
+        .get_rules(GetRulesRequest::default())
+        .await?
+        .rules;
+    let chain = rules.and_then(|it| {
+        RulesDocument::decode(&*it.links.last()?.document)
+            .ok()?
+            .chain
+    });
+    let mut names = book.account_names.into_iter();
+    Ok(Payer {
+        chain: chain.ok_or_else(|| tonic::Status::data_loss("the node has not named its chain"))?,
+        assets: book.assets,
+        account: names.next().unwrap_or_default(),
+        others: names
+            .chain(session.others.iter().map(|it| it.0.clone()))
+            .collect(),
+    })
+}
 
 /// Adds a warning to each payment whose id another account has, and names the accounts that failed.
 pub(crate) async fn compare(session: Session<'_>, mut payments: Vec<&mut Payment>) -> Vec<Notice> {

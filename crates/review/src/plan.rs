@@ -62,22 +62,23 @@ impl Plan {
         act: RequestAct,
         source: Source<'_>,
     ) -> Result<Self, Error> {
-        let (sheet, items) = match source {
-            Source::File(sheet) => (
-                Some(sheet),
-                sheet.rows.iter().map(|it| it.item.clone()).collect(),
-            ),
+        let (mut file, items) = match source {
+            Source::File(sheet) => {
+                let (mut sheet, payer) = (sheet.clone(), accounts::payer(session).await?);
+                sheet.round(&payer);
+                let items = sheet.rows.iter().map(|it| it.item.clone()).collect();
+                (Some((sheet, payer)), items)
+            }
             Source::Named(items) => (None, items.to_vec()),
         };
         let (mut plan, mut reviewed) = (Self::default(), session.review(&items).await?);
+        let sheet = file.as_mut().map(|(sheet, payer)| {
+            sheet.compare(payer, &mut reviewed.reviews);
+            &*sheet
+        });
         if let Some(sheet) = sheet {
-            plan.notices = earlier::adopt(
-                session,
-                &sheet.rows,
-                reviewed.protocol,
-                &mut reviewed.reviews,
-            )
-            .await?;
+            plan.notices =
+                earlier::adopt(session, sheet, reviewed.protocol, &mut reviewed.reviews).await?;
         }
         for (at, (item, review)) in items
             .into_iter()
@@ -203,11 +204,20 @@ impl Plan {
         self.entries.iter().map(pick).collect()
     }
 
-    /// The skipped rows as errors of their file.
+    /// The skipped rows as errors of their file, and then the disagreements that may explain them.
     pub fn errors(&self, sheet: &Sheet) -> Vec<Note> {
+        let doubts = self
+            .doubts
+            .iter()
+            .filter(|it| it.reason == Finding::FileDisagrees);
         self.skipped
             .iter()
             .filter_map(|it| Some(sheet.locate(it.row?, &it.error)))
+            .chain(doubts.map(|it| Note {
+                line: None,
+                column: None,
+                message: it.message.clone(),
+            }))
             .collect()
     }
 }

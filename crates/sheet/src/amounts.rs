@@ -16,6 +16,8 @@ pub(crate) struct Amounts<'a> {
     mark: Option<(Mark, String)>,
     /// Whether the column after the amounts has a number in every row, as a column of codes does.
     has_numbers_beside: bool,
+    /// Whether that column counts the rows of an Airdrop file, and so has no parts of amounts.
+    is_numbered: bool,
     /// The number of fields that most rows of a CSV file have, if that is more than the header has.
     width: usize,
 }
@@ -42,11 +44,20 @@ impl<'a> Amounts<'a> {
             line.get(next)
                 .is_some_and(|it| it.text.parse::<Written>().is_ok())
         };
+        let payments = body.iter().filter(|it| columns.cell(it, "payee").is_some());
+        let number = |text: &str| text.parse().ok().filter(|it: &u32| it.to_string() == text);
+        let numbers =
+            Option::<Vec<_>>::from_iter(payments.map(|it| number(columns.text(it, "nft"))));
+        let is_numbered = numbers.is_some_and(|all| match all[..] {
+            [0 | 1, ..] => all.is_sorted_by(|one, next| one < next || *next == 0 && *one == 0),
+            _ => all.len() > 1 && all.is_sorted_by(|one, next| next.checked_sub(*one) == Some(1)),
+        });
         let mut widths: Vec<_> = body.iter().map(|it| it.width).collect();
         widths.sort_unstable();
         Self {
             layout,
             mark: given.or_else(|| body.iter().find_map(evidence)),
+            is_numbered: is_numbered && columns.name(next) == Some("nft"),
             has_numbers_beside: body.len() > 1 && body.iter().all(has_number),
             width: layout.header.width.max(
                 widths
@@ -154,7 +165,8 @@ impl<'a> Amounts<'a> {
             .filter_map(|name| columns.cell(line, name));
         let mut later = later.filter(|it| it.column > cell.column).peekable();
         let is_in_place = later.peek().is_some() && later.all(|it| it.text.parse::<f64>().is_err());
-        if is_in_place && line.width <= self.width {
+        if is_in_place && line.width <= self.width || self.is_numbered && line.width <= header.width
+        {
             return Ok(());
         }
         let rest = line
@@ -238,12 +250,8 @@ fn without_noise(stored: f64) -> f64 {
 pub(crate) fn number(cell: &Cell) -> Result<(String, String), String> {
     let mut shown = shown(cell)?;
     let stored = cell.text.parse::<f64>().ok().filter(|it| *it >= 0.0);
-    let stored = stored.ok_or_else(|| {
-        format!(
-            "the number {:.40} is negative, and cannot be paid",
-            cell.text
-        )
-    })?;
+    let stored =
+        stored.ok_or_else(|| format!("the number {:.40} {}", cell.text, amount::NEGATIVE))?;
     let is_typed = cell.kind == Kind::Number && digits(&cell.text) <= DIGITS;
     let clean = without_noise(stored);
     // The General format shows as many decimals as fit, and never all of an endless fraction.

@@ -1,12 +1,18 @@
 //! Reads a whole file: it chooses the format and the worksheet, and collects rows and warnings.
 
+use std::sync::Arc;
+
 use quorate_invoice::Finding;
 use quorate_invoice::{listed, quoted};
-use quorate_protocol::wire::ItemError;
+use quorate_protocol::wire::request_item::What;
+use quorate_protocol::wire::{ItemError, ItemReview};
 
+use crate::agreement::{self, Payer};
 use crate::grid::{HEADER_WITHIN, Line, MAX_FILE_LEN, MAX_ROWS, Table};
 use crate::header::{Columns, Layout, Options};
+use crate::labels::Label;
 use crate::note::Note;
+use crate::rounding::rounded;
 use crate::rows::{self, Row};
 use crate::unread::Unread;
 use crate::{accounts, csv, lists, workbook};
@@ -18,7 +24,11 @@ pub struct Sheet {
     pub rows: Vec<Row>,
     /// What was not read or may have been misread, each with its stable reason.
     pub warnings: Vec<(Finding, Note)>,
+    /// The name of the batch, if the ids of the rows are derived from it.
+    pub id_prefix: Option<String>,
     columns: Columns,
+    labels: Arc<[Label]>,
+    round_down: bool,
 }
 
 impl Sheet {
@@ -44,7 +54,10 @@ impl Sheet {
                         Self {
                             rows: Vec::new(),
                             warnings,
+                            id_prefix: self.id_prefix.clone(),
                             columns: self.columns.clone(),
+                            labels: self.labels.clone(),
+                            round_down: self.round_down,
                         },
                     ));
                     parts.len() - 1
@@ -78,6 +91,42 @@ impl Sheet {
         Ok(self)
     }
 
+    /// Rounds down the amounts that have more decimals than their asset, each with a warning, if
+    /// [`Options::round_down`] is set. Call it before the node reviews the rows.
+    pub fn round(&mut self, payer: &Payer) {
+        for row in self.rows.iter_mut().filter(|_| self.round_down) {
+            if let Some(What::Order(order)) = &mut row.item.what
+                && let Some(amount) = rounded(order, payer)
+            {
+                let symbol = payer
+                    .asset(&order.asset)
+                    .map_or(&order.asset, |it| &it.symbol);
+                let message = format!("{} is rounded down to {amount} {symbol}", order.amount);
+                self.warnings.push((
+                    Finding::RoundedDown,
+                    self.columns.note(row.line, "amount", message),
+                ));
+                order.amount = amount;
+            }
+        }
+    }
+
+    /// Takes the node's review of each row, and adds a doubt for every unit, account or network in the
+    /// file that disagrees with it. An error about excess decimals gets its advice.
+    pub fn compare(&mut self, payer: &Payer, reviews: &mut [ItemReview]) {
+        let doubts = agreement::doubts(&self.labels, &self.rows, reviews, payer);
+        self.warnings
+            .extend(doubts.into_iter().map(|it| (Finding::FileDisagrees, it)));
+        for (row, review) in self.rows.iter().zip(reviews) {
+            if let (Some(What::Order(order)), Some(error)) = (&row.item.what, &mut review.error)
+                && error.field == "amount"
+                && let Some(amount) = rounded(order, payer)
+            {
+                error.message += &format!(". Correct it, or add --round-down to pay {amount}");
+            }
+        }
+    }
+
     /// Adds the column to the node's error about the row with this number.
     pub fn locate(&self, line: usize, error: &ItemError) -> Note {
         let name = match error.field.as_str() {
@@ -94,11 +143,13 @@ impl Sheet {
 /// Returns every error that was found, and then the doubts, which may explain the errors.
 pub fn read(bytes: &[u8], options: &Options) -> Result<Sheet, Vec<Note>> {
     let tables = tables(bytes, options.worksheet.as_deref(), |it| {
-        options.is_header(it) || lists::is_bare(it, options)
+        options.is_header(it) || lists::payment(it).is_some()
     });
     let mut others = tables.map_err(|it| vec![it])?;
-    for table in &mut others {
-        lists::add_header(table, options);
+    if others.iter().all(|it| options.header_of(it).is_none()) {
+        for table in &mut others {
+            lists::add_header(table, options).map_err(|it| vec![it])?;
+        }
     }
     let (chosen, at) = choose(&others, options).map_err(|it| vec![it])?;
     let table = &others.remove(chosen);
@@ -113,17 +164,18 @@ pub fn read(bytes: &[u8], options: &Options) -> Result<Sheet, Vec<Note>> {
         header,
         body,
     };
-    lists::check_asset(&layout).map_err(|it| vec![it])?;
     let (unread, mut warnings) = (Unread::of(&layout), Vec::new());
     unread.warnings(&others, &mut warnings);
     match rows::read(&layout, &unread, &mut warnings) {
-        Ok(rows) => {
-            accounts::check_is_read(&layout).map_err(|it| vec![it])?;
+        Ok((rows, labels)) => {
             accounts::compare_ids(&rows, &mut warnings);
             Ok(Sheet {
                 rows,
                 warnings,
+                id_prefix: options.id_prefix.clone(),
                 columns,
+                labels: labels.into(),
+                round_down: options.round_down,
             })
         }
         Err(mut errors) => {
@@ -202,7 +254,8 @@ fn choose(tables: &[Table], options: &Options) -> Result<(usize, usize), Note> {
             (None, ..) => format!(
                 "the file has no header that names the columns id, payee, amount and asset, or the \
              columns id and value.{} Add such a row, or name your own headings, as in --column \
-             payee=Vendor. With --asset, the file needs no asset column",
+             payee=Vendor --column amount=Sum. With --asset and --id-prefix, the file needs no \
+             columns for the asset and the id",
                 widest
                     .map(|it| format!(" Row {} is {}.", it.number, it.excerpt()))
                     .unwrap_or_default()

@@ -49,6 +49,8 @@ pub(crate) struct Cell {
     pub(crate) text: Rc<str>,
     /// The code of the number format, unless that is General.
     pub(crate) format: Option<Rc<String>>,
+    /// The format of its row or column if it has no style, which some programs apply to it.
+    pub(crate) inherited: Option<Rc<String>>,
     pub(crate) kind: Kind,
     /// Whether its column is hidden, or a merged cell covers it.
     pub(crate) is_hidden: bool,
@@ -94,6 +96,8 @@ pub(crate) struct Table {
     /// The separator of a CSV file. A worksheet has none.
     pub(crate) separator: Option<u8>,
     pub(crate) name: String,
+    /// Whether it is a wallet's list, whose header is not in the file.
+    pub(crate) is_list: bool,
     pub(crate) is_hidden: bool,
     /// Whether the workbook opens on this worksheet.
     pub(crate) is_active: bool,

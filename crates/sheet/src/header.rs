@@ -47,6 +47,8 @@ pub struct Options {
     pub asset: Option<String>,
     /// The decimal mark of amounts that are text.
     pub decimal_mark: Option<Mark>,
+    /// Whether [`crate::Sheet::round`] rounds down the amounts that have too many decimals.
+    pub round_down: bool,
     /// The trustee's accounts, if it runs several. Otherwise a column named `account` is not read,
     /// because many files have one for bookkeeping.
     pub accounts: Vec<String>,
@@ -165,10 +167,7 @@ impl Columns {
             ));
         }
         let asset = options.asset.as_ref().map(|it| it.trim().to_owned());
-        let names_units = ["asset", "currency", "unit", "token"]
-            .iter()
-            .any(|it| column_of(header, it).is_some());
-        if asset.is_some() && (has("asset") || has("value") || names_units) {
+        if asset.is_some() && (has("asset") || has("value")) {
             return refuse(&format!(
                 "the header {found} has its own column for what is paid. Leave out --asset, and \
                  name your own heading with --column asset=HEADING"

@@ -6,8 +6,11 @@
 //!
 //! `csv` and `workbook` turn bytes into the cells of `grid`. `header` finds the columns, `rows`
 //! reads the payments with the help of `amounts` and `totals`, and `unread` names everything else.
+//! `labels` collects what may name a unit, an account or a network, and `agreement` compares that
+//! with the node's review.
 
 mod accounts;
+mod agreement;
 mod amounts;
 mod contacts;
 mod csv;
@@ -15,14 +18,18 @@ mod export;
 mod file;
 mod grid;
 mod header;
+mod labels;
 mod lists;
+mod names;
 mod note;
+mod rounding;
 mod rows;
 mod statement;
 mod totals;
 mod unread;
 mod workbook;
 
+pub use agreement::Payer;
 pub use contacts::{Contact, read_contacts};
 pub use export::{EXPORT_COLUMNS, export_cells, export_entries, export_header, export_row};
 pub use file::{Sheet, read};

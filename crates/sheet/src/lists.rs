@@ -1,72 +1,90 @@
-//! Reads the payment lists of wallets, which have no asset column and often no header.
+//! Reads the payment lists of wallets that have no header: an address, an amount and perhaps a label.
 
-use quorate_invoice::amount::{check_unit, is_sat};
-use quorate_invoice::quoted;
+use quorate_invoice::amount::Written;
 
 use crate::csv::SEPARATORS;
 use crate::grid::{Cell, Line, Table};
-use crate::header::{Layout, Options};
+use crate::header::Options;
 use crate::note::Note;
 use crate::unread::{is_address, is_number};
 
-/// Whether a row has only an address and an amount, and the user has named the asset.
-pub(crate) fn is_bare(line: &Line, options: &Options) -> bool {
-    let [payee, amount] = &line.cells[..] else {
-        return false;
+/// What Disperse also takes between an address and its amount.
+const GAPS: [char; 2] = [' ', '='];
+
+/// The address and the amount of a row that has nothing else, except a label.
+pub(crate) fn payment(line: &Line) -> Option<[&str; 2]> {
+    let (payee, amount) = match &line.cells[..] {
+        [only] => only.text.split_once(GAPS)?,
+        [payee, amount] | [payee, amount, _] => (&*payee.text, &*amount.text),
+        _ => return None,
     };
-    options.asset.is_some()
-        && options.headings.is_empty()
-        && is_address(&payee.text)
-        && !payee.text.contains(SEPARATORS)
-        && is_number(&amount.text)
+    let amount = amount.trim_start_matches(GAPS);
+    let is_payee = is_address(payee) && !payee.contains(SEPARATORS) && !payee.contains(GAPS);
+    (is_payee && (is_number(amount) || amount.parse::<Written>().is_ok()))
+        .then_some([payee, amount])
 }
 
-/// Gives a header to a table that begins with a bare row. Any other first row could name the unit.
-pub(crate) fn add_header(table: &mut Table, options: &Options) {
-    let first = table.lines.first().filter(|it| is_bare(it, options));
-    if let Some(first) = first.filter(|_| options.header_of(table).is_none()) {
-        let heading = |(cell, name): (&Cell, &str)| Cell {
-            column: cell.column,
-            text: name.into(),
-            ..Cell::default()
-        };
-        let cells = first.cells.iter().zip(["payee", "amount"]).map(heading);
-        let header = Line {
-            cells: cells.collect(),
-            ..*first
-        };
-        table.lines.insert(0, header);
-    }
-}
-
-/// Refuses a named asset if a title or the heading of the amounts has another unit.
-pub(crate) fn check_asset(layout: &Layout<'_>) -> Result<(), Note> {
-    let (columns, header) = (layout.columns, layout.header);
-    let Some(asset) = &columns.asset else {
+/// Gives a header to a table that begins with such a row. Any other first row could be a header.
+pub(crate) fn add_header(table: &mut Table, options: &Options) -> Result<(), Note> {
+    if table.lines.first().and_then(payment).is_none() {
         return Ok(());
-    };
-    let spell = |text: &str| text.to_lowercase().replace("satoshi", "sat");
-    let is_other = |unit: &&str| !is_address(asset) && check_unit(unit, asset).is_err();
-    let is_apart = |it: char| it.is_whitespace() || "()[]_-,.:/".contains(it);
-    // An unknown word beside "amount" may be a unit. A heading of one word is only a name.
-    let heading = spell(columns.text(header, "amount"));
-    let heading = heading.replace("amount", " amount ");
-    let words = Vec::from_iter(heading.split(is_apart).filter(|it| !it.is_empty()));
-    let is_unit = |it: &&str| match words.len() {
-        1 => is_sat(it) || it.ends_with("btc") || ["bits", "msat", "usd", "eur"].contains(it),
-        _ => ![
-            "amount", "value", "in", "net", "gross", "total", "due", "payment",
-        ]
-        .contains(it),
-    };
-    let titles = spell(&Vec::from_iter(layout.above.iter().flat_map(Line::texts)).join(" "));
-    let in_titles = titles.split(is_apart).filter(|it| is_sat(it));
-    match words.iter().copied().filter(is_unit).chain(in_titles).find(is_other) {
-        None => Ok(()),
-        Some(unit) => Err(columns.note(header.number, "amount", format!(
-            "the file seems to count its amounts in {}, but --asset is {}. Quorate converts no \
-             amounts, so name the file's own unit. If that word is not a unit, remove it from the file",
-            quoted(unit), quoted(asset)
-        ))),
     }
+    let missing = [
+        (
+            options.asset.is_none(),
+            " Name the unit of its amounts with --asset.",
+        ),
+        (
+            options.id_prefix.is_none(),
+            " Give the batch a name that all trustees use, with --id-prefix.",
+        ),
+        (!options.headings.is_empty(), " Leave out --column."),
+    ];
+    let advice = String::from_iter(missing.iter().filter(|it| it.0).map(|it| it.1));
+    if let Some(advice) = advice.strip_suffix('.') {
+        return Err(Note::of_file(format!(
+            "the file is a list of addresses and amounts, and has no header.{advice}"
+        )));
+    }
+    for line in table.lines.iter_mut().filter(|it| it.cells.len() == 1) {
+        if let Some(texts) = payment(line) {
+            let whole = &line.cells[0];
+            let cell = |(column, text): (_, &str)| Cell {
+                column,
+                text: text.into(),
+                ..whole.clone()
+            };
+            line.cells = (whole.column..).zip(texts).map(cell).collect();
+            line.width = line.width.max(2);
+        }
+    }
+    let first = &table.lines[0];
+    let [payee, amount] = [0, 1].map(|at| first.cells[at].column);
+    // A third cell that may be the rest of an amount gets no heading, which makes it an error.
+    let is_split = |line: &Line| {
+        let both = line.get(amount).zip(line.get(amount + 1));
+        both.is_some_and(|(one, next)| {
+            is_number(&next.text)
+                && format!("{},{}", one.text, next.text)
+                    .parse::<Written>()
+                    .is_ok()
+        })
+    };
+    let has_labels = table.separator != Some(b',') || !table.lines.iter().any(is_split);
+    let names = [(payee, "payee"), (amount, "amount")]
+        .into_iter()
+        .chain(has_labels.then_some((amount + 1, "memo")));
+    let cells = names.map(|(column, name)| Cell {
+        column,
+        text: name.into(),
+        ..Cell::default()
+    });
+    let header = Line {
+        cells: cells.collect(),
+        width: first.width.max(amount + 2),
+        ..*first
+    };
+    table.lines.insert(0, header);
+    table.is_list = true;
+    Ok(())
 }

@@ -12,6 +12,7 @@ use quorate_protocol::wire::{Choice, PaymentOrder, RequestItem, choice};
 use crate::amounts::{self, Amounts};
 use crate::grid::{Cell, Kind, Line};
 use crate::header::{Layout, column_of};
+use crate::labels::{self, Body, Label};
 use crate::note::{Note, Warnings, letter};
 use crate::totals::{self, Totals};
 use crate::unread::{Unread, is_address, is_left_out};
@@ -42,8 +43,7 @@ struct Reader<'a> {
     totals: Totals,
     /// The column with the heading `id`, or else the one that identifies the rows.
     stored_ids: Option<usize>,
-    /// The column with the heading `currency`, which need not be the one with the assets.
-    currencies: Option<usize>,
+    body: Body<'a>,
     /// The first row of each id, and how many rows have it.
     ids: HashMap<String, (usize, usize)>,
 }
@@ -52,7 +52,7 @@ pub(crate) fn read(
     layout: &Layout<'_>,
     unread: &Unread<'_>,
     warnings: &mut Warnings,
-) -> Result<Vec<Row>, Vec<Note>> {
+) -> Result<(Vec<Row>, Vec<Label>), Vec<Note>> {
     let columns = layout.columns;
     let mut reader = Reader {
         layout,
@@ -60,9 +60,12 @@ pub(crate) fn read(
         warnings,
         amounts: Amounts::of(layout),
         totals: Totals::default(),
-        stored_ids: column_of(layout.header, "id").or(columns.position(columns.key())),
+        // The row numbers of an Airdrop file are the same every month, so they are never ids.
+        stored_ids: column_of(layout.header, "id")
+            .filter(|_| !columns.has("nft"))
+            .or(columns.position(columns.key())),
         ids: HashMap::new(),
-        currencies: column_of(layout.header, "currency"),
+        body: Body::default(),
     };
     let (mut rows, mut errors) = (Vec::new(), Vec::new());
     for line in layout.body {
@@ -80,21 +83,31 @@ pub(crate) fn read(
             "the file has no rows with a payment below its header",
         ));
     }
+    if reader
+        .body
+        .payments
+        .iter()
+        .any(|it| columns.cell(it, "nft").is_some())
+    {
+        reader.warnings.push((Finding::UnreadColumn, Note::of_file(
+            "the numbers in the column id are not read, because a CSV Airdrop file has that column for NFTs",
+)));
+    }
     if errors.is_empty() {
-        Ok(rows)
+        Ok((rows, labels::collect(layout, &reader.body)))
     } else {
         Err(errors)
     }
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
     fn warn(&mut self, reason: Finding, line: &Line, what: &str) {
         let message = format!("{} {what}", line.excerpt());
         self.warnings
             .push((reason, Note::at(line.number, None, message)));
     }
 
-    fn line(&mut self, line: &Line) -> Result<Option<Row>, Note> {
+    fn line(&mut self, line: &'a Line) -> Result<Option<Row>, Note> {
         let Layout {
             header,
             columns,
@@ -116,6 +129,7 @@ impl Reader<'_> {
                 false => "is struck out, and is left out. Delete the row, or remove the strikethrough if it must be paid",
             });
         } else if self.unread.is_comment(line) {
+            self.body.comments.push(line);
             self.warn(
                 Finding::UnreadText,
                 line,
@@ -132,12 +146,13 @@ impl Reader<'_> {
         } else if totals::is_total(columns, line) {
             self.total(line)?;
         } else {
+            self.body.payments.push(line);
             return self.row(line).map(Some);
         }
         Ok(None)
     }
 
-    fn total(&mut self, line: &Line) -> Result<(), Note> {
+    fn total(&mut self, line: &'a Line) -> Result<(), Note> {
         let columns = self.layout.columns;
         let amount = match columns.cell(line, "amount") {
             // A total is not paid, so it may be shown with fewer decimals than it has.
@@ -156,7 +171,8 @@ impl Reader<'_> {
         }
         // The unused rows of a template often compute an amount of zero.
         if is_labelled || amount != "0" {
-            self.totals.add_total(columns, line, &amount);
+            let (rows, asset) = self.totals.add_total(columns, line, &amount);
+            self.body.totals.push((line, rows, asset));
         }
         Ok(())
     }
@@ -257,9 +273,9 @@ impl Reader<'_> {
         let found = all.iter().find(|it| it.eq_ignore_ascii_case(text.trim()));
         found.cloned().ok_or_else(|| {
             let advice = match all.is_empty() {
-                true => "You have only one account, so leave out --column account".to_owned(),
+                true => "Your context has only one, so add the others to it or leave out --column account".to_owned(),
                 false => format!(
-                    "Write one of {}. If the column means something else, rename it",
+                    "Write one of {}, or add the account to your context. If the column means something else, rename it",
                     all.join(", ")
                 ),
             };
@@ -315,18 +331,7 @@ impl Reader<'_> {
             None => self.text(line, "asset")?,
         };
         let (mut amount, unit) = self.amounts.read(line, self.warnings)?;
-        self.totals.add_payment(&asset, &amount);
-        let currency = self.currencies.and_then(|column| line.get(column));
-        if currency.is_some_and(|it| !is_address(&asset) && check_unit(&it.text, &asset).is_err()) {
-            self.warn(Finding::AmbiguousAmount, line, "has a currency that is not its asset. The amount is paid in the asset, without a conversion");
-        }
-        let heading = columns.text(self.layout.header, "amount");
-        let words = || heading.split(|it: char| !it.is_alphabetic());
-        let in_sat = words().any(is_sat);
-        let in_btc = words().any(|it| it.eq_ignore_ascii_case("BTC"));
-        if in_sat != in_btc && in_sat != is_sat(&asset) {
-            self.warn(Finding::AmbiguousAmount, line, "has an asset that is not the unit in the heading of the amounts. The amount is paid in the asset, without a conversion");
-        }
+        self.totals.add_payment(line, &asset, &amount);
         // Keep the zeros of `600.000`, so that the node can refuse it. Only the node knows whether
         // the asset is a unit without decimals or a token with the same symbol.
         if is_sat(&asset)
@@ -363,10 +368,16 @@ impl Reader<'_> {
         let text = |name| self.layout.columns.text(line, name);
         let refuse = |name, message| Err(self.layout.columns.note(line.number, name, message));
         match (&*text("token_type").to_lowercase(), text("asset")) {
-            ("" | "erc20" | "native", _) if !text("nft").is_empty() => refuse(
+            ("" | "erc20" | "native", _) if !text("nft").bytes().all(|it| it.is_ascii_digit()) => {
+                refuse(
+                    "nft",
+                    "in a CSV Airdrop file, the column id identifies an NFT. Empty it. If it holds your \
+                 own ids, which no other file repeats, use --column id=id instead of --id-prefix",
+                )
+            }
+            ("", token) if !token.is_empty() && !text("nft").is_empty() => refuse(
                 "nft",
-                "in a CSV Airdrop file, the column id identifies an NFT. Empty it. If it holds \
-                 your own ids, use --column id=id instead of --id-prefix",
+                "a row with an id and without a token_type may be an NFT. Empty the id, or set the type to erc20",
             ),
             ("" | "native", "") => Ok("ETH".to_owned()),
             ("" | "erc20", _) => self.text(line, "asset"),

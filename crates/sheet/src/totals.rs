@@ -1,11 +1,13 @@
 //! Recognises the rows that hold a total, and compares each with the payments.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
 use quorate_invoice::quoted;
 
 use crate::grid::Line;
 use crate::header::Columns;
+use crate::labels::ALL;
 use crate::note::Note;
 
 const LABELS: [&str; 14] = [
@@ -64,6 +66,8 @@ pub(crate) struct Totals {
     /// The payments since the total before them.
     block: Sums,
     is_block_closed: bool,
+    /// The first row of those payments.
+    block_start: usize,
     /// The row, asset and amount of each total that must be that of the whole file, and the sum
     /// above that row.
     unmatched: Vec<(usize, String, f64, f64)>,
@@ -78,9 +82,10 @@ fn agree(total: f64, sum: f64) -> bool {
 }
 
 impl Totals {
-    pub(crate) fn add_payment(&mut self, asset: &str, amount: &str) {
+    pub(crate) fn add_payment(&mut self, line: &Line, asset: &str, amount: &str) {
         if std::mem::take(&mut self.is_block_closed) {
             self.block.clear();
+            self.block_start = line.number;
         }
         for sums in [&mut self.all, &mut self.block] {
             for asset in [asset.to_lowercase(), String::new()] {
@@ -89,7 +94,13 @@ impl Totals {
         }
     }
 
-    pub(crate) fn add_total(&mut self, columns: &Columns, line: &Line, amount: &str) {
+    /// Returns the rows that the total adds up, and their asset if it names one.
+    pub(crate) fn add_total(
+        &mut self,
+        columns: &Columns,
+        line: &Line,
+        amount: &str,
+    ) -> (Range<usize>, String) {
         let named = || {
             line.texts()
                 .flat_map(words)
@@ -100,10 +111,16 @@ impl Totals {
             asset => asset.to_lowercase(),
         };
         let (total, above) = (amount.parse().unwrap_or(f64::NAN), sum(&self.all, &asset));
-        if !agree(total, above) && !agree(total, sum(&self.block, &asset)) {
-            self.unmatched.push((line.number, asset, total, above));
-        }
         self.is_block_closed = true;
+        if agree(total, above) {
+            (0..line.number, asset)
+        } else if agree(total, sum(&self.block, &asset)) {
+            (self.block_start..line.number, asset)
+        } else {
+            self.unmatched
+                .push((line.number, asset.clone(), total, above));
+            (ALL, asset)
+        }
     }
 
     /// The errors for the totals that are the sum of neither the rows above them nor all rows.

@@ -1,5 +1,6 @@
 //! The tests of the reader and of the export.
 
+mod agreement;
 mod many_ways;
 mod text;
 mod workbooks;
@@ -9,7 +10,7 @@ use quorate_protocol::wire::request_item::What;
 use quorate_sheet::{Note, Options, Row, Sheet};
 
 fn read(bytes: &[u8]) -> Result<Sheet, Vec<Note>> {
-    quorate_sheet::read(bytes, &Options::default())
+    agreement::reviewed(bytes, &Options::default(), "1")
 }
 
 fn error(bytes: impl AsRef<[u8]>) -> String {
@@ -29,7 +30,7 @@ fn amount(bytes: impl AsRef<[u8]>) -> String {
 
 /// The ids with their amounts and then the warnings, or else the first error.
 fn told_with(bytes: impl AsRef<[u8]>, options: &Options) -> String {
-    let sheet = match quorate_sheet::read(bytes.as_ref(), options) {
+    let sheet = match agreement::reviewed(bytes.as_ref(), options, "1") {
         Ok(sheet) => sheet,
         Err(errors) => return format!("error: {}", errors[0]),
     };

@@ -5,10 +5,12 @@ use std::path::Path;
 use std::process::Command;
 
 use fastrand::Rng;
+use quorate_invoice::Finding;
 use quorate_invoice::amount::plain;
-use quorate_sheet::Note;
+use quorate_sheet::{Note, Options};
 use rust_xlsxwriter::{Format, Formula, Workbook, XlsxError};
 
+use crate::agreement::reviewed;
 use crate::{order, read};
 
 /// The workbooks of the first so many seeds are in `files/libreoffice`, as LibreOffice saved them.
@@ -361,6 +363,120 @@ fn a_csv_file_gives_the_same_payments_or_names_the_damage() {
 #[test]
 fn a_workbook_gives_the_same_payments_or_names_the_damage() {
     try_seeds(300, |it| it.workbook().unwrap());
+}
+
+/// Names, each with the assets that agree with it on Ethereum mainnet.
+const NAMES: [(&str, &str, &str); 12] = [
+    ("Currency", "USD", "USDC"),
+    ("Currency", "$", "USDC"),
+    ("Currency", "euros", "EURe"),
+    ("Token", "ETH", "ETH"),
+    ("Token", "USDT", ""),
+    ("Unit", "gwei", ""),
+    ("Unit", "thousands", ""),
+    ("Network", "Ethereum", "ETH USDC EURe"),
+    ("Network", "Base", ""),
+    ("Chain", "Sepolia", ""),
+    ("Account", "ops", "ETH USDC EURe"),
+    ("Account", "cold-reserve", ""),
+];
+
+#[test]
+fn a_name_in_any_place_is_a_doubt_exactly_if_it_disagrees() {
+    let first = std::env::var("QUORATE_TEST_SEED").map_or(0, |it| it.parse().unwrap());
+    for seed in first..first + 1_000 {
+        let mut case = Case::new(seed);
+        let (amount, total, random) = (case.column("amount"), case.total(), &mut case.random);
+        let (kind, name, agreeing) = one_of(random, &NAMES);
+        let name = if random.bool() {
+            name.to_uppercase()
+        } else {
+            name.into()
+        };
+        if random.bool() {
+            let asset = case.payments[0].asset;
+            case.payments.iter_mut().for_each(|it| it.asset = asset);
+        }
+        let line = |text: &dyn Fn(&str) -> String, more: [&str; 3]| {
+            Vec::from_iter(
+                case.columns
+                    .map(text)
+                    .into_iter()
+                    .chain(more.map(String::from)),
+            )
+        };
+        let mut rows = vec![line(
+            &|it| it.into(),
+            ["USD value", "department", "account"],
+        )];
+        rows.extend(
+            case.payments
+                .iter()
+                .map(|it| line(&|column| it.text(column), ["$12.50", "Base", "6100"])),
+        );
+        let (mut heading, mut tab, mut concerned) =
+            ("amount".to_owned(), "March".to_owned(), &case.payments[..]);
+        let place = random.u32(..7);
+        match place {
+            0 => tab = format!("{kind} {name}"),
+            1 if kind != "Account" => {
+                heading = format!("Amount ({name})");
+                rows[0][amount].clone_from(&heading);
+            }
+            2 => rows.insert(
+                0,
+                line(
+                    &|it| {
+                        if it == "amount" {
+                            name.clone()
+                        } else {
+                            String::new()
+                        }
+                    },
+                    [""; 3],
+                ),
+            ),
+            3 => rows.push(vec![format!("{kind}: {name}")]),
+            4 if kind == "Currency" => rows.push(line(
+                &|it| match it {
+                    "id" => format!("Total ({name})"),
+                    "amount" => plain(&total.to_string(), -4),
+                    _ => String::new(),
+                },
+                [""; 3],
+            )),
+            5 => {
+                rows[0].push(one_of(random, &[kind, "Other"]).into());
+                rows[1 + case.victim].push(name);
+                concerned = &concerned[case.victim..=case.victim];
+            }
+            _ => rows.insert(0, vec![kind.into(), name]),
+        }
+        let bytes = if place == 0 || random.u32(..8) == 0 {
+            let mut book = Workbook::new();
+            book.add_worksheet()
+                .set_name(&tab)
+                .unwrap()
+                .write_row_matrix(0, 0, &rows)
+                .unwrap();
+            book.save_to_buffer().unwrap()
+        } else {
+            String::from_iter(rows.iter().map(|it| it.join("\t") + "\n")).into()
+        };
+        let options = Options {
+            headings: vec![("amount", heading)],
+            decimal_mark: "point".parse().ok(),
+            ..Options::default()
+        };
+        let found = reviewed(&bytes, &options, "1").map(|it| it.warnings);
+        assert_eq!(
+            found
+                .as_ref()
+                .map(|it| it.iter().any(|it| it.0 == Finding::FileDisagrees)),
+            Ok(concerned.iter().any(|it| !agreeing.contains(it.asset))),
+            "seed {seed}, {tab}: {rows:?} gave {found:?}"
+        );
+    }
 }
 
 fn check_saved(directory: &Path, count: u64) {

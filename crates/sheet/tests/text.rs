@@ -76,7 +76,7 @@ fn an_amount_in_sat_is_not_misread() {
             format!("id,payee,amount (sat),asset\na,b,30,{asset}"),
             &options,
         );
-        assert_eq!(said.contains("AMBIGUOUS_AMOUNT"), warns, "{said}");
+        assert_eq!(said.contains("FILE_DISAGREES"), warns, "{said}");
     }
 }
 
@@ -250,7 +250,8 @@ fn ids_come_from_invoice_numbers_and_own_headings() {
     );
     assert!(error("invoice,payee,amount,asset\n2.02603E+11,b,1,ETH").contains("shortened"));
     assert!(
-        told("id,payee,amount,currency,asset\na,b,100,USD,ETH").contains("AMBIGUOUS_AMOUNT: row 2")
+        told("id,payee,amount,currency,asset\na,b,100,USD,ETH")
+            .contains("FILE_DISAGREES: column D")
     );
     let headings = [("id", "no."), ("payee", "Vendor"), ("amount", "Value")];
     let options = Options {
@@ -280,9 +281,24 @@ fn the_files_of_safe_are_read() {
         told_with("token_address,receiver,value\n,0xab,1", options),
         "m-ab-eth=1"
     );
+    let numbered =
+        "token_type,token_address,receiver,amount,id\nerc20,0xcd,0xab,2,0\nnative,,0xab,3,1";
+    assert!(told_with(numbered, options).starts_with("m-ab-cd=2 m-ab-eth=3 UNREAD_COLUMN"));
+    let rows = quorate_sheet::read(numbered.as_bytes(), options)
+        .unwrap()
+        .rows;
+    assert!(rows.iter().all(|it| it.stored_id.is_none()));
+    assert!(told_with(numbered.replace("2,0", "2,000"), options).contains("split"));
+    let own = Options {
+        headings: vec![("id", "id".into())],
+        ..Options::default()
+    };
+    assert_eq!(told_with(numbered, &own), "0=2 1=3");
     for row in [
         "nft,0xcd,0xab,1,7",
         "erc20,0xcd,0xab,1,7",
+        ",0xcd,0xab,1.5,7",
+        "erc20,0xcd,0xab,1,INV-7",
         "erc20,,0xab,1,",
         "native,0xcd,0xab,1,",
     ] {
@@ -329,13 +345,28 @@ fn a_wallets_list_is_read_as_if_it_had_the_asset_column() {
         expected,
         format!("may-{payee}-btc=0.02 may-{payee}-btc.2=3")
     );
-    for file in ["@, 0.02\n@, 3", "@;0,02\n@;3", "amount,payee\n0.02,@\n3,@"] {
+    for file in [
+        "@, 0.02\n@, 3",
+        "@ 0.02\n@=3",
+        "@,0.02\n@ 3",
+        "@ 0,02\n@ 3,0",
+        "@,0.02,Rent\n@,3",
+        "@,0.02\n@,3,12 chairs",
+        "payee,amount,unit\n@,0.02\n@,3",
+        "@;0,02\n@;3",
+        "amount,payee\n0.02,@\n3,@",
+    ] {
         assert_eq!(list(file, Some("BTC"), None), expected, "{file}");
     }
+    assert!(list("@,1,Rent", None, None).ends_with("Name the unit of its amounts with --asset"));
+    assert!(
+        list("payee,Amount (XYZ)\n@,1", Some("BTC"), Some("Amount (XYZ)"))
+            .contains("FILE_DISAGREES")
+    );
     for heading in ["Amount (sats)", "Satoshis", "amountSat", "value_in_sats"] {
         let said = |asset| list(&format!("payee,{heading}\n@,7"), Some(asset), Some(heading));
         assert!(
-            said("BTC").starts_with("error: row 1, column B"),
+            said("BTC").contains("FILE_DISAGREES: the heading of column B"),
             "{heading}"
         );
         assert_eq!(said("sat"), format!("may-{payee}-sat=7"));
@@ -344,10 +375,13 @@ fn a_wallets_list_is_read_as_if_it_had_the_asset_column() {
         ("Address,Amount (sats)\n@,7", "has no header"),
         ("In sats\npayee,amount\n@,7", "converts no amounts"),
         ("payee,amount\n@,7 sats", "converts no currencies"),
-        ("payee,amount,unit\n@,7,sat", "Leave out --asset"),
+        ("payee,amount,unit\n@,7,sat", "FILE_DISAGREES"),
+        ("payee,amount,token\n@,7,XYZ", "FILE_DISAGREES"),
+        ("@,7,sats", "FILE_DISAGREES"),
+        ("@,1,2345\n@,2,3456", "column without a name"),
         ("payee,amount,asset\n@,7,sat", "Leave out --asset"),
         ("@,1\n@,1,5", "column without a name"),
-        ("@,1\n@ 2", "error: row 2"),
+        ("@,1\n@ 2 3 x", "error: row 2"),
         ("@,1\npayee,amount\n@,2", "UNREAD_PAYMENT"),
     ] {
         let said = list(file, Some("BTC"), None);

@@ -13,10 +13,16 @@ fn text(text: &str) -> String {
 
 /// A workbook with one payment, whose amount is the given cell, and then the given rows.
 fn xlsx(amount: &str, more: &str) -> Vec<u8> {
+    styled(amount, more, 0)
+}
+
+/// The same with a style for the column of the amounts. Style N has the built-in number format N.
+fn styled(amount: &str, more: &str, column_style: u32) -> Vec<u8> {
+    let styles = String::from_iter((0..50).map(|id| format!(r#"<xf numFmtId="{id}"/>"#)));
     let header = ["ID", "Payee", "Asset", "Amount"].map(text).concat();
     let row = ["a", "acme", "ETH"].map(text).concat();
     let sheet = format!(
-        r#"<worksheet><sheetData><row r="2">{header}</row><row r="4">{row}{amount}</row>{more}</sheetData></worksheet>"#
+        r#"<worksheet><cols><col min="4" max="4" style="{column_style}"/></cols><sheetData><row r="2">{header}</row><row r="4">{row}{amount}</row>{more}</sheetData></worksheet>"#
     );
     let kinds = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
     let link = |kind, target| {
@@ -31,6 +37,7 @@ fn xlsx(amount: &str, more: &str) -> Vec<u8> {
     for (name, content) in [
         ("_rels/.rels", link("officeDocument", "xl/workbook.xml")),
         ("xl/workbook.xml", book),
+        ("xl/styles.xml", format!("<cellXfs>{styles}</cellXfs>")),
         (
             "xl/_rels/workbook.xml.rels",
             link("worksheet", "worksheets/sheet1.xml"),
@@ -81,10 +88,10 @@ fn limits_are_enforced() {
     assert!(error(b"PK\x03\x04").contains("not a valid"));
 }
 
-type Edited<'a> = Result<&'a mut Worksheet, XlsxError>;
+pub(crate) type Edited<'a> = Result<&'a mut Worksheet, XlsxError>;
 
 /// A workbook with two payments, after an edit.
-fn edited(edit: impl Fn(&mut Worksheet) -> Edited<'_>) -> Vec<u8> {
+pub(crate) fn edited(edit: impl Fn(&mut Worksheet) -> Edited<'_>) -> Vec<u8> {
     let mut book = Workbook::new();
     let rows = [
         ["id", "payee", "amount", "asset"],
@@ -255,4 +262,16 @@ fn another_worksheet_is_named_and_can_be_chosen() {
     assert!(told_with(file, &options).contains("Invoice, Vendor, Amount, Currency"));
     options.headings = vec![("payee", "Vendor".into()), ("asset", "Currency".into())];
     assert!(told_with(file, &options).starts_with("globex::s-2=2 UNREAD_TEXT"));
+}
+
+#[test]
+fn a_built_in_currency_format_is_not_paid_as_ether() {
+    for id in (1..=8).chain(37..=44) {
+        let own = xlsx(&format!(r#"<c s="{id}"><v>40</v></c>"#), "");
+        for said in [own, styled("<c><v>40</v></c>", "", id)].map(told) {
+            let is_doubt = said
+                .starts_with("a=40 FILE_DISAGREES: the number format in column D names a currency");
+            assert_eq!(is_doubt, matches!(id, 5..=8 | 42 | 44), "{id}: {said}");
+        }
+    }
 }

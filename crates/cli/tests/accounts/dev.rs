@@ -161,6 +161,22 @@ fn no_account_is_guessed(home: &Home, dev: &Dev) {
         home,
         &format!("config set-context own {} {}", at(&first), named(&first)),
     );
+    // Until the context has the other accounts, only the node knows them.
+    write(
+        home,
+        "two.csv",
+        "id,account,payee,amount,asset\nx,anvil,acme,1,ETH\ny,cosmos,acme,2,ETH",
+    );
+    has(
+        &home
+            .run(&["request", "--file", "two.csv", "--yes", "--node", "own"])
+            .expect(2)
+            .stderr,
+        &[
+            "DOUBTFUL_FILE",
+            "the account \"cosmos\", but row 3 would be paid from anvil 0x",
+        ],
+    );
     let add = format!(
         "config set-context own --account atom --endpoint {endpoint} {}",
         named(&added)
@@ -252,6 +268,72 @@ fn the_pages_show_all_accounts(ui: &Ui) {
             "1 for cosmos",
         ],
     );
+}
+
+fn a_wallets_list_means_what_it_says_on_every_chain(home: &Home, ui: &Ui) {
+    let books = run(home, "addresses --all-accounts");
+    let units = [
+        ("ETH", "gwei"),
+        ("BTC", "sats"),
+        ("ATOM", "uatom"),
+        ("SOL", "lamports"),
+    ];
+    for (at, (account, (asset, unit))) in ALL.into_iter().zip(units).enumerate() {
+        let payee = text(&books["accounts"][at]["payees"][0]["address"]);
+        let flags = format!("--file list.csv --yes --account {account} --id-prefix list");
+        let check = |label: &str, asset: &str, round_down: &str, code, words: &str| {
+            let file = format!("{payee},0.0200000000000000009,{label}");
+            write(home, "list.csv", &file);
+            let fields = [
+                ("act", "request"),
+                ("id_prefix", "list"),
+                ("list_asset", asset),
+                ("round_down", round_down),
+            ];
+            has(
+                &ui.upload(
+                    &format!("/accounts/{account}/upload"),
+                    &fields,
+                    file.as_bytes(),
+                ),
+                &[words],
+            );
+            let flag = if asset.is_empty() { "" } else { "--asset" };
+            has(
+                &says(
+                    home,
+                    code,
+                    &format!("request {flags} {flag} {asset} {round_down}"),
+                ),
+                &[words],
+            );
+        };
+        check("Rent", "", "", 2, "Name the unit of its amounts");
+        check("Rent", asset, "", 2, "add --round-down to pay 0.02");
+        check(unit, asset, "--round-down", 2, "column C names the unit");
+        check(
+            "mainnet",
+            asset,
+            "--round-down",
+            2,
+            "column C names the network",
+        );
+        check(
+            "Rent",
+            asset,
+            "--round-down",
+            0,
+            "0.0200000000000000009 is rounded down to 0.02 ",
+        );
+        has(
+            &says(
+                home,
+                0,
+                &format!("approve --round-down {flags} --asset {asset}"),
+            ),
+            &["1 approved"],
+        );
+    }
 }
 
 fn a_stopped_account_is_named_and_stops_no_other(home: &Home, ui: &Ui) {
@@ -356,6 +438,7 @@ fn one_trustee_pays_on_four_chains() {
     an_id_is_used_on_one_account(home);
     let ui = &Ui::start(home);
     the_pages_show_all_accounts(ui);
+    a_wallets_list_means_what_it_says_on_every_chain(home, ui);
     a_stopped_account_is_named_and_stops_no_other(home, ui);
     a_pause_on_the_pages_covers_all_accounts(home, ui);
 }

@@ -46,6 +46,7 @@ pub(super) fn form(view: &View, typed: Typed<'_>) -> Markup {
                                 }
                             }
                         }
+                        label .accept { input type="checkbox" name="round_down" checked[!typed("round_down").is_empty()]; "Round down amounts that have too many decimals (--round-down)" }
                     }
                     @for name in COLUMNS.into_iter().filter(|it| has_column(view, it)) {
                         label { "Your heading for " (name) " (--column)" input name={ "column_" (name) } value=(typed(&format!("column_{name}"))) placeholder=(name); }
@@ -94,6 +95,7 @@ pub(super) async fn submit(view: View, headers: HeaderMap, body: Bytes) -> Page 
         headings: COLUMNS.into_iter().filter_map(heading).collect(),
         id_prefix: given("id_prefix"),
         asset: given("list_asset"),
+        round_down: given("round_down").is_some(),
         decimal_mark: given("decimal_mark")
             .map(|it| it.parse())
             .transpose()

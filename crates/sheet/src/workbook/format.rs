@@ -11,14 +11,18 @@ const DATE: &str = "the cell holds a date, a time or a fraction, or has a number
 /// A spreadsheet keeps this many significant digits.
 pub(crate) const DIGITS: usize = 15;
 
-/// The code of a format that a file need not define. Its currency sign depends on the reader's
-/// country, and is left out.
+/// Marks a format whose currency sign depends on the reader's country. [`shown`] leaves it out.
+pub(crate) const LOCAL_CURRENCY: &str = "[¤]";
+
+/// The code of a format that a file need not define.
 pub(super) fn built_in(id: u32) -> &'static str {
     match id {
         1 => "0",
         2 => "0.00",
-        3 | 5 | 6 | 37 | 38 | 41 | 42 => "#,##0",
-        4 | 7 | 8 | 39 | 40 | 43 | 44 => "#,##0.00",
+        3 | 37 | 38 | 41 => "#,##0",
+        4 | 39 | 40 | 43 => "#,##0.00",
+        5 | 6 | 42 => "[¤]#,##0",
+        7 | 8 | 44 => "[¤]#,##0.00",
         9 => "0%",
         10 => "0.00%",
         11 => "0.00E+00",
@@ -67,6 +71,17 @@ pub(crate) fn shown(cell: &Cell) -> Result<String, &'static str> {
             Ok(apply(code, cell).ok_or(DATE)?.trim().to_owned())
         }
     }
+}
+
+/// The text that a format puts around a positive number.
+pub(crate) fn literals(code: &str) -> String {
+    let tokens = sections(&format!("{code:.255}"))
+        .into_iter()
+        .take(1)
+        .flat_map(|it| it.tokens);
+    tokens
+        .map(|it| if let Token::Literal(c) = it { c } else { ' ' })
+        .collect()
 }
 
 fn apply(code: &str, cell: &Cell) -> Option<String> {

@@ -14,7 +14,7 @@ const LEAST_WIDTH: f64 = 1.0;
 #[derive(Default)]
 struct Stored {
     column: usize,
-    style: usize,
+    style: Option<usize>,
     kind: String,
     value: Option<String>,
     inline: RichText,
@@ -33,19 +33,24 @@ pub(super) fn read(
     let is_hidden = |it: Attributes<'_>, size, least| {
         it.flag("hidden") == Some(true) || it.get::<f64>(size).is_some_and(|size| size < least)
     };
+    let (mut column_styles, mut row_style) = (vec![None::<usize>; MAX_COLUMNS], None);
     let disorder = || Note::damaged("its rows are out of order, or its ranges overlap");
     package.walk(path, |step| {
         match step {
             _ if table.is_full() => {}
-            Step::Open("cols", "col", it) if is_hidden(it, "width", LEAST_WIDTH) => {
+            Step::Open("cols", "col", it) => {
                 let [min, max] =
                     ["min", "max"].map(|name| it.get(name).unwrap_or(1).clamp(1, MAX_COLUMNS));
-                hidden[min - 1..max.max(min)].fill(true);
+                if is_hidden(it, "width", LEAST_WIDTH) {
+                    hidden[min - 1..max.max(min)].fill(true);
+                }
+                column_styles[min - 1..max.max(min)].fill(it.get("style"));
                 covered += max.abs_diff(min);
             }
             Step::Open("sheetData", "row", it) => {
                 line.number = it.get::<u32>("r").map_or(line.number + 1, |it| it as usize);
                 (line.is_hidden, column) = (is_hidden(it, "ht", LEAST_HEIGHT), 0);
+                row_style = it.get("s");
             }
             Step::Close("sheetData", "row", _) => {
                 if table
@@ -64,7 +69,7 @@ pub(super) fn read(
                         .filter(|(row, _)| line.cells.is_empty() || *row == line.number);
                     (line.number, column) = place.ok_or_else(disorder)?;
                 }
-                let (style, kind) = (it.get("s").unwrap_or(0), it.text("t"));
+                let (style, kind) = (it.get("s"), it.text("t"));
                 stored = Stored {
                     column,
                     style,
@@ -78,6 +83,10 @@ pub(super) fn read(
             Step::Close("row", "c", _) => {
                 let mut cell = stored.cell(shared)?;
                 cell.is_hidden = hidden.get(cell.column) == Some(&true);
+                let style = row_style
+                    .or_else(|| *column_styles.get(cell.column)?)
+                    .filter(|_| stored.style.is_none());
+                cell.inherited = style.and_then(|it| shared.styles.get(it)?.format.clone());
                 content.add(&mut line, cell)?;
             }
             Step::Open(_, "mergeCell", it) => covered += cover(table, &it.text("ref")).unwrap_or(0),
@@ -137,11 +146,16 @@ impl Stored {
             (_, Some(number)) => (Kind::Number, plain(&number.to_string())),
             (_, None) => (Kind::Text, plain(value)),
         };
-        let style = shared.styles.get(self.style).cloned().unwrap_or_default();
+        let style = shared
+            .styles
+            .get(self.style.unwrap_or(0))
+            .cloned()
+            .unwrap_or_default();
         Ok(Cell {
             column: self.column,
             text,
             format: style.format,
+            inherited: None,
             kind,
             is_hidden: false,
             is_struck: is_struck || style.is_struck,

@@ -37,14 +37,17 @@ pub(super) struct ReadArgs {
     #[arg(long, value_name = "BATCH", value_parser = parse_tx_id)]
     id_prefix: Option<quorate_protocol::TxId>,
 
-    /// The asset of every row, for a file without that column, such as a wallet's payment list. With
-    /// --id-prefix it is part of the ids, so all trustees must spell it in the same way
+    /// The asset of every row, for a file without that column, such as a wallet's payment list
     #[arg(long, value_name = "ASSET")]
     asset: Option<String>,
 
     /// Say whether the file writes 1,250.50 (point) or 1.250,50 (comma)
     #[arg(long, value_name = "point|comma")]
     decimal_mark: Option<Mark>,
+
+    /// Round down the amounts that have more decimals than their asset. The review shows each of them
+    #[arg(long)]
+    round_down: bool,
 }
 
 fn heading(text: &str) -> Result<(&'static str, String), String> {
@@ -61,6 +64,40 @@ fn heading(text: &str) -> Result<(&'static str, String), String> {
 }
 
 impl ReadArgs {
+    /// The given flags as a shell takes them, each with a space before it.
+    pub(super) fn flags(&self) -> String {
+        let columns = self
+            .column
+            .iter()
+            .map(|(name, it)| ("column", Some(format!("{name}={it}"))));
+        let all = [
+            ("sheet", self.sheet.clone()),
+            (
+                "id-prefix",
+                self.id_prefix.as_ref().map(ToString::to_string),
+            ),
+            ("asset", self.asset.clone()),
+            (
+                "decimal-mark",
+                self.decimal_mark.map(|it| it.name().to_owned()),
+            ),
+        ];
+        let flag = |(name, text): (&str, Option<String>)| {
+            let text = text?;
+            let is_plain = text
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "-_.:/=".contains(c));
+            let gap = if text.starts_with('-') { '=' } else { ' ' };
+            Some(match is_plain && !text.is_empty() {
+                true => format!(" --{name}{gap}{text}"),
+                false => format!(" --{name}{gap}'{}'", text.replace('\'', r"'\''")),
+            })
+        };
+        let all = all.into_iter().chain(columns).filter_map(flag);
+        all.chain(self.round_down.then(|| " --round-down".to_owned()))
+            .collect()
+    }
+
     /// Reads a file, and returns its rows for each account with that account's node. A column named
     /// `account` counts more than QUORATE_ACCOUNT, and --account selects among its rows.
     pub(super) fn read(&self, path: &Path, remote: &RemoteArgs) -> Outcome<Vec<(Target, Sheet)>> {
@@ -75,6 +112,7 @@ impl ReadArgs {
             id_prefix: self.id_prefix.as_ref().map(ToString::to_string),
             asset: self.asset.clone(),
             decimal_mark: self.decimal_mark,
+            round_down: self.round_down,
             accounts: several
                 .map(|it| it.context.account_names())
                 .unwrap_or_default(),
@@ -148,4 +186,25 @@ pub(super) fn invalid(path: &Path, errors: &[Note]) -> Failure {
         lines(errors)
     );
     Failure::usage(text).hint("correct the file and repeat the command. Nothing was signed")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_flags_can_be_pasted_into_a_shell() {
+        let args = ReadArgs {
+            sheet: Some("Ann's".into()),
+            column: vec![("amount", "Sum $".into())],
+            id_prefix: None,
+            asset: Some("sat".into()),
+            decimal_mark: None,
+            round_down: true,
+        };
+        assert_eq!(
+            args.flags(),
+            r" --sheet 'Ann'\''s' --asset sat --column 'amount=Sum $' --round-down"
+        );
+    }
 }

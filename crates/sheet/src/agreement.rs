@@ -1,0 +1,539 @@
+//! Compares the units, accounts and networks that a file names with what the node would pay.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::ops::Range;
+
+use quorate_invoice::amount::is_sat;
+use quorate_invoice::{listed, quoted};
+use quorate_protocol::wire::request_item::What;
+use quorate_protocol::wire::{Asset, ChainKind, ChainTarget, ItemReview};
+
+use crate::labels::{ACCOUNT, ASIDES, Label, NETWORK, Topic};
+use crate::names::{self, ASSETS, CURRENCIES, EVERYDAY, FILLERS, SCALES, has, mentions, words};
+use crate::note::Note;
+use crate::rows::Row;
+use crate::unread::is_address;
+
+/// One doubt stops a file, so the search ends after this many.
+const MOST_DOUBTS: usize = 50;
+
+/// What a node says about the account that it pays from.
+#[derive(Clone, Debug, Default)]
+pub struct Payer {
+    /// The network and the address, from the rules in force.
+    pub chain: ChainTarget,
+    /// The assets of the address book. The first is the native one.
+    pub assets: Vec<Asset>,
+    /// The account's name. It is empty if the node knows none.
+    pub account: String,
+    /// The names of the trustee's other accounts.
+    pub others: Vec<String>,
+}
+
+impl Payer {
+    /// The asset with this symbol or address.
+    pub(crate) fn asset(&self, text: &str) -> Option<&Asset> {
+        self.assets
+            .iter()
+            .find(|it| it.symbol.eq_ignore_ascii_case(text) || is_same(&it.token, text))
+    }
+}
+
+/// Whether a text is an address, with or without a prefix such as `eth:`.
+fn is_same(address: &str, text: &str) -> bool {
+    !address.is_empty()
+        && text
+            .rsplit(':')
+            .take(1)
+            .any(|it| it.eq_ignore_ascii_case(address))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    Currency,
+    Asset,
+    Scale,
+    Network,
+    Account,
+}
+
+/// Something that a text names.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Name<'a> {
+    kind: Kind,
+    /// The usual name in lower case.
+    usual: String,
+    written: &'a str,
+}
+
+/// A word of a text, with the words around it in lower case.
+struct Word<'a> {
+    written: &'a str,
+    lower: String,
+    before: String,
+    after: String,
+}
+
+impl<'a> Word<'a> {
+    fn all(text: &'a str) -> Vec<Self> {
+        // The letters of an address can spell anything.
+        let parts = text
+            .split([' ', ':', ')'])
+            .map(|it| if is_address(it) { "address" } else { it });
+        let all = Vec::from_iter(parts.flat_map(words).take(1_000));
+        let lower = |at: usize| all.get(at).map(|it| it.to_lowercase()).unwrap_or_default();
+        let word = |at: usize| Self {
+            written: all[at],
+            lower: lower(at),
+            before: lower(at.wrapping_sub(1)),
+            after: lower(at + 1),
+        };
+        (0..all.len())
+            .map(word)
+            .filter(|it| !has("( [", it.written))
+            .collect()
+    }
+
+    /// Whether the word stands alone, in brackets, or after a word of this list.
+    fn follows(&self, list: &str) -> bool {
+        self.before.is_empty() && self.after.is_empty()
+            || has("( [", &self.before)
+            || has(list, &self.before)
+    }
+}
+
+struct Judge<'a> {
+    payer: &'a Payer,
+    /// The kind and the usual name for each name of a unit.
+    units: HashMap<String, (Kind, String)>,
+    networks: HashSet<&'static str>,
+    /// The words for the payer's network.
+    network: String,
+    /// The numbers of the rows, by the unit that the node has read and by the file's own spelling.
+    rows: BTreeMap<(&'a str, String), Vec<usize>>,
+    /// The addresses that are paid, in lower case.
+    payees: HashSet<String>,
+    /// Whether each row has its own account, so that a title may name several.
+    has_accounts: bool,
+}
+
+pub(crate) fn doubts(
+    labels: &[Label],
+    rows: &[Row],
+    reviews: &[ItemReview],
+    payer: &Payer,
+) -> Vec<Note> {
+    let judge = Judge::new(rows, reviews, payer);
+    labels
+        .iter()
+        .flat_map(|it| judge.doubts(it))
+        .take(MOST_DOUBTS)
+        .collect()
+}
+
+impl<'a> Judge<'a> {
+    fn new(rows: &'a [Row], reviews: &'a [ItemReview], payer: &'a Payer) -> Self {
+        let mut units = HashMap::new();
+        for asset in &payer.assets {
+            let [symbol, token] = [&asset.symbol, &asset.token].map(|it| it.to_lowercase());
+            // On Cosmos, the name of a token is also that of its smallest unit.
+            units.insert(token.clone(), (Kind::Scale, token));
+            units.insert(symbol.clone(), (Kind::Asset, symbol));
+        }
+        units.extend(
+            payer
+                .chain
+                .cosmos
+                .iter()
+                .map(|it| (it.denom.clone(), (Kind::Scale, it.denom.clone()))),
+        );
+        units.retain(|it, _| !it.is_empty() && !has(FILLERS, it));
+        for (kind, list) in [
+            (Kind::Currency, CURRENCIES),
+            (Kind::Asset, ASSETS),
+            (Kind::Scale, SCALES),
+        ] {
+            for names in list.split(' ').map(|it| it.split('/')) {
+                let usual: String = names.clone().take(1).collect();
+                units.extend(names.map(|it| (it.to_owned(), (kind, usual.clone()))));
+            }
+        }
+        let (mut numbers, mut payees) = (BTreeMap::<_, Vec<_>>::new(), HashSet::new());
+        for (row, review) in rows.iter().zip(reviews) {
+            let key = match (&row.item.what, &review.payment) {
+                (Some(What::Order(order)), Some(paid)) => {
+                    payees.insert(paid.payee.to_lowercase());
+                    // The node describes a payment in sat as one in BTC.
+                    (
+                        if is_sat(&order.asset) {
+                            &*order.asset
+                        } else {
+                            &*paid.asset
+                        },
+                        order.asset.to_lowercase(),
+                    )
+                }
+                _ => Default::default(),
+            };
+            numbers.entry(key).or_default().push(row.line);
+        }
+        Self {
+            payer,
+            units,
+            networks: names::networks()
+                .filter(|_| payer.chain.kind() != ChainKind::None)
+                .collect(),
+            network: names::network_of(&payer.chain),
+            rows: numbers,
+            payees,
+            has_accounts: rows.iter().any(|it| it.account.is_some()),
+        }
+    }
+
+    fn doubts(&self, label: &Label) -> Vec<Note> {
+        // A column under any heading counts if its cells are nothing but names. A few departments
+        // that are called Base do not make it a column of networks.
+        let count = |is_counted: &dyn Fn(&str) -> bool| -> usize {
+            label
+                .texts
+                .iter()
+                .filter(|it| is_counted(it.0))
+                .map(|it| it.1.len())
+                .sum()
+        };
+        let is_clear = |text: &str| self.is_name(text) && !has(EVERYDAY, &text.to_lowercase());
+        let (names, all) = (count(&|it| self.is_name(it)), count(&|_| true));
+        let has_names = label.topic != Topic::Names
+            && (names == all || 2 * names >= all && count(&is_clear) > 0);
+
+        let mut found = BTreeMap::<_, BTreeSet<usize>>::new();
+        for (text, ranges) in &label.texts {
+            let is_name = has_names && self.is_name(text);
+            let units = match label.topic {
+                Topic::Unit | Topic::OnlyUnit | Topic::Token | Topic::Prose => {
+                    self.units_in(text, label.topic)
+                }
+                Topic::Names | Topic::Unknown if is_name || is_clear(text) => {
+                    self.units_in(text, label.topic)
+                }
+                _ => Vec::new(),
+            };
+            let place = self.other_place(text, label.topic, is_name);
+            if units.is_empty() && place.is_none() || found.len() >= MOST_DOUBTS {
+                continue;
+            }
+            for range in ranges {
+                let rows = self.rows_in(range, &label.asset);
+                for (symbol, lines) in &rows {
+                    let unit = self
+                        .other_unit(&units, symbol, &rows)
+                        .map(|it| (it.kind, it.written, *symbol));
+                    if let Some(key) = place.map(|(kind, it)| (kind, it, "")).or(unit) {
+                        // Thousands of remarks may each speak of all rows.
+                        let known = found.entry(key).or_default();
+                        if !lines.last().is_some_and(|it| known.contains(it)) {
+                            known.extend(*lines);
+                        }
+                    }
+                }
+            }
+        }
+        found
+            .into_iter()
+            .map(|((kind, name, symbol), rows)| self.note(label, kind, name, symbol, rows))
+            .collect()
+    }
+
+    fn rows_in(&self, range: &Range<usize>, asset: &str) -> Vec<(&'a str, &[usize])> {
+        let all = self
+            .rows
+            .iter()
+            .filter(|it| asset.is_empty() || it.0.1 == asset);
+        let all = all.map(|((symbol, _), lines)| {
+            let [start, end] =
+                [range.start, range.end].map(|end| lines.partition_point(|it| *it < end));
+            (*symbol, &lines[start..end])
+        });
+        all.filter(|it| !it.1.is_empty()).collect()
+    }
+
+    /// Whether a cell has nothing but the name of a unit, a network or an account.
+    fn is_name(&self, text: &str) -> bool {
+        let is_known = |it: &String| self.units.contains_key(it) || self.networks.contains(&**it);
+        let words = words(text).into_iter().map(str::to_lowercase);
+        let mut words = words
+            .filter(|it| !has(FILLERS, it) && !has("( k m 000", it))
+            .peekable();
+        let mut accounts = self.payer.others.iter().chain([&self.payer.account]);
+        words.peek().is_some() && words.all(|it| is_known(&it))
+            || self.payer.asset(text).is_some()
+            || accounts.any(|it| it.eq_ignore_ascii_case(text))
+    }
+
+    fn units_in<'t>(&self, text: &'t str, topic: Topic) -> Vec<Name<'t>> {
+        // A token's address, or a symbol such as USDC.e.
+        let token = self
+            .payer
+            .asset(text)
+            .filter(|_| topic == Topic::Token || is_address(text) || words(text).len() > 1);
+        if token.is_some() || is_address(text) && !text.contains(' ') && topic != Topic::Prose {
+            let usual = token.map_or(text, |it| &it.symbol).to_lowercase();
+            return vec![Name {
+                kind: Kind::Asset,
+                usual,
+                written: text,
+            }];
+        }
+        let (words, is_aside) = (Word::all(text), mentions(text, ASIDES));
+        // In "ETH price in USD" the price is in USD, and in "In USD at today's price" the amounts are.
+        let mut opening = words
+            .iter()
+            .map(|it| &*it.lower)
+            .take_while(|it| !has("in amounts currency unit", it));
+        let subject = opening
+            .find(|it| has(ASIDES, it))
+            .filter(|_| !mentions(text, "amounts currency"));
+        let name = |word: &Word<'t>| {
+            let Word {
+                written,
+                lower,
+                before,
+                after,
+            } = word;
+            let is_unknown = topic == Topic::OnlyUnit
+                && !has(FILLERS, lower)
+                && !self.networks.contains(&**lower);
+            let unknown = (is_unknown || lower == "base" && after == "units")
+                .then(|| (Kind::Scale, lower.clone()));
+            let (kind, mut usual) = self.units.get(lower).cloned().or(unknown)?;
+            let is_stated = has("in en currency unit units token asset", before);
+            let is_everyday = has(EVERYDAY, lower)
+                || kind == Kind::Asset && !ASSETS.contains(&**lower)
+                || lower == "bitcoin";
+            let is_symbol = lower.len() > 2 && written.chars().skip(1).any(char::is_uppercase);
+            let is_meant = !is_everyday
+                || is_symbol
+                || word.follows("total")
+                || self.units.contains_key(before)
+                || self.units.contains_key(after) && lower != "000";
+            // Fees in a currency are what a payee charges.
+            let is_of_amounts =
+                subject.is_none_or(|it| has("fee fees", it) && kind == Kind::Currency);
+            let is_rate = kind == Kind::Currency
+                && self.units.contains_key(before)
+                && text.contains(&format!("/{written}"));
+            let counts = is_stated && is_of_amounts || is_meant && !is_aside && !is_rate;
+            if topic == Topic::Prose && !counts {
+                return None;
+            }
+            // "BTC payroll" says which money is paid, and not that its amounts are whole coins.
+            if usual == "btc"
+                && !is_stated
+                && (lower == "bitcoin" && topic == Topic::Unknown
+                    || topic == Topic::Prose && !word.follows("total"))
+            {
+                usual = "bitcoin".into();
+            }
+            Some(Name {
+                kind,
+                usual,
+                written,
+            })
+        };
+        Vec::from_iter(BTreeSet::from_iter(words.iter().filter_map(name)))
+    }
+
+    /// Whether an amount in this unit is the same amount of the asset with this symbol.
+    fn fits(&self, unit: &Name<'_>, symbol: &str) -> bool {
+        let (symbol, name) = (symbol.to_lowercase(), &*unit.usual);
+        let is_named =
+            |it: &&str| *it == name || self.units.get(*it).is_some_and(|it| it.1 == name);
+        let is_in = |currency: &str| {
+            symbol.contains(currency)
+                || currency == "usd" && has("dai xdai wxdai gho frax", &symbol)
+        };
+        symbol == name
+            || words(&symbol).iter().any(is_named)
+            || match (unit.kind, name) {
+                (_, "¤") => ["usd", "eur", "gbp", "chf", "jpy"].into_iter().any(is_in),
+                (_, "bitcoin") => symbol.ends_with("btc") || is_sat(&symbol),
+                (Kind::Currency, _) => name.len() == 3 && is_in(name),
+                // The native asset is called ETH on every network like Ethereum.
+                _ if symbol == "eth" => has("pol bnb avax xdai", name) && has(&self.network, name),
+                _ => symbol
+                    .strip_suffix(name)
+                    .is_some_and(|wrapped| has("w cb", wrapped)),
+            }
+    }
+
+    /// The unit that a row disagrees with. A text may list those of several rows, as in "ETH or USDC".
+    fn other_unit<'n, 't>(
+        &self,
+        units: &'n [Name<'t>],
+        symbol: &str,
+        rows: &[(&str, &[usize])],
+    ) -> Option<&'n Name<'t>> {
+        let (own, others): (Vec<_>, Vec<_>) = units
+            .iter()
+            .partition(|it| symbol.is_empty() || self.fits(it, symbol));
+        others.into_iter().find(|unit| {
+            let is_listed = own
+                .iter()
+                .any(|it| (it.kind == Kind::Currency) == (unit.kind == Kind::Currency));
+            !(is_listed
+                && (unit.kind == Kind::Asset || rows.iter().any(|it| self.fits(unit, it.0))))
+        })
+    }
+
+    /// The account or the network in a text, if it is not the payer's.
+    fn other_place<'t>(
+        &self,
+        text: &'t str,
+        topic: Topic,
+        is_name: bool,
+    ) -> Option<(Kind, &'t str)> {
+        let Payer {
+            chain,
+            account,
+            others,
+            ..
+        } = self.payer;
+        let is_cell = matches!(
+            topic,
+            Topic::Network | Topic::Account | Topic::Names | Topic::Unknown
+        );
+        let is_own = [account, &chain.chain_id]
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(text));
+        if is_own || matches!(topic, Topic::Names | Topic::Unknown) && !is_name {
+            return None;
+        }
+        let parts = text.split(|c: char| !c.is_alphanumeric() && !"-_".contains(c));
+        let parts = Vec::from_iter(parts.filter(|it| !it.is_empty()));
+        let words = Word::all(text);
+        let is_ours = |it: &Word<'_>| has(&self.network, &it.lower) || it.lower == *account;
+        if self.has_accounts && !is_cell && words.iter().any(is_ours) {
+            return None;
+        }
+        for (at, part) in parts.iter().enumerate() {
+            let is_near = |list| {
+                let around = parts.iter().take(at + 2).skip(at.saturating_sub(2));
+                topic == Topic::Prose
+                    && around
+                        .into_iter()
+                        .any(|it| it != part && has(list, &it.to_lowercase()))
+            };
+            let is_other = match is_address(part) {
+                true => {
+                    (topic == Topic::Account || is_near(ACCOUNT))
+                        && !is_same(&chain.account, part)
+                        && self.payer.asset(part).is_none()
+                        && !self.payees.contains(&part.to_lowercase())
+                }
+                false => {
+                    others.iter().any(|it| it.eq_ignore_ascii_case(part))
+                        && (topic == Topic::Account
+                            || !has(&self.network, &part.to_lowercase())
+                            || is_near(ACCOUNT))
+                        && (parts.len() == 1 && (is_cell || topic == Topic::Prose)
+                            || is_near(ACCOUNT))
+                }
+            };
+            if is_other {
+                return Some((Kind::Account, part));
+            }
+        }
+        let is_other = |word: &&Word<'_>| {
+            let Word {
+                lower,
+                before,
+                after,
+                ..
+            } = word;
+            let number = lower
+                .strip_prefix("0x")
+                .map_or(lower.parse(), |it| u64::from_str_radix(it, 16));
+            if let Ok(id) = number {
+                let is_id = topic == Topic::Network && word.follows("eip155")
+                    || has("chain chainid id", before) && mentions(text, NETWORK);
+                return is_id
+                    && chain.kind() != ChainKind::None
+                    && id.to_string() != chain.chain_id;
+            }
+            let is_unit = self.units.contains_key(lower)
+                && (lower != "bitcoin" || !is_cell && topic != Topic::Prose);
+            let is_meant = match topic {
+                Topic::Network => true,
+                _ if is_unit => has(NETWORK, before) || has(NETWORK, after),
+                _ if has("local test", lower) => has(NETWORK, after),
+                _ if is_cell => is_name || after == "address",
+                _ if has("foundation dao labs units salary pay amount", after) => false,
+                _ => {
+                    !has(EVERYDAY, lower)
+                        || word.follows("on via auf arbitrum")
+                        || has(NETWORK, before)
+                        || has(NETWORK, after)
+                        || has(
+                            "mainnet sepolia testnet address wallet payments payouts",
+                            after,
+                        )
+                }
+            };
+            // By themselves, these two are Ethereum's own networks.
+            let is_ethereum = words.len() == 1
+                && has("mainnet sepolia", lower)
+                && chain.kind() == ChainKind::Ethereum;
+            is_meant
+                && self.networks.contains(&**lower)
+                && (!is_ours(word) || is_ethereum && !has(&self.network, "ethereum"))
+        };
+        let word = words.iter().find(is_other)?;
+        Some((Kind::Network, if is_cell { text } else { word.written }))
+    }
+
+    fn note(
+        &self,
+        label: &Label,
+        kind: Kind,
+        name: &str,
+        symbol: &str,
+        rows: BTreeSet<usize>,
+    ) -> Note {
+        let Payer {
+            chain,
+            account,
+            others,
+            ..
+        } = self.payer;
+        let (place, noun) = (&label.place, if rows.len() == 1 { "row" } else { "rows" });
+        let paid = format!("but {noun} {} would be paid", listed(rows, 5));
+        let advice = match others.is_empty() {
+            true => "Take the rows out of the file if they must be paid elsewhere",
+            false => {
+                "Give each account its own file, or list all accounts in your context and name \
+                      each row's account in a column account (or --column account=HEADING)"
+            }
+        };
+        let found = match (kind, quoted(name)) {
+            (Kind::Network, name) => format!(
+                "the network {name}, {paid} on the chain {}. {advice}",
+                chain.chain_id
+            ),
+            (Kind::Account, name) => format!(
+                "the account {name}, {paid} from {}. {advice}",
+                format!("{account} {}", chain.account).trim()
+            ),
+            (_, unit) => format!(
+                "{}, {paid} in {symbol}. Quorate converts no amounts, so convert them yourself or correct the asset",
+                if name == "¤" {
+                    "a currency".to_owned()
+                } else {
+                    format!("the unit {unit}")
+                }
+            ),
+        };
+        Note::of_file(format!(
+            "{place} names {found}. If the payments are right as they are, correct or remove that name"
+        ))
+    }
+}
