@@ -1,6 +1,7 @@
 //! Describes the functions and events of contracts, so that a policy can set conditions on them
 //! and a review can show them, without knowing a chain's types.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,6 +26,69 @@ pub struct Signature {
     pub len: RangeInclusive<usize>,
     /// Its parameters.
     pub params: Vec<Parameter>,
+    /// How a review labels those parameters.
+    pub labels: Vec<Label>,
+}
+
+impl Signature {
+    /// Its name without the parameters.
+    pub fn name(&self) -> &str {
+        self.canonical.split('(').next().unwrap_or_default()
+    }
+}
+
+/// What is known about a parameter or a tuple's field. An array's label is that of each item.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Label {
+    /// An identifier, or empty.
+    pub name: String,
+    /// The kind of its type, or of its items' type.
+    pub kind: ParameterKind,
+    /// What the address book says that it counts: an asset's symbol, or the name of an address beside it.
+    pub unit: Option<String>,
+    /// The labels of a tuple's fields.
+    pub fields: Vec<Label>,
+}
+
+/// A decoded argument.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Argument<'a> {
+    /// An address.
+    Address(Address),
+    /// The decimal digits of an unsigned number.
+    Number(String),
+    /// Bytes of any length, which may be a call.
+    Bytes(&'a [u8]),
+    /// Bytes that are a list of calls.
+    Calls(Vec<PackedCall<'a>>),
+    /// The items of an array.
+    Array(Vec<Self>),
+    /// The fields of a tuple.
+    Tuple(Vec<Self>),
+    /// Any other value, as one line that is safe to show.
+    Other(String),
+}
+
+/// One call of a list inside an argument.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PackedCall<'a> {
+    /// Whether the called code runs with all the rights of its caller.
+    pub is_delegate: bool,
+    /// The called address.
+    pub to: Address,
+    /// The native asset that is sent with it, in the smallest unit.
+    pub units: u128,
+    /// The call data.
+    pub data: &'a [u8],
+}
+
+/// What a file says beside its calls. It is shown to the person who gave the file, and never signed.
+#[derive(Clone, Debug, Default)]
+pub struct OwnFile {
+    /// As `Payment.own_file`.
+    pub about: String,
+    /// The functions that it names, by their contracts and selectors.
+    pub functions: BTreeMap<(Address, [u8; 4]), Signature>,
 }
 
 /// What a policy can write for a parameter, apart from a literal value.
@@ -98,6 +162,8 @@ pub struct Encoded {
     pub functions: Vec<String>,
     /// What is doubtful about the order.
     pub warnings: Vec<Doubt>,
+    /// What the file says, if the order is one.
+    pub file: Option<OwnFile>,
 }
 
 /// The notation of a chain's contracts. A `String` error is a human-readable reason.
@@ -111,14 +177,8 @@ pub trait Contracts: Sync {
     /// The functions that every node knows, with the names of their parameters.
     fn built_in(&self) -> &'static [&'static str];
 
-    /// The arguments as text, if `data` is exactly the encoding of a call of this function. `name`
-    /// writes an address.
-    fn arguments(
-        &self,
-        function: &Signature,
-        data: &[u8],
-        name: &dyn Fn(&Address) -> String,
-    ) -> Option<Vec<String>>;
+    /// The arguments, if `data` is exactly the encoding of a call of this function.
+    fn arguments<'a>(&self, function: &Signature, data: &'a [u8]) -> Option<Vec<Argument<'a>>>;
 
     /// Parses a text such as `transfer(address to, uint256 amount)`.
     fn function(&self, text: &str) -> Result<Signature, String>;

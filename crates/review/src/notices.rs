@@ -6,7 +6,7 @@ use std::fmt;
 use quorate_invoice::Finding;
 use quorate_invoice::listed;
 use quorate_invoice::warning::{Rank, rank};
-use quorate_protocol::wire::{Payment, Warning};
+use quorate_protocol::wire::{CallLine, CallReview, NameSource, Payment, Warning};
 
 /// A warning, an anomaly signal or a ruling of the policy.
 #[derive(Clone, Debug)]
@@ -105,6 +105,117 @@ pub fn warnings_of(payment: &Payment) -> Vec<&Warning> {
     all
 }
 
+/// The lines that a person reads about a call. The first is always the node's own.
+pub fn lines_of(call: &CallReview) -> Vec<CallLine> {
+    if !call.lines.is_empty() {
+        return call.lines.clone();
+    }
+    let both = [
+        (&call.description, NameSource::Book),
+        (&call.claim, NameSource::Requester),
+    ];
+    let line = |(text, source): (&String, NameSource)| CallLine {
+        depth: 0,
+        text: text.clone(),
+        source: source.into(),
+    };
+    both.into_iter()
+        .filter(|it| !it.0.is_empty())
+        .map(line)
+        .collect()
+}
+
+/// Gathers the items with equal keys, in the order of their first appearance. No list is empty.
+fn gather<T, K: Ord>(items: impl IntoIterator<Item = T>, key: impl Fn(&T) -> K) -> Vec<Vec<T>> {
+    let (mut places, mut all) = (BTreeMap::new(), Vec::new());
+    for item in items {
+        let at = *places.entry(key(&item)).or_insert(all.len());
+        all.resize_with(places.len(), Vec::new);
+        all[at].push(item);
+    }
+    all
+}
+
+/// The number and the rest of a message about one call of a batch.
+fn of_call(message: &str) -> Option<(u16, &str)> {
+    let (number, rest) = message.strip_prefix("call ")?.split_once(": ")?;
+    Some((number.parse().ok()?, rest))
+}
+
+/// What a message says, whichever call it is about.
+fn gist(message: &str) -> (bool, &str) {
+    of_call(message).map_or((false, message), |it| (true, it.1))
+}
+
+/// Counts and numbers the calls that messages are about, as in "5 calls (1 to 4, 7)".
+fn calls<'a>(messages: impl Iterator<Item = &'a String>) -> Option<String> {
+    let mut numbers = Vec::from_iter(messages.filter_map(|it| Some(of_call(it)?.0)));
+    numbers.sort_unstable();
+    numbers.dedup();
+    let runs = numbers
+        .chunk_by(|one, next| one + 1 == *next)
+        .map(|run| match run {
+            [first, _, .., last] => format!("{first} to {last}"),
+            _ => listed(run, 2),
+        });
+    match numbers[..] {
+        [] => None,
+        [only] => Some(format!("call {only}")),
+        _ => Some(format!(
+            "{} calls ({})",
+            numbers.len(),
+            listed(runs, usize::MAX)
+        )),
+    }
+}
+
+/// One message for several with the same gist.
+fn once<'a>(mut messages: impl Iterator<Item = &'a String> + Clone) -> String {
+    let calls = calls(messages.clone()).map(|it| it + ": ");
+    calls.unwrap_or_default() + messages.next().map_or("", |it| gist(it).1)
+}
+
+/// The warnings of one payment, with one warning for what several of its calls repeat. This is only
+/// for display, because `ShownWarnings` must count every repetition.
+pub fn merged<'a>(warnings: impl IntoIterator<Item = &'a Warning>) -> Vec<Warning> {
+    let all = gather(warnings, |&it| (&it.reason, gist(&it.message)));
+    Vec::from_iter(all.iter().map(|same| Warning {
+        reason: same[0].reason.clone(),
+        message: once(same.iter().map(|it| &it.message)),
+    }))
+}
+
+/// Names the rows or payments that notices are about, with their calls.
+fn places<'a>(notices: impl IntoIterator<Item = &'a Notice>, most: usize) -> String {
+    let place = |own: Vec<&Notice>| {
+        let name = own[0]
+            .row
+            .map_or_else(|| own[0].tx_id.clone(), |row| format!("row {row}"));
+        let calls = calls(own.iter().map(|it| &it.message)).map(|it| it + " of ");
+        calls.unwrap_or_default() + &name
+    };
+    listed(
+        gather(notices, |&it| (it.row, &it.tx_id))
+            .into_iter()
+            .map(place),
+        most,
+    )
+}
+
+/// One notice for several with the same gist. It names up to `most` further payments.
+fn merge(same: &[&Notice], most: usize) -> Notice {
+    let (own, others): (Vec<&Notice>, Vec<_>) =
+        same.iter().partition(|it| it.tx_id == same[0].tx_id);
+    let mut message = once(own.iter().map(|it| &it.message));
+    if !others.is_empty() {
+        message += &format!(" ({} times, also for {})", same.len(), places(others, most));
+    }
+    Notice {
+        message,
+        ..same[0].clone()
+    }
+}
+
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&*self.tx_id, self.row) {
@@ -121,8 +232,10 @@ pub struct Group<'a> {
     pub reason: &'a str,
     /// Whether they could change the decision.
     pub is_decisive: bool,
-    /// The notices that are shown in full.
-    pub shown: Vec<&'a Notice>,
+    /// How many there are, with all repetitions.
+    pub count: usize,
+    /// The notices that are shown in full, each once however often it is repeated.
+    pub shown: Vec<Notice>,
     /// The other notices.
     pub more: Vec<&'a Notice>,
 }
@@ -130,13 +243,10 @@ pub struct Group<'a> {
 impl Group<'_> {
     /// A sentence about the notices that are not shown, if there are any.
     pub fn rest(&self) -> Option<String> {
-        let place = |it: &&Notice| {
-            it.row
-                .map_or_else(|| it.tx_id.clone(), |row| format!("row {row}"))
-        };
-        let mut places = Vec::from_iter(self.more.iter().map(place));
-        places.dedup();
-        let places = listed(places.iter(), if self.is_decisive { 100 } else { 10 });
+        let places = places(
+            self.more.iter().copied(),
+            if self.is_decisive { 100 } else { 10 },
+        );
         (!self.more.is_empty()).then(|| format!("{} also applies to {places}", self.reason))
     }
 }
@@ -149,7 +259,15 @@ pub fn groups(notices: &[Notice]) -> Vec<Group<'_>> {
             .or_default()
             .push(notice);
     }
-    let groups = all.into_iter().map(|((rank, reason), mut shown)| {
+    let groups = all.into_iter().map(|((rank, reason), all)| {
+        let (count, is_decisive) = (all.len(), matches!(rank, Rank::Decisive(_)));
+        let mut shown = gather(all, |&it| {
+            (
+                it.kind,
+                it.tx_id.is_empty().then_some(it.row),
+                gist(&it.message),
+            )
+        });
         let most = match (rank, Finding::of(reason)) {
             (
                 _,
@@ -157,6 +275,7 @@ pub fn groups(notices: &[Notice]) -> Vec<Group<'_>> {
                     Finding::Declined
                     | Finding::DeclinedBefore
                     | Finding::DuplicateRow
+                    | Finding::RoundedDown
                     | Finding::SimilarId,
                 ),
             ) => usize::MAX,
@@ -175,15 +294,56 @@ pub fn groups(notices: &[Notice]) -> Vec<Group<'_>> {
         // A notice about a whole column or worksheet cannot be named by a row.
         let more = shown
             .extract_if(most.min(shown.len()).., |it| {
-                it.row.is_some() || !it.tx_id.is_empty()
+                it[0].row.is_some() || !it[0].tx_id.is_empty()
             })
+            .flatten()
             .collect();
+        let named = if is_decisive {
+            most.max(100)
+        } else {
+            most.max(10)
+        };
         Group {
             reason,
-            is_decisive: matches!(rank, Rank::Decisive(_)),
-            shown,
+            is_decisive,
+            count,
+            shown: shown.iter().map(|it| merge(it, named)).collect(),
             more,
         }
     });
     groups.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_warning_appears_once_and_hides_no_other() {
+        let payment = |tx_id: &str, calls: &[(u8, &str)]| Payment {
+            tx_id: tx_id.into(),
+            signals: Vec::from_iter(calls.iter().map(|(number, text)| {
+                Finding::LookalikePayee.warning(format!("call {number}: {text}"))
+            })),
+            ..Payment::default()
+        };
+        let first = payment("a", &[(1, "x"), (2, "x"), (3, "x"), (4, "y"), (5, "x")]);
+        let messages = merged(warnings_of(&first)).into_iter().map(|it| it.message);
+        assert_eq!(
+            Vec::from_iter(messages),
+            ["4 calls (1 to 3, 5): x", "call 4: y"]
+        );
+        let notices = [first, payment("b", &[(7, "y")])]
+            .map(|it| Notice::about(&it, None))
+            .concat();
+        let group = &groups(&notices)[0];
+        assert_eq!((notices.len(), group.count), (6, 6));
+        assert_eq!(
+            Vec::from_iter(group.shown.iter().map(Notice::to_string)),
+            [
+                "a: 4 calls (1 to 3, 5): x",
+                "a: call 4: y (2 times, also for call 7 of b)"
+            ]
+        );
+    }
 }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::team::{PAYEE, Team};
 use crate::common::statement::{ALL, Statement};
+use crate::common::terminal::Terminal;
 use crate::common::test_chain::{ETHER, start_anvil};
 use crate::common::trustee::{CONFIG, Trustee};
 use crate::common::ui::Ui;
@@ -80,7 +81,7 @@ fn transfer(token: ChainAddress, to: impl ToString, whole: u64) -> Value {
 }
 
 fn save(who: &Trustee, calls: &[Value]) -> String {
-    let file = json!({ "version": "1.0", "chainId": "31337", "meta": {}, "transactions": calls })
+    let file = json!({ "version": "1.0", "chainId": "31337", "meta": { "name": "<b>May" }, "transactions": calls })
         .to_string();
     who.write("batch.json", &file);
     file
@@ -173,6 +174,10 @@ fn a_batch_is_reviewed_call_by_call_and_runs_whole_or_not_at_all() {
             "requested: 100 TOK to acme",
         ],
     );
+    has(
+        &bob.try_run("approve b-1").stdout,
+        &["claims (unverified): deposit(#1 = 25000000, #2 = this account"],
+    );
     bob.write("batch.json", &file);
     let review = bob
         .try_run("approve b-1 --batch batch.json --yes")
@@ -182,7 +187,8 @@ fn a_batch_is_reviewed_call_by_call_and_runs_whole_or_not_at_all() {
         &review,
         &[
             &format!("3. call the function 0x6e553f65 of {vault}"),
-            "claims (unverified): deposit(#1 = 25000000, #2 = this account",
+            "names from your file: deposit(a0 = 25000000, a1 = this account",
+            "Your file has the name \"<b>May\".",
         ],
     );
 
@@ -191,22 +197,53 @@ fn a_batch_is_reviewed_call_by_call_and_runs_whole_or_not_at_all() {
     let field = |name: &str, text: &str| {
         format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{text}\r\n")
     };
-    let form = [
-        field("tx_id", "b-1"),
-        field("file", &file),
-        field("act", "approve"),
-        "--b--\r\n".into(),
-    ]
-    .concat();
+    let upload = |id: &str, file: &str, act: &str| {
+        let form =
+            [field("tx_id", id), field("file", file), field("act", act)].concat() + "--b--\r\n";
+        ui.post("/calls", "multipart/form-data; boundary=b", form)
+    };
     until_request(carol, "b-1", |_| true);
     has(
-        &ui.post("/calls", "multipart/form-data; boundary=b", form),
+        &upload("b-1", &file, "approve"),
         &[
             "Approve 1 request?",
-            "The requester claims",
+            "names from your file</span> deposit(a0 = ",
+            "&lt;b&gt;May",
             "the account loses 100 TOK",
         ],
     );
+    has(&ui.page("/payment?tx_id=b-1"), &["The requester claims"]);
+
+    // Five calls of one function give each signal once, and the calls inside them have their own lines.
+    let args = [abi::address(&acme), abi::number(7_000_000_u32)].map(Arg::Word);
+    let inner = format!(
+        "0x{}",
+        hex::encode(abi::call("transfer(address,uint256)", &args))
+    );
+    let five = save(
+        carol,
+        &vec![
+            call(
+                VAULT,
+                "perform",
+                &[("address", &token.to_string()), ("bytes", &inner)]
+            );
+            5
+        ],
+    );
+    for shown in [
+        carol.try_run("request five --batch batch.json").stdout,
+        upload("five", &five, "request"),
+    ] {
+        has(
+            &shown,
+            &["a1 = call 5.1)", "5.1, read as a call of TOK", "(7 TOK)"],
+        );
+        let counts =
+            ["no earlier payment", "5 calls (1 to 5): "].map(|it| shown.matches(it).count());
+        assert_eq!(counts, [2, 2], "{shown}");
+    }
+
     let order = json!({ "calls": [{ "to": "TOK", "function": "transfer(address,uint256)", "args": format!("{PAYEE},100e6") }, { "to": "acme", "amount": "1 ETH" }] });
     let answer = ui.post(
         "/v1/requests/review",
@@ -349,6 +386,17 @@ fn a_batch_is_reviewed_call_by_call_and_runs_whole_or_not_at_all() {
     assert_eq!([payments, closing], [Some(356_000_000), Some(644_000_000)]);
     assert_eq!(statement.totals(0, 18)[2], Some(17));
     assert_eq!(statement.lines("call").len(), 4);
+
+    // A decisive warning that is shown once for two calls must not make the review outdated.
+    save(alice, &vec![transfer(token, PAYEE, 2); 3]);
+    alice.run("request b-6 --batch batch.json --yes");
+    has(
+        &Terminal::run(&alice.home, "approve b-6").answer("y"),
+        &[
+            "2 calls (2, 3): this batch also has the same payment",
+            "1 approved",
+        ],
+    );
     until("the audit record", || {
         (bob.try_run(&format!("audit verify --config {CONFIG}")).code == 0).then_some(())
     });

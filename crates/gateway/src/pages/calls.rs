@@ -5,8 +5,10 @@ use axum::extract::Query;
 use axum::http::{HeaderMap, header};
 use maud::{Markup, html};
 use quorate_protocol::wire::request_item::What;
-use quorate_protocol::wire::{CallOrder, CallsOrder, Payment, RequestAct, RequestItem};
-use quorate_review::{MAX_BATCH_FILE_LEN, Plan, Source};
+use quorate_protocol::wire::{
+    CallLine, CallOrder, CallsOrder, NameSource, Payment, RequestAct, RequestItem,
+};
+use quorate_review::{MAX_BATCH_FILE_LEN, Plan, Source, lines_of};
 
 use super::field;
 use super::payment::corrected;
@@ -129,18 +131,29 @@ pub(super) fn list(payment: &Payment) -> Markup {
     html! {
         @if !payment.calls.is_empty() {
             div .calls {
+                @if !payment.own_file.is_empty() { p { (payment.own_file) "." } }
                 p { strong { "The calls, as your node has decoded them" } @if payment.gas > 0 { span .faint { " with " (payment.gas) " gas in all" } } }
                 ol {
                     @for call in &payment.calls {
                         li {
-                            (call.description)
-                            @if !call.claim.is_empty() { div .claim { (badge("warn", "unverified")) " The requester claims: " code { (call.claim) } } }
+                            @for line in lines_of(call) { (indented(&line)) }
                         }
                     }
                 }
             }
         }
     }
+}
+
+fn indented(line: &CallLine) -> Markup {
+    let text = html! {
+        @match line.source() {
+            NameSource::Book => div { (line.text) },
+            NameSource::File => div { (badge("open", "names from your file")) " " (line.text) },
+            _ => div .claim { (badge("warn", "unverified")) " The requester claims: " code { (line.text) } },
+        }
+    };
+    (0..line.depth.min(8)).fold(text, |inner, _| html! { div .inner { (inner) } })
 }
 
 /// What the node's simulation has shown.

@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use prost::Message as _;
 use quorate_invoice::warning::{Rank, rank};
 use quorate_protocol::wire::{Payment, RequestAct, RequestItem};
-use quorate_review::{CHUNK, Entry, Group, Plan, Source, exact, groups, warnings_of};
+use quorate_review::{CHUNK, Entry, Group, Plan, Source, exact, groups, merged, warnings_of};
 
 use super::words::{amount, count, memo, payee, table, warnings};
 use super::{Page, View, answers, field, passkeys};
@@ -140,7 +140,7 @@ pub(super) fn page_below(
             "",
             &it.payment.tx_id,
             it.row,
-            format!("it is already {}", it.payment.status),
+            format!("it {}", quorate_invoice::status::standing(&it.payment)),
         )
     });
     let left_out: Vec<_> = skipped.chain(done).collect();
@@ -238,7 +238,7 @@ pub(super) fn findings(view: &View, plan: &Plan, approves: bool) -> Markup {
         (notices(plan))
         @for it in &plan.skipped { p .notice.bad { "This request cannot be approved: " (it.error.message) } }
         @for Entry { payment, .. } in &plan.entries {
-            (warnings(warnings_of(payment).into_iter().filter(|it| rank(&it.reason) >= Rank::Ordinary)))
+            (warnings(merged(warnings_of(payment)).iter().filter(|it| rank(&it.reason) >= Rank::Ordinary)))
             (super::calls::effects(payment))
         }
         @if let Some(intent) = intent {
@@ -333,7 +333,7 @@ fn entry(view: &View, item: &Entry, act: RequestAct, is_in_list: bool) -> Markup
             (super::calls::effects(payment))
             (super::policy::ruling(payment))
             @if act == RequestAct::Approve { (answers::uncounted(view, payment)) }
-            (warnings(own))
+            (warnings(&merged(own)))
         }
     }
 }

@@ -3,9 +3,11 @@
 //! The book is a file on the node's machine, so neither another trustee nor a stolen client
 //! certificate can give an address a trusted name.
 
+mod arguments;
 mod calls;
 mod describe;
 mod movements;
+mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -60,6 +62,9 @@ struct Contract {
     address: String,
     #[serde(default)]
     functions: Vec<String>,
+    /// What each argument counts, by the names of its function and of itself.
+    #[serde(default)]
+    amounts: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 /// The long form of a payee's entry.
@@ -192,7 +197,11 @@ impl Book {
                     format!("contracts.{name}: the function {it:?} is not valid: {why}")
                 })
             });
-            let functions = functions.collect::<Result<_, _>>()?;
+            let mut functions: Vec<_> = functions.collect::<Result<_, _>>()?;
+            for (function, units) in &contract.amounts {
+                book.set_units(&mut functions, function, units)
+                    .map_err(|why| format!("contracts.{name}.amounts.{function}: {why}"))?;
+            }
             book.contracts.insert(address, (name, functions));
         }
         seen.extend(listed);
@@ -233,6 +242,13 @@ impl Book {
     /// The former addresses of all payees, with their names.
     pub(crate) fn former_names(&self) -> &BTreeMap<Address, String> {
         &self.former_names
+    }
+
+    /// Every name in lower case, with each address that it has or had.
+    pub(crate) fn all_names(&self) -> impl Iterator<Item = (&String, &Address)> {
+        let former = self.former.iter();
+        let former = former.flat_map(|(name, all)| all.iter().map(move |it| (name, it)));
+        self.payees.iter().chain(former)
     }
 
     /// The name of an address.

@@ -96,6 +96,7 @@ pub(super) async fn item(
             value,
             attachment,
             doubts,
+            file: None,
         });
     }
     if protocol < WITH_ATTACHMENTS {
@@ -135,6 +136,7 @@ pub(super) async fn item(
         value,
         attachment,
         doubts,
+        file: encoded.file.map(Arc::new),
     })
 }
 
@@ -146,7 +148,9 @@ async fn estimate(node: &Assessor, value: &Value, calls: &[u8]) -> Result<u64, I
         }) => return Ok((gas + gas / 2).clamp(LEAST_GAS, MOST_GAS)),
         Ok(Trial { gas: Some(gas), .. }) => {
             let why = format!(
-                "the calls take about {gas} gas, but a batch can have {MOST_GAS}: split it into several requests"
+                "the calls take about {gas} gas, but a batch can have {MOST_GAS}. Split it only \
+                 where the calls do not depend on each other, because separate requests can run in \
+                 any order, and one can fail while the others take effect"
             );
             return Err(Finding::GasTooSmall.refusal(why));
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_chain::contracts::OwnFile;
 use quorate_engine::replacements::{failed_value, successor};
 use quorate_invoice::warning::item_error;
 use quorate_invoice::{Finding, amount, id, quoted};
@@ -23,6 +24,8 @@ pub(crate) struct Item {
     pub(crate) attachment: Option<Arc<Attachment>>,
     /// Why it may have been meant otherwise than it was read.
     pub(crate) doubts: Vec<Warning>,
+    /// What its Transaction Builder file says beside the calls.
+    pub(crate) file: Option<Arc<OwnFile>>,
 }
 
 impl Item {
@@ -32,6 +35,7 @@ impl Item {
             value,
             attachment,
             doubts: Vec::new(),
+            file: None,
         }
     }
 
@@ -153,5 +157,6 @@ pub(crate) async fn read_item(viewer: &Viewer<'_>, item: &RequestItem) -> Result
         value,
         attachment,
         doubts: Vec::from_iter(doubt),
+        file: None,
     })
 }

@@ -2,7 +2,7 @@
 
 use alloy_dyn_abi::{DynSolType, Specifier as _};
 use alloy_json_abi::{Event, Function};
-use quorate_chain::contracts::{Parameter, ParameterKind, Signature};
+use quorate_chain::contracts::{Label, Parameter, ParameterKind, Signature};
 use quorate_ethereum_rules::{Word, abi};
 
 pub(crate) fn function(text: &str) -> Result<Signature, String> {
@@ -11,7 +11,7 @@ pub(crate) fn function(text: &str) -> Result<Signature, String> {
         .inputs
         .iter()
         .map(|it| (&*it.name, it.resolve(), false));
-    signature(&parsed.name, params)
+    signature(&parsed.name, params, labels(text))
 }
 
 pub(crate) fn event(text: &str) -> Result<Signature, String> {
@@ -24,12 +24,13 @@ pub(crate) fn event(text: &str) -> Result<Signature, String> {
         .inputs
         .iter()
         .map(|it| (&*it.name, it.resolve(), it.indexed));
-    signature(&parsed.name, params)
+    signature(&parsed.name, params, Vec::new())
 }
 
 fn signature<'a>(
     name: &str,
     inputs: impl Iterator<Item = (&'a str, alloy_dyn_abi::Result<DynSolType>, bool)>,
+    labels: Vec<Label>,
 ) -> Result<Signature, String> {
     let (mut params, mut types, mut topics, mut words) = (Vec::new(), Vec::new(), 1, 0_usize);
     for (name, of, is_indexed) in inputs {
@@ -59,7 +60,55 @@ fn signature<'a>(
         len: least..=if all.is_dynamic() { usize::MAX } else { least },
         canonical,
         params,
+        labels,
     })
+}
+
+/// Drops a name that is not an identifier, because it could pass for further arguments or lines.
+pub(crate) fn label(type_name: &str, name: &str, fields: Vec<Label>) -> Label {
+    let is_plain = name
+        .bytes()
+        .all(|it| it.is_ascii_alphanumeric() || b"_$".contains(&it))
+        && !name.starts_with(|it: char| it.is_ascii_digit())
+        && name.len() <= 64;
+    Label {
+        name: if is_plain { name } else { "" }.to_owned(),
+        kind: match type_name {
+            it if it.starts_with("address") => ParameterKind::Address,
+            it if it.starts_with("uint") => ParameterKind::Number,
+            _ => ParameterKind::Other,
+        },
+        unit: None,
+        fields,
+    }
+}
+
+/// Reads the names in a valid signature, including those that alloy does not accept.
+fn labels(function: &str) -> Vec<Label> {
+    let (mut open, mut closed) = (Vec::<Vec<Label>>::new(), None);
+    for piece in function.split_inclusive(['(', ',', ')']) {
+        if piece.ends_with('(') {
+            open.push(Vec::new());
+            continue;
+        }
+        let mut words = piece.trim_end_matches([',', ')']).split_whitespace();
+        let of = closed.as_ref().map(|_| "tuple").or_else(|| words.next());
+        let name = words.rfind(|it| !matches!(*it, "memory" | "calldata" | "storage" | "payable"));
+        if let Some((of, all)) = of.zip(open.last_mut()) {
+            all.push(label(
+                of,
+                name.unwrap_or_default(),
+                closed.take().unwrap_or_default(),
+            ));
+        }
+        if piece.ends_with(')') {
+            closed = open.pop();
+        }
+        if open.is_empty() {
+            break;
+        }
+    }
+    closed.unwrap_or_default()
 }
 
 fn mask(of: &DynSolType) -> Result<Word, String> {

@@ -2,7 +2,7 @@
 
 use alloy_dyn_abi::DynSolType;
 use quorate_chain::ChainError;
-use quorate_chain::contracts::{Contracts, Encoded, Parameter, Signature, Watch};
+use quorate_chain::contracts::{Argument, Contracts, Encoded, Parameter, Signature, Watch};
 use quorate_chain::source::DepositSource;
 use quorate_ethereum_rules::{ChainAddress, SafeRules as _, Word};
 use quorate_invoice::warning::item_error;
@@ -37,13 +37,8 @@ impl Contracts for Solidity {
         ]
     }
 
-    fn arguments(
-        &self,
-        function: &Signature,
-        data: &[u8],
-        name: &dyn Fn(&Address) -> String,
-    ) -> Option<Vec<String>> {
-        calls::decode(function, data, name)
+    fn arguments<'a>(&self, function: &Signature, data: &'a [u8]) -> Option<Vec<Argument<'a>>> {
+        calls::decode(function, data)
     }
 
     fn function(&self, text: &str) -> Result<Signature, String> {

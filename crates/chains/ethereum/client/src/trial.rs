@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use quorate_chain::{Change, Doubt, Trial};
 use quorate_ethereum_rules::abi::{self, Arg};
+use quorate_ethereum_rules::batch::SPLIT_ADVICE;
 use quorate_ethereum_rules::erc20::{STANDARD, TRANSFER};
 use quorate_ethereum_rules::safe::signed_gas;
 use quorate_ethereum_rules::{Amount, CALL_GAS, Call, ChainAddress, Mark, Safe, Word};
@@ -160,7 +161,7 @@ pub(super) async fn try_calls(
     }
     if let Some(needs) = trial.gas.filter(|it| *it > signed_gas(gas)) {
         let advice = match needs > *CALL_GAS.end() {
-            true => "No batch can have that much, so split it into several requests".into(),
+            true => format!("No batch can have that much. {SPLIT_ADVICE}"),
             false => format!(
                 "Request them again with --gas {}",
                 (needs + needs / 2).min(*CALL_GAS.end())

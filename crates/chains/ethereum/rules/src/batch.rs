@@ -23,6 +23,11 @@ pub const MAX_CALLS: usize = 256;
 /// The most bytes of the packed calls.
 pub const MAX_CALLS_LEN: usize = 48 * 1024;
 
+/// The advice for a batch that is too large.
+pub const SPLIT_ADVICE: &str = "Split it only where the calls do not depend on each other, because \
+    separate requests can run in any order, and one can fail while the others take effect. Put each \
+    call into exactly one request";
+
 /// Follows the marker in a payload. Every other payload has 0 there, which begins a packed call.
 const TAG: u8 = 2;
 
@@ -95,8 +100,7 @@ impl fmt::Display for Batch {
 pub fn unpack(mut packed: &[u8]) -> Result<Vec<Call>, CallError> {
     if packed.len() > MAX_CALLS_LEN {
         return invalid(format!(
-            "the calls take {} bytes, but a batch may have {MAX_CALLS_LEN} (48 KiB): split it into \
-             several requests",
+            "the calls take {} bytes, but a batch may have {MAX_CALLS_LEN} (48 KiB). {SPLIT_ADVICE}",
             packed.len()
         ));
     }
@@ -116,7 +120,7 @@ pub fn unpack(mut packed: &[u8]) -> Result<Vec<Call>, CallError> {
         0 => invalid("the calls of this batch are missing"),
         1..=MAX_CALLS => Ok(calls),
         count => invalid(format!(
-            "a batch may have {MAX_CALLS} calls, not {count}: split it into several requests"
+            "a batch may have {MAX_CALLS} calls, not {count}. {SPLIT_ADVICE}"
         )),
     }
 }

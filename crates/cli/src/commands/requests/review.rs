@@ -128,6 +128,11 @@ fn print(out: Out, plan: &Plan) {
         payment
     };
     print_around(out, &plan.notices, || {
+        for Entry { row, payment, .. } in &plan.done {
+            let place = row.map(|row| format!("row {row}, ")).unwrap_or_default();
+            let standing = quorate_invoice::status::standing(payment);
+            out.line(format!("left out: {place}{} {standing}", payment.tx_id));
+        }
         show::print_table(out, &plan.entries.iter().map(with_memo).collect::<Vec<_>>());
         plan.entries
             .iter()
@@ -160,10 +165,11 @@ fn print(out: Out, plan: &Plan) {
         .into_iter()
         .filter(|it| it.is_decisive);
     let decisive: Vec<_> = decisive
-        .map(|it| format!("{} {}", it.shown.len() + it.more.len(), it.reason))
+        .map(|it| format!("{} {}", it.count, it.reason))
         .collect();
     if !decisive.is_empty()
-        && plan.entries.len() + plan.notices.len() + plan.skipped.len() > ONE_SCREEN
+        && plan.entries.len() + plan.done.len() + plan.notices.len() + plan.skipped.len()
+            > ONE_SCREEN
     {
         out.line(out.paint(
             Tone::Bad,
@@ -239,6 +245,13 @@ pub(super) fn add_to(mut json: Value, plan: &Plan) -> Value {
     if let reviewed @ [_, ..] = &Vec::from_iter(calls)[..] {
         json["reviewed_calls"] = super::payments_json(reviewed.iter().copied());
     }
+    let left_out = |Entry {
+                        row, payment: it, ..
+                    }: &Entry| {
+        let message = format!("it {}", quorate_invoice::status::standing(it));
+        json!({ "tx_id": it.tx_id, "row": row, "status": it.status, "message": message })
+    };
+    json["left_out"] = plan.done.iter().map(left_out).collect();
     json["notices"] = plan.notices.iter().map(notice).collect();
     json
 }

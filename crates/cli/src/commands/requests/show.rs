@@ -1,21 +1,25 @@
 //! Prints requests in human-readable form.
 
 use comfy_table::ColumnConstraint;
-use quorate_review::is_open;
-use quorate_wire::v1::{Ballot, Payment};
+use quorate_review::{is_open, lines_of};
+use quorate_wire::v1::{Ballot, NameSource, Payment};
 
 use super::review::{notices, print_around};
 use crate::output::{Out, Tone, ago, clock, clock_ms, state_word};
 
-const MOST_ROWS: usize = 1_000;
+/// A longer list becomes several tables, because laying out a table takes much memory.
+const TABLE_ROWS: usize = 1_000;
 
-/// Prints one row for each payment, up to a limit.
+/// Prints one row for each payment. None is left out, because the user may be about to confirm it.
 pub(super) fn print_table(out: Out, payments: &[Payment]) {
-    if payments.is_empty() {
-        return;
+    for some in payments.chunks(TABLE_ROWS).filter(|_| !out.is_json()) {
+        print_rows(out, some);
     }
+}
+
+fn print_rows(out: Out, payments: &[Payment]) {
     let mut table = out.table(&["id", "value", "memo (unverified)", "approved by", "status"]);
-    for payment in payments.iter().take(MOST_ROWS) {
+    for payment in payments {
         let memo = payment.request.as_ref().map_or("", |it| &it.memo);
         let tone = match payment.warnings.is_empty() {
             true => Tone::Plain,
@@ -38,15 +42,15 @@ pub(super) fn print_table(out: Out, payments: &[Payment]) {
         ids.set_constraint(ColumnConstraint::ContentWidth);
     }
     out.line(table);
-    if payments.len() > MOST_ROWS {
-        out.line(format!("and {} more", payments.len() - MOST_ROWS));
-    }
 }
 
 /// Prints the calls of a payment, and what the node's simulation of them has shown.
 pub(super) fn print_calls(out: Out, payment: &Payment) {
     if payment.calls.is_empty() {
         return;
+    }
+    if !payment.own_file.is_empty() {
+        out.line(format!("{}.", payment.own_file));
     }
     let gas = match payment.gas {
         0 => String::new(),
@@ -57,12 +61,16 @@ pub(super) fn print_calls(out: Out, payment: &Payment) {
         out.bold(&payment.tx_id)
     ));
     for call in &payment.calls {
-        out.line(format!("{:>4}. {}", call.number, call.description));
-        if !call.claim.is_empty() {
-            out.line(out.paint(
-                Tone::Warn,
-                format!("      the requester claims (unverified): {}", call.claim),
-            ));
+        let mut number = format!("{}.", call.number);
+        for line in lines_of(call) {
+            let (tone, source) = match line.source() {
+                NameSource::Book => (Tone::Plain, ""),
+                NameSource::File => (Tone::Plain, "with the names from your file: "),
+                _ => (Tone::Warn, "the requester claims (unverified): "),
+            };
+            let indent = "  ".repeat(line.depth.min(8) as usize);
+            out.line(out.paint(tone, format!("{number:>5} {indent}{source}{}", line.text)));
+            number.clear();
         }
     }
     if let Some(effects) = &payment.effects {

@@ -1,7 +1,8 @@
 //! Describes contract calls and batches.
 //!
 //! A function is named only if Quorate or the trustee's own book knows it. The requester's claim
-//! is shown apart from that, and only if its arguments are exactly the bytes of the call.
+//! and the names in the caller's file are shown apart from that, and only if their arguments are
+//! exactly the bytes of the call.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +14,34 @@ use quorate_invoice::amount;
 use quorate_invoice::warning::item_error;
 use quorate_protocol::Rules;
 use quorate_protocol::payment::{Action, Address, Asset, ContractCall, Kind, Movement, Token};
-use quorate_protocol::wire::{AccountChange, Attachment, CallReview, ItemError, Payment, Warning};
+use quorate_protocol::wire::{
+    AccountChange, Attachment, CallLine, CallReview, ItemError, NameSource, Payment, Warning,
+};
 
 use super::Book;
+use super::arguments::{Decoded, Names, hex_of, line};
+use crate::payments::item::Item;
 
-/// The functions with which the calls of one value are decoded.
-struct Functions {
-    built_in: Vec<Signature>,
-    /// The requester's claims, each with whether a call has matched it.
-    claimed: Vec<(Signature, bool)>,
+/// The requester's claims, each with whether a call has matched it.
+fn claims(action: &Action, attachment: Option<&Attachment>) -> Vec<(Signature, bool)> {
+    let claimed = attachment.iter().flat_map(|it| &it.functions);
+    // Only a canonical signature counts, so that a claim cannot bring names for its arguments.
+    let read = |text: &String| {
+        CONTRACTS
+            .function(text)
+            .ok()
+            .filter(|it| it.canonical == *text)
+    };
+    claimed
+        .take(action.parts().len())
+        .filter_map(|it| Some((read(it)?, false)))
+        .collect()
 }
 
-fn hex_of(bytes: &[u8]) -> String {
-    format!("0x{}", hex::encode(bytes))
+/// The lines from one source as one line.
+fn joined(lines: &[CallLine], source: NameSource) -> String {
+    let own = lines.iter().filter(|it| it.source() == source);
+    Vec::from_iter(own.map(|it| &*it.text)).join("; ")
 }
 
 impl Book {
@@ -52,7 +68,7 @@ impl Book {
     }
 
     /// An address with the name that the trustee has for it.
-    fn named(&self, rules: &Rules, address: &Address) -> String {
+    pub(super) fn named(&self, rules: &Rules, address: &Address) -> String {
         let is_own = rules.settlement().account().as_deref() == Some(address.as_str());
         let token = self
             .assets
@@ -90,28 +106,15 @@ impl Book {
         attachment: Option<&Attachment>,
         payment: &mut Payment,
     ) -> bool {
-        let claimed = attachment.iter().flat_map(|it| &it.functions);
-        // Only a canonical signature counts, so that a claim cannot bring names for its arguments.
-        let read = |text: &String| {
-            CONTRACTS
-                .function(text)
-                .ok()
-                .filter(|it| it.canonical == *text)
-        };
-        let claimed = claimed
-            .take(action.parts().len())
-            .filter_map(|it| Some((read(it)?, false)));
-        let built_in = CONTRACTS
-            .built_in()
-            .iter()
-            .flat_map(|it| CONTRACTS.function(it));
-        let mut functions = Functions {
-            built_in: built_in.collect(),
-            claimed: claimed.collect(),
+        let mut claims = claims(action, attachment);
+        let names = Names {
+            book: self,
+            rules,
+            file: None,
         };
         for (number, part) in (1..).zip(action.parts()) {
             let mut own = Payment::default();
-            let claim = self.describe_call(rules, part, &mut functions, &mut own);
+            let lines = self.describe_call(names, (number, part), &mut claims, &mut own);
             payment
                 .warnings
                 .extend(own.warnings.into_iter().map(|it| match action.batch {
@@ -123,8 +126,13 @@ impl Book {
                 }));
             payment.calls.push(CallReview {
                 number,
-                description: own.description,
-                claim: claim.unwrap_or_default(),
+                description: joined(&lines, NameSource::Book),
+                claim: joined(&lines, NameSource::Requester),
+                lines: if lines.iter().any(|it| it.depth > 0) {
+                    lines
+                } else {
+                    Vec::new()
+                },
                 to: part
                     .call
                     .as_ref()
@@ -144,7 +152,7 @@ impl Book {
                 .warnings
                 .push(Finding::ContractCall.warning(message));
         }
-        if let Some((function, _)) = functions.claimed.iter().find(|(_, is_used)| !is_used) {
+        if let Some((function, _)) = claims.iter().find(|(_, is_used)| !is_used) {
             payment.warnings.push(Finding::FalseFunction.warning(format!(
                 "the request claims to call {:.120}, but no call is that function. Ask the requester why",
                 function.canonical
@@ -170,6 +178,33 @@ impl Book {
             _ => return false,
         };
         true
+    }
+
+    /// Adds what an item's file says to its description. Only the lines that people read change, so
+    /// that no warning, comparison or export depends on a file.
+    pub(crate) fn add_own_file(&self, rules: &Rules, item: &Item, payment: &mut Payment) {
+        let Some(file) = item.file.as_deref() else {
+            return;
+        };
+        payment.own_file.clone_from(&file.about);
+        let action = item.action(rules);
+        let mut claims = claims(&action, payment.attachment.as_ref());
+        let names = Names {
+            book: self,
+            rules,
+            file: Some(file),
+        };
+        for (call, part) in payment.calls.iter_mut().zip(action.parts()) {
+            let lines = self.describe_call(
+                names,
+                (call.number, part),
+                &mut claims,
+                &mut Payment::default(),
+            );
+            if lines.iter().any(|it| it.source() == NameSource::File) {
+                call.lines = lines;
+            }
+        }
     }
 
     fn summary(&self, rules: &Rules, calls: &[Action]) -> String {
@@ -209,40 +244,44 @@ impl Book {
         }
     }
 
-    /// Describes one call in `own`, and returns the requester's claim if only that explains it.
+    /// Returns the lines of one call, and puts its warnings and the fields of a payment into `own`.
     fn describe_call(
         &self,
-        rules: &Rules,
-        action: &Action,
-        functions: &mut Functions,
+        names: Names<'_>,
+        (number, action): (u32, &Action),
+        claims: &mut [(Signature, bool)],
         own: &mut Payment,
-    ) -> Option<String> {
-        let ContractCall { to, data } = action.call.as_ref()?;
+    ) -> Vec<CallLine> {
+        let Some(ContractCall { to, data }) = &action.call else {
+            return Vec::new();
+        };
+        let (rules, number) = (names.rules, number.to_string());
         let name = |it: &Address| self.named(rules, it);
-        let decode = |function: &Signature| CONTRACTS.arguments(function, data, &name);
-        let listed = self.contracts.get(to).into_iter().flat_map(|(_, all)| all);
-        let known = functions
-            .built_in
-            .iter()
-            .chain(listed)
-            .find_map(|it| Some((it, decode(it)?)));
-        let mut claim = None;
-        for (function, is_used) in &mut functions.claimed {
-            match &known {
-                Some((known, _)) => *is_used |= known.canonical == function.canonical,
-                None => {
-                    if let Some(arguments) = decode(function) {
-                        claim.get_or_insert_with(|| written(function, arguments));
-                        *is_used = true;
-                    }
-                }
+        let (known, mut claim) = (names.by_book(to, data), None);
+        for (function, is_used) in claims {
+            if let Some(known) = &known {
+                *is_used |= known.function.canonical == function.canonical;
+            } else if let Some(call) = Decoded::new(function, NameSource::Requester, data) {
+                claim.get_or_insert(call);
+                *is_used = true;
             }
         }
         if let Some(transfer) = action.transfer() {
             self.describe_transfer(&transfer, own);
-            return None;
+            return vec![line(0, NameSource::Book, own.description.clone())];
         }
-        own.description = match (&action.asset, &action.payee, known) {
+        let mut readings = Vec::from_iter(names.decode(to, data).into_iter().chain(claim));
+        readings.dedup_by(|claim, own| claim.function.canonical == own.function.canonical);
+        let mut lines = Vec::from_iter(
+            readings
+                .iter()
+                .flat_map(|it| names.lines(&number, &[to], it)),
+        );
+        let is_verified = lines
+            .first()
+            .is_some_and(|it| it.source() == NameSource::Book);
+        let verified = is_verified.then(|| lines.remove(0).text);
+        let mut text = match (&action.asset, &action.payee, verified) {
             (Some(Asset::Money(token)), Some(spender), _) if action.kind == Kind::Allowance => {
                 let message = "this lets another address take tokens from the account later, without any approval";
                 own.warnings.push(Finding::TokenAllowance.warning(message));
@@ -252,16 +291,16 @@ impl Book {
                     self.sum(token, action.units)
                 )
             }
-            (.., Some((function, arguments))) => {
-                format!("call {} of {}", written(function, arguments), name(to))
-            }
-            _ if claim.is_some() => {
-                format!("call the function {} of {}", hex_of(&data[..4]), name(to))
+            (.., Some(call)) => format!("call {call} of {}", name(to)),
+            _ if !lines.is_empty() => {
+                let function =
+                    known.map_or_else(|| hex_of(&data[..4]), |it| it.function.name().into());
+                format!("call the function {function} of {}", name(to))
             }
             _ => format!("call {} with the data {}", name(to), hex_of(data)),
         };
         if action.asset == Some(Asset::Money(None)) {
-            own.description += &format!(", and send {}", self.sum(&None, action.units));
+            text += &format!(", and send {}", self.sum(&None, action.units));
         }
         if let Some(Movement { transfer, .. }) = rules
             .movements(action)
@@ -272,9 +311,10 @@ impl Book {
                 self.sum(&transfer.token, transfer.units),
                 name(&transfer.payee),
             );
-            own.description = format!("{sum} to {payee}: {}", own.description);
+            text = format!("{sum} to {payee}: {text}");
         }
-        claim
+        lines.insert(0, line(0, NameSource::Book, text));
+        lines
     }
 
     /// Describes a change that a simulation has found.
@@ -314,15 +354,4 @@ impl Book {
             description,
         }
     }
-}
-
-/// A call with its arguments. A claim has no names for them, because no selector covers names.
-fn written(function: &Signature, arguments: Vec<String>) -> String {
-    let each = (1..).zip(&function.params).zip(arguments);
-    let each = each.map(|((number, parameter), text)| match &*parameter.name {
-        "" => format!("#{number} = {text}"),
-        name => format!("{name} = {text}"),
-    });
-    let name = function.canonical.split('(').next().unwrap_or_default();
-    format!("{name}({})", Vec::from_iter(each).join(", "))
 }

@@ -5,7 +5,8 @@
 
 use alloy_dyn_abi::{DynSolType, DynSolValue};
 use quorate_chain::Doubt;
-use quorate_ethereum_rules::batch::MAX_CALLS;
+use quorate_chain::contracts::{Encoded, Label, OwnFile};
+use quorate_ethereum_rules::batch::{MAX_CALLS, SPLIT_ADVICE};
 use quorate_ethereum_rules::network::network_name;
 use quorate_ethereum_rules::{Amount, Call, ChainAddress, Safe, abi, keccak};
 use quorate_invoice::Finding;
@@ -14,6 +15,7 @@ use quorate_protocol::wire::ItemError;
 use serde_json::{Value as Json, json};
 
 use super::Named;
+use super::decode::neutral;
 use super::values::{self, quoted};
 use crate::encoding::data;
 
@@ -23,6 +25,12 @@ pub const MAX_FILE_LEN: usize = 1 << 20;
 /// The most calls whose errors are listed.
 const LISTED: usize = 20;
 
+/// The most characters that are shown of a file's name, and of its description.
+const LONGEST_TEXT: usize = 1_000;
+
+/// Names are repeated for each item of an array, so those in deeper tuples are dropped.
+const NAMED_LEVELS: usize = 8;
+
 fn invalid(why: impl ToString) -> ItemError {
     item_error("value", "BAD_BATCH_FILE", why)
 }
@@ -30,7 +38,7 @@ fn invalid(why: impl ToString) -> ItemError {
 pub(crate) fn read(
     bytes: &[u8],
     safe: &Safe,
-    warnings: &mut Vec<Doubt>,
+    encoded: &mut Encoded,
 ) -> Result<Vec<Named>, ItemError> {
     if bytes.len() > MAX_FILE_LEN {
         return Err(invalid(
@@ -49,15 +57,15 @@ pub(crate) fn read(
     };
     if listed.len() > MAX_CALLS {
         return Err(invalid(format!(
-            "the file has {} calls, but a batch may have {MAX_CALLS}: split it into several requests",
+            "the file has {} calls, but a batch may have {MAX_CALLS}. {SPLIT_ADVICE}",
             listed.len()
         )));
     }
-    check_origin(&file, safe, warnings)?;
+    check_origin(&file, safe, &mut encoded.warnings)?;
     let (mut calls, mut errors) = (Vec::new(), Vec::new());
     for (number, entry) in (1..).zip(listed) {
         let mut warn = |why| {
-            warnings.push(Doubt::new(
+            encoded.warnings.push(Doubt::new(
                 Finding::DataOverrides,
                 format!("call {number}: {why}"),
             ))
@@ -76,12 +84,50 @@ pub(crate) fn read(
     errors.truncate(LISTED);
     errors.extend((more > 0).then(|| format!("and {more} more calls")));
     match errors.is_empty() {
-        true => Ok(calls),
+        true => {
+            encoded.file = Some(own_file(&file, &calls));
+            Ok(calls)
+        }
         false => Err(invalid(format!(
             "the file cannot be used:\n  {}",
             errors.join("\n  ")
         ))),
     }
+}
+
+fn own_file(file: &Json, calls: &[Named]) -> OwnFile {
+    fn labels(inputs: &Json, levels: usize) -> Vec<Label> {
+        let inputs = inputs
+            .as_array()
+            .filter(|_| levels > 0)
+            .into_iter()
+            .flatten();
+        Vec::from_iter(inputs.map(|it| {
+            let [of, name] = ["type", "name"].map(|key| it[key].as_str().unwrap_or_default());
+            crate::signature::label(of, name, labels(&it["components"], levels - 1))
+        }))
+    }
+    let texts = Vec::from_iter(["name", "description"].into_iter().filter_map(|key| {
+        // A run of spaces could push words to the start of a terminal's next line.
+        let mut text = crate::signature::one_line(file["meta"][key].as_str()?);
+        if let Some((at, _)) = text.char_indices().nth(LONGEST_TEXT) {
+            text.replace_range(at.., "…");
+        }
+        (!text.is_empty()).then(|| format!("the {key} {text:?}"))
+    }));
+    let mut own = OwnFile::default();
+    if !texts.is_empty() {
+        own.about = format!("Your file has {}", texts.join(" and "));
+    }
+    for (at, (call, function)) in calls.iter().enumerate() {
+        if let Some(Ok(mut function)) = function.as_deref().map(crate::signature::function) {
+            let inputs = &file["transactions"][at]["contractMethod"]["inputs"];
+            function.labels = labels(inputs, NAMED_LEVELS);
+            let key = (neutral(call.to), function.selector);
+            own.functions.entry(key).or_insert(function);
+        }
+    }
+    own
 }
 
 /// Checks for which chain and Safe the file was made, and whether it was edited since.

@@ -1,22 +1,47 @@
-//! Shows the arguments of an encoded call.
+//! Reads the arguments of an encoded call.
 //!
 //! The types can come from a dishonest requester. alloy's decoder follows any offset, so that a few
 //! bytes can stand for gigabytes, or can hide other bytes. This decoder accepts only the one
 //! encoding that an encoder produces, and so reads each byte exactly once.
 
 use alloy_dyn_abi::{DynSolType, DynSolValue};
-use quorate_chain::contracts::Signature;
+use quorate_chain::contracts::{Argument, PackedCall, Signature};
 use quorate_ethereum_rules::{ChainAddress, abi};
 use quorate_protocol::payment::Address;
 
-type Name<'a> = &'a dyn Fn(&Address) -> String;
-
-pub(crate) fn arguments(function: &Signature, data: &[u8], name: Name<'_>) -> Option<Vec<String>> {
+pub(crate) fn arguments<'a>(function: &Signature, data: &'a [u8]) -> Option<Vec<Argument<'a>>> {
     let data = data.strip_prefix(&function.selector)?;
     let types = function.params.iter().map(|it| it.type_name.parse().ok());
     let types: Vec<DynSolType> = types.collect::<Option<_>>()?;
-    let (texts, len) = sequence(types.iter(), data, name)?;
-    (len == data.len()).then_some(texts)
+    let (mut all, len) = sequence(types.iter(), data)?;
+    if let ("multiSend", [Argument::Bytes(packed)]) = (function.name(), &all[..])
+        && let Some(calls) = unpack(packed)
+    {
+        all = vec![Argument::Calls(calls)];
+    }
+    (len == data.len()).then_some(all)
+}
+
+pub(super) fn neutral(address: ChainAddress) -> Address {
+    Address::canonical(&address.to_string())
+}
+
+/// Unlike a batch of the account itself, the list of another Safe can have delegate calls.
+fn unpack(mut packed: &[u8]) -> Option<Vec<PackedCall<'_>>> {
+    let mut calls = Vec::new();
+    while let [operation @ (0 | 1), rest @ ..] = packed {
+        let (to, rest) = rest.split_first_chunk()?;
+        let (wei, rest) = rest.split_first_chunk()?;
+        let (data, rest) = rest.get(32..)?.split_at_checked(number(rest)?)?;
+        calls.push(PackedCall {
+            is_delegate: *operation == 1,
+            to: neutral(ChainAddress(*to)),
+            units: abi::read_number(wei)?,
+            data,
+        });
+        packed = rest;
+    }
+    packed.is_empty().then_some(calls)
 }
 
 fn number(data: &[u8]) -> Option<usize> {
@@ -24,77 +49,80 @@ fn number(data: &[u8]) -> Option<usize> {
 }
 
 /// Reads the items of a tuple or an array. Also returns how many bytes they take.
-fn sequence<'a>(
-    types: impl Iterator<Item = &'a DynSolType>,
-    data: &[u8],
-    name: Name<'_>,
-) -> Option<(Vec<String>, usize)> {
-    let (mut texts, mut later, mut len) = (Vec::new(), Vec::new(), 0);
+fn sequence<'a, 'b>(
+    types: impl Iterator<Item = &'b DynSolType>,
+    data: &'a [u8],
+) -> Option<(Vec<Argument<'a>>, usize)> {
+    let (mut items, mut later, mut len) = (Vec::new(), Vec::new(), 0);
     for of in types {
-        let (text, taken) = match of.is_dynamic() {
+        let (read, taken) = match of.is_dynamic() {
             true => {
-                later.push((texts.len(), of, number(data.get(len..)?)?));
-                (String::new(), 32)
+                later.push((items.len(), of, number(data.get(len..)?)?));
+                (Argument::Bytes(&[]), 32)
             }
             // An array of empty items could be arbitrarily long.
-            false => value(of, data.get(len..)?, name).filter(|(_, taken)| *taken > 0)?,
+            false => value(of, data.get(len..)?).filter(|(_, taken)| *taken > 0)?,
         };
-        texts.push(text);
+        items.push(read);
         len += taken;
     }
     for (at, of, offset) in later {
-        let (text, taken) = value(of, data.get(len..).filter(|_| offset == len)?, name)?;
-        texts[at] = text;
+        let (read, taken) = value(of, data.get(len..).filter(|_| offset == len)?)?;
+        items[at] = read;
         len += taken;
     }
-    Some((texts, len))
+    Some((items, len))
 }
 
-fn value(of: &DynSolType, data: &[u8], name: Name<'_>) -> Option<(String, usize)> {
+fn value<'a>(of: &DynSolType, data: &'a [u8]) -> Option<(Argument<'a>, usize)> {
     let array = |item, count, data| {
-        let (texts, len) = sequence(std::iter::repeat_n(item, count), data, name)?;
-        Some((format!("[{}]", texts.join(", ")), len))
+        let (items, len) = sequence(std::iter::repeat_n(item, count), data)?;
+        Some((Argument::Array(items), len))
     };
     match of {
         DynSolType::Tuple(types) => {
-            let (texts, len) = sequence(types.iter(), data, name)?;
-            Some((format!("({})", texts.join(", ")), len))
+            let (items, len) = sequence(types.iter(), data)?;
+            Some((Argument::Tuple(items), len))
         }
         DynSolType::FixedArray(item, count) => array(&**item, *count, data),
         DynSolType::Array(item) => {
-            let (text, len) = array(&**item, number(data)?, &data[32..])?;
-            Some((text, 32 + len))
+            let (read, len) = array(&**item, number(data)?, &data[32..])?;
+            Some((read, 32 + len))
         }
         DynSolType::Bytes | DynSolType::String => {
             let len = number(data)?;
             let padded = data[32..].get(..len.checked_next_multiple_of(32)?)?;
             let (bytes, padding) = padded.split_at(len);
-            let text = match str::from_utf8(bytes) {
+            let read = match str::from_utf8(bytes) {
+                _ if *of == DynSolType::Bytes => Argument::Bytes(bytes),
                 // The quotes and escapes keep a text from passing for anything else.
-                Ok(text) if *of == DynSolType::String => format!("{text:?}"),
-                _ => format!("0x{}", hex::encode(bytes)),
+                Ok(text) => Argument::Other(format!("{text:?}")),
+                _ => Argument::Other(format!("0x{}", hex::encode(bytes))),
             };
             padding
                 .iter()
                 .all(|it| *it == 0)
-                .then_some((text, 32 + padded.len()))
+                .then_some((read, 32 + padded.len()))
         }
-        _ => Some((scalar(of, data.get(..32)?, name)?, 32)),
+        _ => Some((scalar(of, data.get(..32)?)?, 32)),
     }
 }
 
-fn scalar(of: &DynSolType, word: &[u8], name: Name<'_>) -> Option<String> {
+fn scalar(of: &DynSolType, word: &[u8]) -> Option<Argument<'static>> {
     let value = of.abi_decode(word).ok()?;
-    let (text, used) = match &value {
+    let (read, used) = match &value {
         DynSolValue::Address(it) => {
-            let address = ChainAddress(it.into_array()).to_string();
-            (name(&Address::canonical(&address)), 32)
+            let address = ChainAddress(it.into_array());
+            (Argument::Address(neutral(address)), 32)
         }
-        DynSolValue::Bool(it) => (it.to_string(), 32),
-        DynSolValue::Uint(it, _) => (it.to_string(), 32),
-        DynSolValue::Int(it, _) => (it.to_string(), 32),
-        DynSolValue::FixedBytes(it, len) => (format!("0x{}", hex::encode(&it[..*len])), *len),
+        DynSolValue::Bool(it) => (Argument::Other(it.to_string()), 32),
+        DynSolValue::Uint(it, _) => (Argument::Number(it.to_string()), 32),
+        DynSolValue::Int(it, _) => (Argument::Other(it.to_string()), 32),
+        DynSolValue::FixedBytes(it, len) => (
+            Argument::Other(format!("0x{}", hex::encode(&it[..*len]))),
+            *len,
+        ),
         _ => return None,
     };
-    (value.abi_encode() == word && word[used..].iter().all(|it| *it == 0)).then_some(text)
+    (value.abi_encode() == word && word[used..].iter().all(|it| *it == 0)).then_some(read)
 }

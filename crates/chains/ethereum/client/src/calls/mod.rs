@@ -1,7 +1,7 @@
 //! Translates between contract calls as people write them and the bytes that trustees sign.
 //!
 //! `arguments` reads a function with its typed arguments, [`builder`] reads the files of Safe's
-//! Transaction Builder, and `decode` shows the arguments of an encoded call.
+//! Transaction Builder, and `decode` reads the arguments of an encoded call.
 
 mod arguments;
 pub mod builder;
@@ -32,7 +32,7 @@ pub(crate) fn encode(safe: &Safe, order: &CallsOrder) -> Result<Encoded, ItemErr
             let why = "give either calls or a Transaction Builder file that is not empty";
             return Err(item_error("value", "BAD_CALLS", why));
         }
-        ([], file) => builder::read(file, safe, &mut encoded.warnings)?,
+        ([], file) => builder::read(file, safe, &mut encoded)?,
         ([only], _) => vec![typed(only)?],
         (calls, _) => {
             let numbered = (1..).zip(calls).map(|(number, call)| {

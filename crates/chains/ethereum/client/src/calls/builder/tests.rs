@@ -220,7 +220,10 @@ fn files_for_something_else_and_forbidden_calls_are_refused() {
         (json!([7]), "\"to\" is missing"),
         (json!([]), "no list"),
         (json!(vec![&pay; 257]), "257 calls"),
-        (long(49_153), "48 KiB"),
+        (
+            long(49_153),
+            "(48 KiB). Split it only where the calls do not depend",
+        ),
     ] {
         let why = with("transactions", calls).unwrap_err().message;
         assert!(why.to_lowercase().contains(&words.to_lowercase()), "{why}");
@@ -261,12 +264,8 @@ fn only_one_short_call_without_gas_keeps_the_value_of_a_single_call() {
 
 const NESTED: &str = "f(address,(string,int8[2],bytes2)[],bool,bytes)";
 
-fn shown(function: &str, data: &[u8]) -> Option<Vec<String>> {
-    decode(
-        &crate::signature::function(function).unwrap(),
-        data,
-        &ToString::to_string,
-    )
+fn shown(function: &str, data: &[u8]) -> Option<String> {
+    decode(&crate::signature::function(function).unwrap(), data).map(|it| format!("{it:?}"))
 }
 
 fn nested() -> Vec<u8> {
@@ -278,14 +277,8 @@ fn nested() -> Vec<u8> {
 }
 
 #[test]
-fn arguments_are_shown_as_text_and_enormous_types_cost_nothing() {
-    let expected = [
-        ADDRESS,
-        r#"[("a\u{202e}\"", [-1, 2], 0x0102)]"#,
-        "true",
-        "0xff",
-    ];
-    assert_eq!(shown(NESTED, &nested()).unwrap(), expected);
+fn enormous_types_cost_nothing() {
+    assert!(shown(NESTED, &nested()).is_some());
     for function in [
         "f(uint256[9999999999999])",
         "f(uint256[][][][][][])",
