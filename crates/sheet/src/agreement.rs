@@ -8,9 +8,10 @@ use quorate_invoice::{listed, quoted};
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{Asset, ChainKind, ChainTarget, ItemReview};
 
-use crate::labels::{ACCOUNT, ASIDES, Label, NETWORK, Topic};
+use crate::labels::{ACCOUNT, Label, NETWORK, Topic};
 use crate::names::{self, ASSETS, CURRENCIES, EVERYDAY, FILLERS, SCALES, has, mentions, words};
 use crate::note::Note;
+use crate::prose::{Word, is_plain};
 use crate::rows::Row;
 use crate::unread::is_address;
 
@@ -64,42 +65,6 @@ struct Name<'a> {
     /// The usual name in lower case.
     usual: String,
     written: &'a str,
-}
-
-/// A word of a text, with the words around it in lower case.
-struct Word<'a> {
-    written: &'a str,
-    lower: String,
-    before: String,
-    after: String,
-}
-
-impl<'a> Word<'a> {
-    fn all(text: &'a str) -> Vec<Self> {
-        // The letters of an address can spell anything.
-        let parts = text
-            .split([' ', ':', ')'])
-            .map(|it| if is_address(it) { "address" } else { it });
-        let all = Vec::from_iter(parts.flat_map(words).take(1_000));
-        let lower = |at: usize| all.get(at).map(|it| it.to_lowercase()).unwrap_or_default();
-        let word = |at: usize| Self {
-            written: all[at],
-            lower: lower(at),
-            before: lower(at.wrapping_sub(1)),
-            after: lower(at + 1),
-        };
-        (0..all.len())
-            .map(word)
-            .filter(|it| !has("( [", it.written))
-            .collect()
-    }
-
-    /// Whether the word stands alone, in brackets, or after a word of this list.
-    fn follows(&self, list: &str) -> bool {
-        self.before.is_empty() && self.after.is_empty()
-            || has("( [", &self.before)
-            || has(list, &self.before)
-    }
 }
 
 struct Judge<'a> {
@@ -210,7 +175,7 @@ impl<'a> Judge<'a> {
         for (text, ranges) in &label.texts {
             let is_name = has_names && self.is_name(text);
             let units = match label.topic {
-                Topic::Unit | Topic::OnlyUnit | Topic::Token | Topic::Prose => {
+                Topic::Unit | Topic::OnlyUnit | Topic::Currency | Topic::Token | Topic::Prose => {
                     self.units_in(text, label.topic)
                 }
                 Topic::Names | Topic::Unknown if is_name || is_clear(text) => {
@@ -218,7 +183,7 @@ impl<'a> Judge<'a> {
                 }
                 _ => Vec::new(),
             };
-            let place = self.other_place(text, label.topic, is_name);
+            let place = self.other_place(text, label, is_name);
             if units.is_empty() && place.is_none() || found.len() >= MOST_DOUBTS {
                 continue;
             }
@@ -284,23 +249,31 @@ impl<'a> Judge<'a> {
                 written: text,
             }];
         }
-        let (words, is_aside) = (Word::all(text), mentions(text, ASIDES));
-        // In "ETH price in USD" the price is in USD, and in "In USD at today's price" the amounts are.
-        let mut opening = words
-            .iter()
-            .map(|it| &*it.lower)
-            .take_while(|it| !has("in amounts currency unit", it));
-        let subject = opening
-            .find(|it| has(ASIDES, it))
-            .filter(|_| !mentions(text, "amounts currency"));
+        let (mut words, has_fees) = (Word::all(text), mentions(text, "fee fees"));
+        // An exchange rate such as EUR/USD is the unit of no amount.
+        let is_rate = |pair: &[Word<'_>]| {
+            self.units.contains_key(&pair[0].lower)
+                && self
+                    .units
+                    .get(&pair[1].lower)
+                    .is_some_and(|it| it.0 == Kind::Currency)
+                && text.contains(&format!("{}/{}", pair[0].written, pair[1].written))
+        };
+        if matches!(topic, Topic::Prose | Topic::Names)
+            && let Some(at) = words.windows(2).position(is_rate)
+        {
+            words.drain(at..at + 2);
+        }
         let name = |word: &Word<'t>| {
             let Word {
                 written,
                 lower,
                 before,
                 after,
+                ..
             } = word;
-            let is_unknown = topic == Topic::OnlyUnit
+            let is_code = text.len() > 2 && text.chars().all(|it| it.is_ascii_uppercase());
+            let is_unknown = (topic == Topic::OnlyUnit || topic == Topic::Currency && is_code)
                 && !has(FILLERS, lower)
                 && !self.networks.contains(&**lower);
             let unknown = (is_unknown || lower == "base" && after == "units")
@@ -309,21 +282,18 @@ impl<'a> Judge<'a> {
             let is_stated = has("in en currency unit units token asset", before);
             let is_everyday = has(EVERYDAY, lower)
                 || kind == Kind::Asset && !ASSETS.contains(&**lower)
-                || lower == "bitcoin";
-            let is_symbol = lower.len() > 2 && written.chars().skip(1).any(char::is_uppercase);
-            let is_meant = !is_everyday
-                || is_symbol
-                || word.follows("total")
+                || has("bitcoin euro", lower);
+            let is_symbol = lower.len() > 2 && written.chars().skip(1).any(char::is_uppercase)
+                || lower == "euro";
+            let is_meant = is_stated
+                || !is_everyday
+                || is_symbol && is_plain(after)
+                || word.follows("total") && *written != "Ron"
                 || self.units.contains_key(before)
                 || self.units.contains_key(after) && lower != "000";
-            // Fees in a currency are what a payee charges.
-            let is_of_amounts =
-                subject.is_none_or(|it| has("fee fees", it) && kind == Kind::Currency);
-            let is_rate = kind == Kind::Currency
-                && self.units.contains_key(before)
-                && text.contains(&format!("/{written}"));
-            let counts = is_stated && is_of_amounts || is_meant && !is_aside && !is_rate;
-            if topic == Topic::Prose && !counts {
+            // Fees in a currency are what a payee charges, and fees in an asset are the network's.
+            let is_aside = word.is_aside || has_fees && kind == Kind::Asset;
+            if topic == Topic::Prose && (is_aside || !is_meant) {
                 return None;
             }
             // "BTC payroll" says which money is paid, and not that its amounts are whole coins.
@@ -389,9 +359,11 @@ impl<'a> Judge<'a> {
     fn other_place<'t>(
         &self,
         text: &'t str,
-        topic: Topic,
+        label: &Label,
         is_name: bool,
     ) -> Option<(Kind, &'t str)> {
+        // A column such as `wallet` may repeat each row's payee.
+        let (topic, may_be_payees) = (label.topic, label.texts.len() > 1 || self.payees.len() == 1);
         let Payer {
             chain,
             account,
@@ -428,7 +400,15 @@ impl<'a> Judge<'a> {
                     (topic == Topic::Account || is_near(ACCOUNT))
                         && !is_same(&chain.account, part)
                         && self.payer.asset(part).is_none()
-                        && !self.payees.contains(&part.to_lowercase())
+                        && !(is_cell && may_be_payees && self.payees.contains(&part.to_lowercase()))
+                }
+                // The beginning of a shortened address.
+                false if part.starts_with("0x") => {
+                    is_near(ACCOUNT)
+                        && !chain
+                            .account
+                            .to_lowercase()
+                            .starts_with(&part.to_lowercase())
                 }
                 false => {
                     others.iter().any(|it| it.eq_ignore_ascii_case(part))
@@ -464,12 +444,21 @@ impl<'a> Judge<'a> {
                 && (lower != "bitcoin" || !is_cell && topic != Topic::Prose);
             let is_meant = match topic {
                 Topic::Network => true,
-                _ if is_unit => has(NETWORK, before) || has(NETWORK, after),
+                _ if is_unit || topic == Topic::Token && words.len() == 1 => {
+                    has(NETWORK, before) || has(NETWORK, after)
+                }
                 _ if has("local test", lower) => has(NETWORK, after),
                 _ if is_cell => is_name || after == "address",
-                _ if has("foundation dao labs units salary pay amount", after) => false,
+                _ if has(
+                    "foundation dao labs units salary salaries pay amount",
+                    after,
+                ) =>
+                {
+                    false
+                }
                 _ => {
-                    !has(EVERYDAY, lower)
+                    is_plain(after) && (is_plain(before) || !has(EVERYDAY, lower))
+                        || !has(EVERYDAY, lower) && has(ACCOUNT, after)
                         || word.follows("on via auf arbitrum")
                         || has(NETWORK, before)
                         || has(NETWORK, after)

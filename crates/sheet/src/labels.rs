@@ -11,6 +11,7 @@ use crate::grid::{Cell, Kind, Line};
 use crate::header::Layout;
 use crate::names::{has, mentions, words};
 use crate::note::letter;
+use crate::prose::{OTHER_FIGURES, OTHER_SUBJECTS};
 use crate::workbook::format::{LOCAL_CURRENCY, literals, shown};
 
 /// The numbers of all rows.
@@ -29,7 +30,7 @@ const UNIT: &str = "currency ccy unit units token symbol ticker asset coin denom
 /// The headings of columns that name people and purposes.
 const NAMES: &str = "name payee recipient receiver to beneficiary vendor supplier customer client \
     employee company people approvers department dept abteilung team division business cost project \
-    category type tier plan label alias tag day";
+    category type tier plan label alias tag day approver owner by initials role skill pair";
 
 /// The headings of figures that are given only for information.
 const FIGURES: &str = "value price rate fee gas fiat original local";
@@ -41,6 +42,8 @@ pub(crate) enum Topic {
     Unit,
     /// The same where the file has no asset, so that even an unknown word may be the unit.
     OnlyUnit,
+    /// The same in a column of currencies, where an unknown code in capitals is one.
+    Currency,
     /// The assets, in a column where a denomination such as `uusdc` only names the token.
     Token,
     Network,
@@ -148,6 +151,7 @@ pub(crate) fn collect(layout: &Layout<'_>, body: &Body<'_>) -> Vec<Label> {
             .filter(|(_, it)| {
                 mentions(it, FIGURES) || mentions(it, "amount betrag total equivalent usd eur $ €")
             })
+            .filter(|(_, it)| !mentions(it, "date time"))
             .take(100),
     );
 
@@ -163,10 +167,9 @@ pub(crate) fn collect(layout: &Layout<'_>, body: &Body<'_>) -> Vec<Label> {
             .iter()
             .filter(|it| Some(it.column) == nearest || !figures.contains_key(&it.column));
         let text = Vec::from_iter(own.map(seen)).join(" ");
-        let over = line
-            .get(amounts)
-            .map(seen)
-            .filter(|it| *it != text && !mentions(&text, ASIDES));
+        let over = line.get(amounts).map(seen).filter(|it| {
+            *it != text && !mentions(&text, OTHER_SUBJECTS) && !mentions(&text, OTHER_FIGURES)
+        });
         let texts = over
             .into_iter()
             .chain([text])
@@ -175,7 +178,7 @@ pub(crate) fn collect(layout: &Layout<'_>, body: &Body<'_>) -> Vec<Label> {
     };
     let mut all = Vec::from_iter(above.iter().map(|it| prose(it, ALL)));
     all.push(Label::new(
-        "the worksheet's name".into(),
+        "the worksheet's tab".into(),
         Topic::Prose,
         [(table.name.clone(), ALL)],
     ));
@@ -244,6 +247,9 @@ pub(crate) fn collect(layout: &Layout<'_>, body: &Body<'_>) -> Vec<Label> {
         let topic = match topic(&heading) {
             Topic::Unit if is_of_figures(*column, &heading, &figures) => continue,
             Topic::Unit if columns.asset.is_none() && mentions(&heading, "token") => Topic::Token,
+            Topic::Unit if columns.asset.is_none() && mentions(&heading, "currency ccy") => {
+                Topic::Currency
+            }
             Topic::Unit => unit(words(&heading).len() == 1),
             other => other,
         };
@@ -254,10 +260,6 @@ pub(crate) fn collect(layout: &Layout<'_>, body: &Body<'_>) -> Vec<Label> {
     }
     all
 }
-
-/// The words of a sentence that has a unit for something other than the amounts.
-pub(crate) const ASIDES: &str = "= ≈ rate rates kurs price fee fees gas budget balance limit worth \
-                                 equivalent over exceeding";
 
 /// Whether a text beside the table speaks of all rows, as "All amounts in USD" and "Chain: Base" do.
 fn is_remark(text: &str) -> bool {
@@ -286,7 +288,7 @@ fn topic(heading: &str) -> Topic {
 fn is_of_figures(column: usize, heading: &str, figures: &BTreeMap<usize, String>) -> bool {
     let first = words(heading).first().map(|it| it.to_lowercase());
     let first = first.filter(|it| !has(UNIT, it)).unwrap_or_default();
-    has("fee gas", &first)
+    has("fee gas home reporting", &first)
         || figures.iter().any(|(at, other)| {
             mentions(other, &first)
                 || at + 1 == column && mentions(other, "value fiat original local")

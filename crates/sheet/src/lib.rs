@@ -22,6 +22,7 @@ mod labels;
 mod lists;
 mod names;
 mod note;
+mod prose;
 mod rounding;
 mod rows;
 mod statement;

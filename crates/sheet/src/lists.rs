@@ -71,6 +71,18 @@ pub(crate) fn add_header(table: &mut Table, options: &Options) -> Result<(), Not
         })
     };
     let has_labels = table.separator != Some(b',') || !table.lines.iter().any(is_split);
+    // In a row of an address, an index and an amount, the index would be paid.
+    let is_unclear = |line: &&Line| {
+        let both = line.get(amount).zip(line.get(amount + 1));
+        both.is_some_and(|(one, next)| {
+            is_address(&next.text) || is_number(&next.text) && one.text.parse::<u128>().is_ok()
+        })
+    };
+    if let Some(line) = table.lines.iter().find(is_unclear).filter(|_| has_labels) {
+        let why = "the third cell may be the amount or the token, and not a label. Add a header that names \
+                   the columns, such as payee, amount and memo";
+        return Err(Note::at(line.number, None, why));
+    }
     let names = [(payee, "payee"), (amount, "amount")]
         .into_iter()
         .chain(has_labels.then_some((amount + 1, "memo")));

@@ -15,7 +15,7 @@ pub(crate) const ASSETS: &str = "eth/ether/ξ btc/xbt/bitcoin/bitcoins/₿ atom/
 
 /// Fractions and multiples of other units.
 pub(crate) const SCALES: &str = "sat/sats/satoshi/satoshis msat/msats mbtc ubtc/µbtc/μbtc/bits wei \
-    kwei mwei gwei szabo finney uatom uosmo uusdc lamport/lamports cent/cents pence micro milli \
+    meth kwei mwei gwei szabo finney uatom uosmo uusdc lamport/lamports cent/cents pence micro milli \
     raw smallest minor atomic thousand/thousands/000/000s/k/tsd/tausend teur keur kusd \
     million/millions/m/mm/mn/mio billion/billions/bn";
 
@@ -27,17 +27,21 @@ pub(crate) const EVERYDAY: &str = "base op optimism polygon gnosis scroll blast 
 
 /// What stands beside a unit or a network without naming one.
 pub(crate) const FILLERS: &str = "amount amounts value betrag in on to pay paid net gross total \
-    due payment us or and network chain smart one pos era beta c e";
+    is are all crypto due payment us or and network chain smart one pos era beta c e";
 
 /// A chain id, and all words that can describe that network.
-const NETWORKS: [(&str, &str); 32] = [
+const NETWORKS: [(&str, &str); 37] = [
     ("1", "ethereum eth mainnet"),
     ("10", "optimism op oeth mainnet"),
     ("56", "bnb bsc bep20 mainnet"),
     ("100", "gnosis gno xdai mainnet"),
+    ("130", "unichain mainnet"),
     ("137", "polygon matic pol mainnet"),
     ("146", "sonic mainnet"),
     ("250", "fantom mainnet"),
+    ("252", "fraxtal mainnet"),
+    ("324", "zksync mainnet"),
+    ("1284", "moonbeam mainnet"),
     ("5000", "mantle mainnet"),
     ("8453", "base mainnet"),
     ("42161", "arbitrum arb arb1 mainnet"),
@@ -45,6 +49,7 @@ const NETWORKS: [(&str, &str); 32] = [
     ("42220", "celo mainnet"),
     ("43114", "avalanche avax mainnet"),
     ("59144", "linea mainnet"),
+    ("80094", "berachain mainnet"),
     ("81457", "blast mainnet"),
     ("534352", "scroll mainnet"),
     ("84532", "base basesep sepolia testnet test"),
@@ -76,7 +81,7 @@ const NETWORKS: [(&str, &str); 32] = [
     ),
     (
         "",
-        "zksync starknet tron trc20 litecoin cardano polkadot stellar lightning liquid",
+        "starknet tron trc20 litecoin cardano polkadot stellar lightning liquid",
     ),
 ];
 
@@ -128,7 +133,10 @@ pub(crate) fn words(text: &str) -> Vec<&str> {
                 && (word.len() > 3
                     || word == "In"
                     || word.len() == 3 && text[end..].starts_with(char::is_lowercase));
-            if is_hump || word.eq_ignore_ascii_case("amount") && letters > 0 {
+            if is_hump
+                || text[at..].starts_with("amount")
+                || word.eq_ignore_ascii_case("amount") && letters > 0
+            {
                 all.push(word);
                 start = at;
             }

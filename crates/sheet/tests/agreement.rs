@@ -79,6 +79,11 @@ cosmoshub-4 | TIA | heading | TIA | Amount (utia); utia
 devnet | SOL | heading | SOL | Lamports
 1 | ETH | title | Sat 3 March; By Wei and Sol; Gnosis Safe payments; Base salaries; 1 ETH = 3000 USD; ETH price in USD:,3000; ETH/USD,3000; Budget: $50 000; Ethereum mainnet; Safe: %own; Account: ops; Test payments; Local suppliers; Chain id: 1; Rate,,USD | All amounts in USD; Payroll (EUR); Currency:,USD; ,,USD; no.,name,wei,kind; in thousands; In USD at today's rate; Consulting fees in USD; Payouts on Base; Arbitrum grants; Network:,Sepolia; Chain id: 10; Safe: %other; From cold-reserve
 1 | USDC | title | March (USD); Gas is paid in ETH; Solana Foundation grants | USD thousands; ETH payouts
+1 | ETH | title | USD values are for information only; Safe: 0x7099…79C8; Knowledge base; Solana hackathon prizes | Fees (EUR); Fees USD 2026; USD amounts at the March rate; Budget in USD; Day rates in EUR; Amounts: USD (net of fees); Balance due in USD; Polygon March; March 2026 Polygon; Base 2026; Arbitrum Safe; Safe: 0x5aAe…eAed
+1 | USDC | title | Payroll (base + bonus); ETH Denver travel; Bitcoin conference; Euro Trading GmbH; CAD design; PHP developers; Converted from EUR at 1.08; EUR/USD,1.08; Ron | Euro payments; CAD invoices; RON
+1 | ETH | heading | AMOUNT | mETH; usdamount
+1 | ETH | value date,currency | 46082,ETH; 46082,n/a | 46082,USD; 46082,GHS
+1 | ETH | Approver,Pair,comment | Wei,ETH/USD,x | x,x,amount is in USD
 bitcoin | sat | title | BTC payroll; Bitcoin payroll | Amounts in BTC; Bitcoin testnet
 1 | ETH | note | Prepared by Dai; Ask Ann for anything over $500 | All figures in dollars; Pay these on Optimism
 1 | ETH | total | Total; Total ETH | Total (USD); Total €; Total wei
@@ -231,5 +236,18 @@ fn nobody_is_told_to_make_a_credit_note_positive() {
             said.contains("If it is a credit note, subtract it"),
             "{said}"
         );
+    }
+}
+
+#[test]
+fn a_third_cell_that_may_be_the_amount_or_the_token_needs_a_header() {
+    let options = Options {
+        asset: Some("ETH".into()),
+        id_prefix: Some("m".into()),
+        ..Options::default()
+    };
+    for rest in [",17,0.5", ";3;40", &format!(",40,{OTHER}")] {
+        let said = told_with(format!("{OWN}{rest}"), &options);
+        assert!(said.contains("Add a header"), "{said}");
     }
 }

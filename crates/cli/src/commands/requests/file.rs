@@ -185,7 +185,8 @@ pub(super) fn invalid(path: &Path, errors: &[Note]) -> Failure {
         count(errors.len(), "error"),
         lines(errors)
     );
-    Failure::usage(text).hint("correct the file and repeat the command. Nothing was signed")
+    Failure::usage(text)
+        .hint("correct the file or the flags, and repeat the command. Nothing was signed")
 }
 
 #[cfg(test)]
