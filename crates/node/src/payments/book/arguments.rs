@@ -196,15 +196,16 @@ impl Writer<'_> {
             }
             Argument::Bytes(data) => {
                 let callees = callees(place);
-                let Some(call) = callees.iter().find_map(|it| self.names.decode(it, data)) else {
-                    return hex_of(data);
-                };
+                let call = callees.iter().find_map(|it| self.names.decode(it, data));
                 // A Safe's functions have the kind of the call after its data.
                 let next = place.at + 1;
                 let is_delegate = place.values.get(next) == Some(&Argument::Number("1".into()))
                     && (place.word(next) == "operation"
                         || place.function.name().starts_with("execTransaction"));
-                self.call(&callees, (is_delegate, 0), data, Some(call))
+                match call.is_some() || is_delegate {
+                    true => self.call(&callees, (is_delegate, 0), data, call),
+                    false => hex_of(data),
+                }
             }
             Argument::Calls(calls) => {
                 let each = calls.iter().map(|it| {

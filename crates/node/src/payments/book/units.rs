@@ -62,7 +62,7 @@ impl<'a> Place<'a> {
             let noun = nouns.iter().find(|it| word.contains(**it))?;
             Some(word.replacen(noun, "", 1))
         };
-        let own = rest(self.at, &["amounts", "amount"])?;
+        let own = rest(self.at, &["amounts", "amount", "values"])?;
         let addresses = self
             .labels
             .iter()

@@ -156,6 +156,11 @@ fn only_exact_calls_inside_calls_are_decoded_and_only_to_the_stated_depth() {
         &format!("@5,{pay},1,@2"),
         "DELEGATE call, which gives full control of its caller to @5: transfer(",
     );
+    shows(
+        "exec(address,bytes,uint8,address)",
+        "@5,0x12345678,1,@2",
+        "DELEGATE call",
+    );
     let packed = |operation: u8, wei: u64, data: &str| {
         let words = [wei, data.len() as u64 / 2].map(abi::number);
         format!(
