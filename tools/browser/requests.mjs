@@ -215,7 +215,7 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await page.locator("#batch").getByLabel("Id", { exact: true }).fill("batch-1");
     await page.getByLabel("Transaction Builder file").setInputFiles({ name: "batch.json", mimeType: "application/json", buffer });
     await press("Request its calls");
-    await sees("main", /5 USDC to acme.*The requester claims.*label.*the account loses 0.001 ETH/);
+    await sees("main", /5 USDC to acme.*names from your file.*label.*the account loses 0.001 ETH/);
     assert.equal(await page.locator("img").count(), 0);
     await inspect(page, "review-batch");
   });

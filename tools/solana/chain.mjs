@@ -11,7 +11,7 @@ import { SYSTEM, parse, toBase58 } from "./transaction.mjs";
  * @typedef {import("./runtime.mjs").Outcome} Outcome
  * @typedef {import("./transaction.mjs").Transaction} Transaction
  * @typedef {Outcome & {signature: string, hash: string, keys: string[], bytes: string,
- *   balances: string[][], tokens?: (string | null)[], slot: number}} Landed
+ *   balances: string[][], tokens?: (string | null)[], tokensAfter?: (string | null)[], slot: number}} Landed
  */
 
 /** A blockhash is valid for this many blocks after its own. */
@@ -178,7 +178,8 @@ export class Chain {
       const { keys, written, hash, nonceAccount } = transaction;
       for (const it of written) if (!before.has(it)) before.set(it, this.runtime.get(it));
       const balances = () => keys.map((it) => this.runtime.get(it)?.lamports ?? "0");
-      const tokens = keys.map((it) => unitsOf(this.runtime.get(it)));
+      const units = () => keys.map((it) => unitsOf(this.runtime.get(it)));
+      const tokens = units();
       const [pre, outcome, post] = [balances(), this.runtime.execute(transaction), balances()];
       // A transaction that could not pay its fee is in no block.
       if (outcome.err && pre[0] === post[0]) continue;
@@ -186,7 +187,7 @@ export class Chain {
       const [signature, bytes] = [transaction.signatures[0], transaction.bytes.toString("base64")];
       // Only the logs of failures are kept, because the others would be most of the journal.
       const logs = outcome.err ? outcome.logs : [];
-      const it = { ...outcome, logs, signature, hash, keys, bytes, balances: [pre, post], tokens, slot };
+      const it = { ...outcome, logs, signature, hash, keys, bytes, balances: [pre, post], tokens, tokensAfter: units(), slot };
       landed.push(it);
       this.#index(it);
     }

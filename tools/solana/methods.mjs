@@ -218,13 +218,15 @@ export function methodsOf(chain, faucet) {
         throw new RpcError(-32015, `Transaction version (${version}) is not supported by the requesting client. ${advice}`);
       }
       const [preBalances, postBalances] = landed.balances.map((it) => it.map(BigInt));
-      const preTokenBalances = landed.tokens?.flatMap((amount, accountIndex) => (amount ? [{ accountIndex, uiTokenAmount: { amount } }] : []));
+      const [preTokenBalances, postTokenBalances] = [landed.tokens, landed.tokensAfter].map((all) =>
+        all?.flatMap((amount, accountIndex) => (amount ? [{ accountIndex, uiTokenAmount: { amount } }] : [])),
+      );
       const logMessages = landed.err ? landed.logs : null;
       return {
         slot: landed.slot,
         blockTime: chain.time(landed.slot),
         transaction: encodeTransaction(transaction, config?.encoding ?? "json"),
-        meta: { ...resultOf(landed), fee, preBalances, postBalances, preTokenBalances, logMessages, computeUnitsConsumed: landed.units },
+        meta: { ...resultOf(landed), fee, preBalances, postBalances, preTokenBalances, postTokenBalances, logMessages, computeUnitsConsumed: landed.units },
         version: supported < 0 ? undefined : version,
       };
     },

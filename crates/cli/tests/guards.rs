@@ -7,6 +7,7 @@ mod files;
 mod multisig;
 mod people;
 mod sample;
+mod spellings;
 mod stage;
 
 use quorate_invoice::finding::Response;
@@ -66,6 +67,8 @@ SIMILAR_ID              warn   warn    warn   warn   -      | has the same id or
     anvil: pay acme 0.1# ETH; id BILL-#; twin bill-#
 DOUBTFUL_ID             hold   hold    -      -      -      | looks like a total
     anvil: pay acme 0.1# ETH; id Total; csv id,payee,amount,asset/@,acme,0.1#,ETH
+FILE_DISAGREES          hold   hold    -      -      -      | converts no amounts
+    anvil: pay acme 0.1# ETH; csv id,payee,amount,asset,currency/@,acme,0.1#,ETH,USD
 HIDDEN_CELLS            hold   hold    -      -      -      | is hidden
     anvil: pay acme 0.1# ETH; xlsx id,payee,amount,asset/@,acme,0.1#,ETH/hidden,acme,2,ETH
 UNREAD_PAYMENT          hold   hold    -      -      -      | looks like a payment
@@ -146,6 +149,8 @@ FILE_WITHOUT_SAFE       warn   warn    -      -      -      | the file names its
     anvil: pay acme 0.1# ETH; builder {"meta":{"createdFromSafeAddress":"treasury"}}
 EDITED_FILE             warn   warn    -      -      -      | its checksum is wrong
     anvil: pay acme 0.1# ETH; builder {"meta":{"checksum":"0x00"}}
+ROUNDED_DOWN            warn   warn    -      -      -      | is rounded down to
+    test: cli/tests/accounts/dev.rs a_wallets_list_means_what_it_says_on_every_chain
 OTHER_ROWS              warn   warn    -      -      -      | only the rows for the account
     test: cli/tests/accounts/dev.rs a_spreadsheet_pays_on_every_chain
 UNREAD_TEXT             warn   warn    -      -      -      | row 3

@@ -71,6 +71,8 @@ fn payments_on_the_ledger_pass_the_same_guards() {
     let warning = |payee| home.run(&["export", "--payee", payee]).expect(0).stderr;
     assert!(warning("acmee").contains("Check its spelling"));
     assert!(!warning("Acme").contains("warning"));
+    let unknown = home.run(&["export", "--asset", "USDX", "--json"]);
+    assert_eq!(unknown.expect(2).error()["reason"], "UNKNOWN_ASSET");
     check_statement(home);
 }
 

@@ -163,7 +163,9 @@ fn a_file_is_requested_whole_or_not_at_all() {
     let refused = home.run(&request).expect(2).stderr;
     assert!(refused.contains("row 1003, column A (id)"), "{refused}");
     write(&rows);
-    home.run(&request[..3]).expect(2);
+    let review = home.run(&request[..3]).expect(2).stdout;
+    let unseen = (1..=1001).find(|it| !review.contains(&format!(" r{it} ")));
+    assert_eq!(unseen, None, "a review lists every row");
     home.run(&["status", "r1"]).expect(4);
     assert_eq!(home.vote(&request).json()["created"], 1001);
     assert_eq!(home.vote(&request).json()["already_requested"], 1001);

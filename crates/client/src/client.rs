@@ -208,6 +208,8 @@ methods! {
     RequestServiceClient:
     /// Says what values would do. Nothing is signed.
     review: ReviewRequest -> ReviewResponse;
+    /// Finds the earlier requests for the rows of a file without ids.
+    match_rows: MatchRowsRequest -> MatchRowsResponse;
     /// Brings requests into the replicated log.
     create_requests: CreateRequestsRequest -> CreateRequestsResponse;
     /// Approves, declines or withdraws.

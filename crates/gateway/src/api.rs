@@ -27,7 +27,7 @@ use crate::error::Problem;
 use crate::node::Node;
 
 /// HTTP method, path, and the node's method.
-pub(crate) const ROUTES: [(&str, &str, &str); 25] = [
+pub(crate) const ROUTES: [(&str, &str, &str); 26] = [
     ("get", "/v1/ballots", "VoteService/List"),
     ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
     ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
@@ -59,6 +59,7 @@ pub(crate) const ROUTES: [(&str, &str, &str); 25] = [
     ("get", "/v1/info", "OperatorService/Info"),
     ("post", "/v1/requests", "RequestService/CreateRequests"),
     ("post", "/v1/requests/review", "RequestService/Review"),
+    ("post", "/v1/requests/matches", "RequestService/MatchRows"),
     (
         "post",
         "/v1/requests/answers",

@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 301] = messages![
+const MESSAGES: [(&str, Again); 305] = messages![
     Person,
     InvitePersonRequest,
     InvitePersonResponse,
@@ -58,6 +58,9 @@ const MESSAGES: [(&str, Again); 301] = messages![
     ApproveWithPasskeyResponse,
     CancelRequestsRequest,
     CancelRequestsResponse,
+    MatchRowsRequest,
+    MatchRowsResponse,
+    RowMatch,
     AbortProof,
     AbortProven,
     AbortStatement,
@@ -305,6 +308,7 @@ const MESSAGES: [(&str, Again); 301] = messages![
     AttachedValue,
     Attachment,
     CallOrder,
+    CallLine,
     CallReview,
     CallsOrder,
     Effects,

@@ -19,16 +19,71 @@ pub fn of_invoice(payee: &str, number: &str) -> String {
 /// The id for a row of a file without ids. It does not depend on the row's position or amount, so a
 /// file that is sorted, extended or corrected gives the same ids.
 pub fn of_batch(prefix: &str, payee: &str, asset: &str) -> String {
-    let short = |text: &str| {
-        let name = name(text);
-        let digits = name
-            .strip_prefix("0x")
-            .map(|digits| format!("{digits:.12}"));
-        digits.unwrap_or_else(|| format!("{name:.48}"))
+    format!("{}{}-{}", batch_start(prefix), short(payee), short(asset))
+}
+
+/// What all ids from [`of_batch`] with this prefix begin with.
+pub fn batch_start(prefix: &str) -> String {
+    format!("{}-", typed(prefix).trim_end_matches('-'))
+}
+
+/// Splits off the `.2` with which a file numbers its second row for one payee and asset.
+pub fn occurrence(id: &str) -> (&str, u64) {
+    let split = id
+        .rsplit_once('.')
+        .and_then(|(stem, it)| Some((stem, it.parse::<u32>().ok()?.into())));
+    split.unwrap_or((id, 1))
+}
+
+/// Whether an id that begins with a prefix was derived from that prefix.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Prefix {
+    /// It was.
+    Same,
+    /// It may have been.
+    Doubtful,
+}
+
+/// Judges the `rest` of an id after [`batch_start`], given the known spellings of what it pays. Returns
+/// `None` if it has a longer prefix, or was not derived.
+///
+/// The text alone cannot tell, because `march-john-smith-eth` could have the prefix `march-john`. All
+/// spellings are known for a request that `is_own`, whereas other trustees have names of their own.
+pub fn prefix_of(
+    rest: &str,
+    (address, names): (&str, &[&str]),
+    assets: &[&str],
+    is_own: bool,
+) -> Option<Prefix> {
+    let (rest, payees) = (occurrence(rest).0, || {
+        names.iter().chain([&address]).map(|it| short(it))
+    });
+    let payee = assets
+        .iter()
+        .find_map(|it| rest.strip_suffix(&short(it))?.strip_suffix('-'));
+    let is_half_known = match payee {
+        Some(it) if payees().any(|known| it == known) => return Some(Prefix::Same),
+        _ if rest.contains(&format!("-{}-", short(address))) => return None,
+        // A number far more often continues a prefix than it begins a name.
+        Some(it) if it.contains('-') && it.starts_with(|c: char| c.is_ascii_digit()) => false,
+        Some(it) => !payees().any(|known| it.ends_with(&format!("-{known}"))),
+        None if !rest.contains('-') => return None,
+        None => payees().any(|known| rest.starts_with(&format!("{known}-"))),
     };
-    let prefix = typed(prefix);
-    let prefix = prefix.trim_end_matches('-');
-    format!("{prefix}-{}-{}", short(payee), short(asset))
+    match (is_half_known, is_own) {
+        (true, false) => Some(Prefix::Same),
+        (false, true) => None,
+        _ => Some(Prefix::Doubtful),
+    }
+}
+
+/// A payee or an asset as an id from [`of_batch`] has it.
+fn short(text: &str) -> String {
+    let name = name(text);
+    let digits = name
+        .strip_prefix("0x")
+        .map(|digits| format!("{digits:.12}"));
+    digits.unwrap_or_else(|| format!("{name:.48}"))
 }
 
 /// A name or an address in lower case, without a network prefix such as `eth:`.
@@ -74,6 +129,25 @@ pub fn folded_number(id: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_longer_prefix_is_told_apart_from_another_name() {
+        use Prefix::{Doubtful, Same};
+        let payee = ("0x70997970C51812dc3A010C7d01b50e0d17dc79C8", &["Acme"][..]);
+        for (rest, if_own, otherwise) in [
+            ("acme-sats.2", Some(Same), Some(Same)),
+            ("70997970c518-btc", Some(Same), Some(Same)),
+            ("acme-ltd-btc", Some(Doubtful), Some(Same)),
+            ("acme-xbt", Some(Doubtful), Some(Same)),
+            ("bonus-acme-btc", None, Some(Doubtful)),
+            ("bonus-70997970c518-btc", None, None),
+            ("2-supplier-btc", None, Some(Doubtful)),
+            ("rent", None, None),
+        ] {
+            let found = [true, false].map(|it| prefix_of(rest, payee, &["BTC", "sats"], it));
+            assert_eq!(found, [if_own, otherwise], "{rest}");
+        }
+    }
 
     #[test]
     fn derived_ids_are_those_of_the_manual() {

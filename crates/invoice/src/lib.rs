@@ -7,7 +7,9 @@
 pub mod amount;
 pub mod finding;
 pub mod id;
+pub mod lines;
 pub mod outcome;
+pub mod rows;
 pub mod status;
 pub mod warning;
 

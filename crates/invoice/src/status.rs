@@ -1,5 +1,6 @@
 //! Reads `Payment.status`, which names the state of a ballot or of a request.
 
+use quorate_date::Style;
 use quorate_protocol::wire::Payment;
 
 /// Where a payment stands.
@@ -35,6 +36,19 @@ pub enum Status {
     AbortedTimeout,
     /// It is not requested yet, or the state comes from a later version.
     Unknown,
+}
+
+/// Says where a payment stands and since when, such as "was paid on 2026-03-31 09:15 UTC".
+pub fn standing(payment: &Payment) -> String {
+    let time = |ms| Style::Plain.format(ms).unwrap_or_default();
+    match Status::of(payment) {
+        Status::Confirmed => format!("was paid on {:.16} UTC", time(payment.ended_ms)),
+        _ => format!(
+            "was requested on {:.16} UTC and is {}",
+            time(payment.opened_ms),
+            payment.status
+        ),
+    }
 }
 
 /// How commands and pages colour a state.

@@ -111,8 +111,10 @@ async fn bad_requests_are_typed_errors_and_change_nothing() {
             let result = call(channel, method, garbage).await;
             refused(result, Code::InvalidArgument, "MALFORMED_REQUEST");
         }
-        // Calls with up to 1,000 items may have 2 MiB.
-        let kib = if method.contains("RequestService") || method.contains("PeopleService") {
+        // Calls with up to 1,000 items may have 2 MiB, and the rows of a whole file 8 MiB.
+        let kib = if method.contains("RequestService") {
+            8_200
+        } else if method.contains("PeopleService") {
             2_100
         } else {
             300

@@ -1,19 +1,23 @@
 //! Gives a row the id under which it is already requested or paid, so that reading a file in a new
 //! way never pays a row twice.
 //!
+//! The node matches the rows of a file with an id prefix, whose ids depend on how it spells its payees.
+//!
 //! Releases before protocol 9 read the number that an id's cell stores, such as `417` for a cell
 //! that shows `000417`. While any trustee still runs such a release, new rows get that id too.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use quorate_client::Error;
-use quorate_invoice::id;
+use quorate_invoice::{Finding, id};
 use quorate_protocol::state::WITH_SHOWN_IDS;
-use quorate_protocol::wire::{ItemReview, RequestItem};
-use quorate_sheet::Row;
+use quorate_protocol::wire::{ItemReview, MatchRowsRequest, RequestItem, RowMatch};
+use quorate_sheet::{Row, Sheet};
 
+use crate::accounts::PATIENCE;
 use crate::notices::Notice;
-use crate::session::{Session, has_threshold, refusal};
+use crate::session::{Session, has_threshold, is_unknown_method, refusal};
 
 /// Whether the reviewed value is requested or paid under the reviewed id.
 fn has_value(review: &ItemReview) -> bool {
@@ -58,14 +62,93 @@ async fn review_as(
         .collect())
 }
 
+/// Has the node find the earlier requests under a file's id prefix.
+async fn under_prefix(
+    session: Session<'_>,
+    sheet: &Sheet,
+    notices: &mut Vec<Notice>,
+) -> Result<Vec<RowMatch>, Error> {
+    let Some(id_prefix) = sheet.id_prefix.clone() else {
+        return Ok(Vec::new());
+    };
+    let item = |it: &Row| RequestItem {
+        memo: String::new(),
+        ..it.item.clone()
+    };
+    let request = MatchRowsRequest {
+        id_prefix,
+        items: sheet.rows.iter().map(item).collect(),
+    };
+    let mut all = match session.client.match_rows(request.clone()).await {
+        Err(error) if is_unknown_method(&error) => {
+            let why = "your node is too old to find rows that were paid under another spelling of their \
+                       payee or asset. Use the same copy of the file as before, or upgrade the node";
+            notices.push(Notice::new(Finding::EarlierId, why));
+            return Ok(Vec::new());
+        }
+        answer => answer?.matches,
+    };
+    // With the id that it has on another account, a row is refused here. A file that names its accounts
+    // may pay one payee on several.
+    let is_for_one = sheet.rows.iter().all(|it| it.account.is_none());
+    for (name, other) in session.others.iter().filter(|_| is_for_one) {
+        let patience = PATIENCE + Duration::from_millis(all.len() as u64);
+        let Ok(found) = other.within(patience).match_rows(request.clone()).await else {
+            notices.push(Notice::new(Finding::AccountUnchecked, format!(
+                "the account {name} did not answer or is too old, so rows that it has paid under another \
+                 spelling are not found. `quorate doctor --account {name}` says why"
+            )));
+            continue;
+        };
+        for (own, found) in all.iter_mut().zip(found.matches) {
+            if !own.requested && (found.requested || !found.similar_tx_id.is_empty()) {
+                *own = found;
+            }
+        }
+    }
+    for (row, found) in sheet
+        .rows
+        .iter()
+        .zip(&all)
+        .filter(|it| !it.1.similar_tx_id.is_empty())
+    {
+        let message = format!(
+            "{} pays the same payee in the same asset, and may be this row under another name. If it is, \
+             leave the row out, because both would be paid. `quorate status` with that id shows it",
+            found.similar_tx_id
+        );
+        notices.push(Notice {
+            row: Some(row.line),
+            tx_id: found.tx_id.clone(),
+            ..Notice::new(Finding::SimilarId, message)
+        });
+    }
+    Ok(all)
+}
+
 /// Replaces the reviews of the rows that have an earlier id. Returns a notice for each such row.
 pub(crate) async fn adopt(
     session: Session<'_>,
-    rows: &[Row],
+    sheet: &Sheet,
     protocol: u32,
     reviews: &mut [ItemReview],
 ) -> Result<Vec<Notice>, Error> {
-    let mut reasons = HashMap::new();
+    let (rows, mut reasons, mut notices) = (&sheet.rows, HashMap::new(), Vec::new());
+    let matches = under_prefix(session, sheet, &mut notices).await?;
+    let changed =
+        |(row, it): (&Row, &RowMatch)| (it.tx_id != row.item.tx_id).then(|| it.tx_id.clone());
+    let changed = rows.iter().zip(&matches).map(changed).collect();
+    for (at, _, review) in review_as(session, rows, changed).await? {
+        reviews[at] = review;
+        let why = match matches[at].requested {
+            true => {
+                "that id begins with the same prefix, and pays the same payee in the same asset. Only if \
+                 this row is a further payment, list both in one file, or use a clearly different prefix"
+            }
+            false => "an earlier file with this prefix has given other ids to this payee's rows",
+        };
+        reasons.insert(at, why);
+    }
     let stored_ids = rows.iter().map(|it| it.stored_id.clone()).collect();
     for (at, id, stored) in review_as(session, rows, stored_ids).await? {
         let (shown, is_derived) = (
@@ -111,7 +194,7 @@ pub(crate) async fn adopt(
             "the same invoice is already requested or paid under that id",
         );
     }
-    let (mut notices, mut firsts) = (Vec::new(), HashMap::new());
+    let mut firsts = HashMap::new();
     for (at, (row, review)) in rows.iter().zip(reviews).enumerate() {
         let Some(id) = review.payment.as_ref().map(|it| &it.tx_id) else {
             continue;
@@ -131,7 +214,7 @@ pub(crate) async fn adopt(
             notices.push(Notice {
                 row: Some(row.line),
                 tx_id: id.clone(),
-                ..Notice::new(quorate_invoice::Finding::EarlierId, message)
+                ..Notice::new(Finding::EarlierId, message)
             });
         }
     }

@@ -12,7 +12,7 @@ mod plan;
 mod rules;
 mod session;
 
-pub use notices::{Group, Notice, groups, warnings_of};
+pub use notices::{Group, Notice, groups, lines_of, merged, warnings_of};
 pub use plan::{Entry, Plan, Source};
 pub use rules::{rules_warnings, start_warning};
 pub use session::{

@@ -297,14 +297,17 @@ impl Session<'_> {
                 .approve_unless_declined(ApproveUnlessDeclinedRequest { requests })
                 .await
             {
-                // An older node lacks the method, and denies unknown methods to approvers.
-                Err(Error::Status(it))
-                    if matches!(it.code(), Code::Unimplemented | Code::PermissionDenied) => {}
+                Err(error) if is_unknown_method(&error) => {}
                 answer => return Ok(answer?.results),
             }
         }
         Ok(self.client.answer_requests(request).await?.results)
     }
+}
+
+/// Whether an older node lacks the method. It denies unknown methods to approvers.
+pub(crate) fn is_unknown_method(error: &Error) -> bool {
+    matches!(error, Error::Status(it) if matches!(it.code(), Code::Unimplemented | Code::PermissionDenied))
 }
 
 pub(crate) fn refusal(reason: &str, message: impl ToString) -> ItemError {

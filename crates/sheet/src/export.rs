@@ -1,6 +1,7 @@
 //! Writes payments as CSV, one line at a time.
 
-use quorate_protocol::wire::{CallReview, ListPaymentsResponse, Payment};
+use quorate_invoice::lines::{self, Line};
+use quorate_protocol::wire::{ListPaymentsResponse, Payment};
 
 /// The headings of the export.
 pub const EXPORT_COLUMNS: [&str; 13] = [
@@ -39,29 +40,33 @@ pub fn export_entries(page: ListPaymentsResponse) -> impl Iterator<Item = Paymen
     page.payments.into_iter().flat_map(rows).chain(notes)
 }
 
-/// A batch has one row for each call, so that the amounts of an export add up to what was paid.
+/// One row for each line, so that the amounts of an export add up to what has left the account.
 fn rows(mut payment: Payment) -> Vec<Payment> {
-    if payment.gas == 0 || payment.calls.is_empty() {
-        return vec![payment];
-    }
     (payment.attachment, payment.warnings) = (None, Vec::new());
-    let calls = std::mem::take(&mut payment.calls).into_iter();
-    let row = |call: CallReview| Payment {
-        description: match &*call.claim {
-            "" => format!("call {} of a batch: {}", call.number, call.description),
-            claim => format!(
-                "call {} of a batch: {} (unverified: {claim})",
-                call.number, call.description
-            ),
-        },
-        payee: call.payee,
-        payee_name: call.payee_name,
-        asset: call.asset,
-        token: call.token,
-        amount: call.amount,
+    let shared = Payment {
+        calls: Vec::new(),
+        movements: Vec::new(),
         ..payment.clone()
     };
-    calls.map(row).collect()
+    let row = |line: Line<'_>| {
+        // A node of an earlier version sends no movements.
+        let [payee, payee_name, asset, token, amount] = match (line.movement, line.call, &shared) {
+            (Some((_, it)), ..) => [&it.payee, &it.payee_name, &it.asset, &it.token, &it.amount],
+            (_, Some(it), _) => [&it.payee, &it.payee_name, &it.asset, &it.token, &it.amount],
+            (.., it) => [&it.payee, &it.payee_name, &it.asset, &it.token, &it.amount],
+        }
+        .map(String::clone);
+        Payment {
+            description: line.description,
+            payee,
+            payee_name,
+            asset,
+            token,
+            amount,
+            ..shared.clone()
+        }
+    };
+    lines::of(&payment).into_iter().map(row).collect()
 }
 
 /// The line of one payment. No cell of it can become a spreadsheet formula.

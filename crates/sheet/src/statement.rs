@@ -23,7 +23,7 @@ pub const STATEMENT_COLUMNS: [&str; 14] = [
 ];
 
 /// The headings of a statement's totals.
-pub const SUMMARY_COLUMNS: [&str; 8] = [
+pub const SUMMARY_COLUMNS: [&str; 9] = [
     "Asset",
     "Opening",
     "Deposits",
@@ -32,6 +32,7 @@ pub const SUMMARY_COLUMNS: [&str; 8] = [
     "Unexplained",
     "Closing",
     "Result",
+    "Outflows",
 ];
 
 /// The first line of the file, with the byte-order mark that Excel needs.
@@ -72,22 +73,31 @@ pub fn statement_row(line: &AccountLine) -> Vec<u8> {
 }
 
 /// The totals of one asset, in the order of [`SUMMARY_COLUMNS`].
-pub fn summary_cells(it: &AssetSummary) -> [String; 8] {
+pub fn summary_cells(it: &AssetSummary) -> [String; 9] {
     let result = match &*it.unexplained {
+        _ if !matches!(&*it.outflows, "" | "0") => {
+            "differs from the chain: MONEY HAS LEFT WITHOUT APPROVAL"
+        }
         _ if it.reconciled => "agrees with the chain",
         "" | "0" => "incomplete",
         _ if it.incomplete => "incomplete",
         _ => "differs from the chain",
     };
-    let cells: [&str; 8] = [
+    let sum = |name: &str, sum: &str| match sum {
+        _ if it.partial_sums.iter().all(|it| it != name) => sum.to_owned(),
+        "" | "0" => String::new(),
+        _ => format!("at least {sum}"),
+    };
+    let cells: [&str; 9] = [
         &it.asset,
         &it.opening,
-        &it.deposits,
+        &sum("deposits", &it.deposits),
         &it.payments,
-        &it.fees,
+        &sum("fees", &it.fees),
         &it.unexplained,
         &it.closing,
         result,
+        &sum("outflows", &it.outflows),
     ];
     cells.map(|it| if it.is_empty() { "not known" } else { it }.to_owned())
 }

@@ -11,19 +11,30 @@ use super::ChainError;
 /// help, whereas it may help after a [`ChainError`].
 pub type Kept<T> = Result<T, String>;
 
-/// Something that has changed a balance, and that is not a payment.
+/// The way in which a movement changes a balance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flow {
+    /// Money has arrived from outside the account.
+    In,
+    /// Money was sent, with or without an approval.
+    Out,
+    /// The account has paid a fee in the native asset.
+    Fee,
+}
+
+/// A change of a balance that the chain has recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Movement {
-    /// True for a fee that the account has paid in the native asset, and false for a deposit.
-    pub is_fee: bool,
+    /// Its direction.
+    pub flow: Flow,
     /// The asset.
     pub token: Token,
     /// The amount in the asset's smallest unit. A larger amount than this holds is `u128::MAX`.
     pub units: u128,
-    /// The sender of a deposit, if the chain names one.
-    pub sender: Option<Address>,
+    /// The sender or the recipient, if the chain names one.
+    pub counterparty: Option<Address>,
     /// The hash of the transaction.
-    pub transaction: [u8; 32],
+    pub transaction: Vec<u8>,
     /// The block of the transaction.
     pub block: u64,
 }
@@ -33,7 +44,7 @@ pub struct Movement {
 pub struct Stretch {
     /// The last of the blocks.
     pub last: u64,
-    /// The deposits and fees, oldest first.
+    /// The movements, oldest first.
     pub movements: Vec<Movement>,
     /// A sentence that says which movements of these blocks cannot be listed, and why.
     pub missing: Option<String>,
@@ -74,8 +85,13 @@ pub trait History: Send + Sync {
         blocks: RangeInclusive<u64>,
     ) -> Result<Stretch, ChainError>;
 
-    /// Whether [`Self::movements`] lists deposits.
+    /// Whether [`Self::movements`] lists all deposits.
     fn lists_deposits(&self) -> bool;
+
+    /// A sentence that says why [`Self::movements`] has listed only fees, if that is so.
+    fn search_note(&self) -> Option<String> {
+        None
+    }
 
     /// A sentence that says who pays the fees, unless the account does.
     fn fee_note(&self) -> Option<&'static str>;

@@ -104,6 +104,18 @@ pub trait Books: Sync {
         block: u64,
     ) -> Result<Kept<ChainTransaction>, ChainError>;
 
+    /// What these tokens have logged as sent by the account during its transaction `hash`. Only on a
+    /// chain with contracts can that differ from what was signed, so other chains return nothing.
+    async fn sent(
+        &self,
+        _hash: &[u8; 32],
+        _block: u64,
+        _tokens: &[Token],
+        _signed: &[Transfer],
+    ) -> Result<Kept<Vec<Transfer>>, ChainError> {
+        Ok(Ok(Vec::new()))
+    }
+
     /// The time of a final block in milliseconds since the Unix epoch, or 0 if the block has no time.
     async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError>;
 

@@ -165,7 +165,13 @@ fn one(node: &Seen, findings: &mut Findings) {
             "automation_stopped" | "watcher_doubtful" if found.contains("watcher:") => {
                 "docs/build/bridge.md"
             }
-            "paused" | "policy_invalid" | "automation_stopped" => "docs/operate/policy.md",
+            "automation_stopped" => "docs/build/callbacks.md",
+            "paused" | "policy_invalid" | "approval_held" | "address_book_invalid" => {
+                "docs/operate/policy.md"
+            }
+            "revocations_ignored" => "docs/operate/certificates.md#revocation-lists",
+            "trustee_banned" => "docs/recover/bans.md#lift-a-ban",
+            "transactions_unrecorded" | "vote_requests_unrecorded" => "docs/operate/upgrading.md",
             "signer_slow" => "docs/operate/keys.md",
             "passkeys_missing" => "docs/operate/people.md",
             "ids_unchecked" => "docs/operate/accounts.md",
@@ -206,7 +212,7 @@ fn one(node: &Seen, findings: &mut Findings) {
     }
     if let Some(pbft) = info.pbft.as_ref().filter(|it| !it.active) {
         let advice = "start every node that is down, and do not stop any other node until this \
-             one takes part in PBFT again (see docs/design/pbft.md)";
+             one takes part in PBFT again (see docs/operate/stores.md#pbft)";
         findings.warn("pbft", (name, &pbft.summary), advice);
     }
     expiry(findings, name, info.certificate_not_after_ms, clock_ms());
@@ -320,7 +326,7 @@ fn together(seen: &[Seen], findings: &mut Findings) {
     alike(
         &of(|info| info.version.clone()),
         ("version", Level::Warn),
-        "finish the upgrade, so that all nodes run the same version (see docs/operate/monitoring.md)",
+        "finish the upgrade, so that all nodes run the same version (see docs/operate/upgrading.md)",
         findings,
     );
 }

@@ -4,6 +4,7 @@ use quorate_testkit::servers::Bitcoin;
 
 use super::{Club, mine_until};
 use crate::common::people::People;
+use crate::common::statement::{ALL, Statement};
 use crate::common::trustee::CONFIG;
 use crate::common::{Home, metrics, run, until};
 use crate::policy::{data_dir, until_policy};
@@ -204,6 +205,13 @@ impl People<Bitcoin> {
             );
         }
         self.until_has("info --json", "QuorateOrphanSubmission");
+        let statement = Statement::until(&self.home, ALL, 1, "outflow");
+        assert_eq!(statement.lines("outflow")[0]["counterparty"], BASE58);
+        assert!(
+            statement.lines("unexplained").is_empty(),
+            "{:#}",
+            statement.0
+        );
         for command in ["request", "vote"] {
             has(
                 &self.says(&format!(

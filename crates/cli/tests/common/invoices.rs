@@ -187,7 +187,7 @@ fn put_relay_before(trustee: &Trustee) -> Relay {
     relay
 }
 
-/// Replaces the last trustee with a newcomer, as docs/operate/deploy.md describes.
+/// Replaces the last trustee with a newcomer, as docs/operate/rules.md describes.
 fn replace_the_last(network: &impl Network, all: &[Trustee]) -> Trustee {
     let (alice, frank) = (&all[0], Trustee::new("frank"));
     alice.run("setup invite --trustees frank");

@@ -4,6 +4,7 @@
 mod adoption;
 mod answers;
 mod batches;
+mod books;
 mod bridge;
 mod dev;
 mod funds;

@@ -148,7 +148,11 @@ pub(super) fn check(chain: &Anvil, endpoint: &Misbehaving, who: &Trustee, invoic
     );
     has(
         &said.stderr,
-        &["warning: The deposits in the blocks", "incomplete"],
+        &[
+            "warning: The deposits in the blocks",
+            "incomplete",
+            "Deposits     not known",
+        ],
     );
     assert!(endpoint.asked("eth_getLogs") < asked + 20);
 }

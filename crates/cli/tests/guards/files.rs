@@ -188,7 +188,7 @@ fn call_api(ui: &Ui, act: &str, rows: &str) -> String {
 }
 
 /// The ids for which `step` has made a request or changed the first trustee's answer.
-fn signed_by(stage: &Stage, step: impl FnOnce()) -> String {
+pub(super) fn signed_by(stage: &Stage, step: impl FnOnce()) -> String {
     let open = || {
         stage
             .list(PaymentScope::Open)

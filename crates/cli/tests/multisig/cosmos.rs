@@ -298,6 +298,10 @@ fn whoever_sees_the_signatures_can_fail_a_payment_once_but_never_double_it() {
         &["outside the cluster"],
     );
     assert_eq!(statement.0["summary"]["assets"][0]["incomplete"], false);
+    assert_eq!(
+        statement.lines("outflow")[0]["counterparty"],
+        chain.payee(2)
+    );
     alice.run("give-up lost");
     has(
         &club.until_state("lost", "FAILED").to_string(),

@@ -140,8 +140,11 @@ fn check_statement(net: &Net<'_>, who: &Trustee, invoices: u32) {
     };
     let totals = [0, deposits, paid, fees, 0, deposits - paid - fees];
     statement.assert_totals(0, decimals, totals.map(u128::cast_signed));
-    let counts = ["deposit", "fee"].map(|it| statement.lines(it).len());
-    assert_eq!(counts, [1, transactions as usize]);
+    assert_eq!(statement.lines("fee").len(), transactions as usize);
+    // The Cosmos test chain funds an account without a transaction, so that deposit is calculated.
+    let mut undated = statement.lines("deposit");
+    undated.retain(|it| it["time_ms"] == 0);
+    assert_eq!(undated.len(), usize::from(transactions > 0), "{undated:?}");
     statement.assert_splits(&who.home);
 }
 

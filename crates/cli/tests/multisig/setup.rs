@@ -8,6 +8,7 @@ use quorate_testkit::servers::{Moto, SoftHsm};
 use serde_json::json;
 
 use super::{Club, facts, fund, has, start, text};
+use crate::common::statement::{ALL, Statement};
 use crate::common::test_chain::TestChain as _;
 use crate::common::trustee::{CONFIG, Trustee, change_rules};
 use crate::common::{Home, Running, run, until};
@@ -155,6 +156,16 @@ fn use_keys_in_hardware(kind: fn(u16) -> Devnet, in_kms: &str, env: Vec<(String,
         plan["amounts"][0]["units"] == recovered.to_string() && recovered > 49 * whole,
         "{plan}"
     );
+    // The recovery is an outflow, but the handover is not.
+    let statement = Statement::until(&alice.home, ALL, 1, "outflow");
+    let mut outflows = statement.lines("outflow");
+    outflows.retain(|it| it["asset"] == symbol);
+    let amounts = Vec::from_iter(
+        outflows
+            .iter()
+            .map(|it| text(&it["amount"]).parse().map(f64::round)),
+    );
+    assert_eq!(amounts, [Ok(-50.0)], "{:#}", statement.0);
 
     // Without a handover, the next payment starts afresh.
     change_rules(

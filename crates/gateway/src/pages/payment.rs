@@ -119,7 +119,7 @@ fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) ->
             p .notice.warn { "Your vote in the ballot " (due.tx_id) " is due. Your node does not hold the vote key, so sign the vote on the machine that has it." }
         }
         // An automatic refresh has no review, and removes one that lacks these warnings.
-        div .current { (warnings(decisive(payment).filter(|it| is_open(payment) && it.reason != Finding::Declined))) }
+        div .current { (warnings(quorate_review::merged(decisive(payment)).iter().filter(|it| is_open(payment) && it.reason != Finding::Declined))) }
         (warnings(payment.warnings.iter().filter(|it| it.reason == Finding::Declined)))
         (rules::change(view, &payment.tx_id, payment.value.as_ref()))
         dl {

@@ -363,7 +363,7 @@ fn row(view: &View, payment: &Payment, scope: PaymentScope) -> Markup {
                 @if payment.unchecked {
                     " " span .badge title="Your node has not compared it with the chain yet. The review does that." { "not checked yet" }
                 }
-                @let warnings = quorate_review::warnings_of(payment);
+                @let warnings = quorate_review::merged(quorate_review::warnings_of(payment));
                 @if let Some(first) = warnings.first() {
                     @let all: Vec<_> = warnings.iter().map(|it| it.message.as_str()).collect();
                     " " span .badge.warn title=(all.join("\n")) {

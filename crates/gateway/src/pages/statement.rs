@@ -26,6 +26,7 @@ struct Shown {
     lines: Vec<AccountLine>,
     /// The lines that need a reader's attention, which many payments must not push out.
     doubts: Vec<AccountLine>,
+    outflows: Vec<AccountLine>,
     left_out: usize,
     progress: String,
     summary: Option<AccountSummary>,
@@ -41,6 +42,7 @@ async fn read(view: &View, period: GetAccountStatementRequest) -> Result<Shown, 
         for line in part.lines {
             let list = match &*line.kind {
                 "opening" | "closing" => continue,
+                "outflow" => &mut shown.outflows,
                 "payment" | "call" | "deposit" | "fee" => &mut shown.lines,
                 _ => &mut shown.doubts,
             };
@@ -66,6 +68,7 @@ fn row(it: &AccountLine) -> (&'static str, [Markup; 6]) {
             @if it.kind == "deposit" { "from " } @else { "to " }
             @if !it.counterparty_name.is_empty() { strong { (it.counterparty_name) } " " }
             (copyable(&it.counterparty, "address"))
+            @if it.kind == "outflow" { " " (it.description) }
         }
         " " (memo(&it.memo))
     };
@@ -73,16 +76,17 @@ fn row(it: &AccountLine) -> (&'static str, [Markup; 6]) {
         (it.approved_by.join(", "))
         @if !it.approved_by_people.is_empty() { " (your people: " (it.approved_by_people.join(", ")) ")" }
     };
+    let tone = if it.kind == "outflow" { "bad" } else { "" };
     let hash = &it.transaction_hash;
     let cells = [
         moment(it.time_ms),
-        badge("", &it.kind),
+        badge(tone, &it.kind),
         html! { @if !it.amount.is_empty() { (amount(&it.amount, &it.asset, &it.token)) } },
         details,
         approved,
         html! { @if !hash.is_empty() { code { (short(hash)) } (copy(hash, "transaction's hash")) } },
     ];
-    ("", cells)
+    (tone, cells)
 }
 
 fn result(shown: &Shown, period: GetAccountStatementRequest) -> Markup {
@@ -113,6 +117,10 @@ fn result(shown: &Shown, period: GetAccountStatementRequest) -> Markup {
     html! {
         p { "After block " (summary.opening_block) " up to block " (summary.closing_block) ", for the account " (copyable(&summary.address, "account's address")) }
         div #totals { (table(SUMMARY_COLUMNS, totals)) }
+        @if !shown.outflows.is_empty() {
+            p .notice.bad { "This money has left outside any approved transaction. If no trustee knows why, pause your trustee and call your operator." }
+            div #outflows { (table(headings, shown.outflows.iter().map(row))) }
+        }
         @for it in &shown.doubts {
             p .notice.warn {
                 strong { (it.kind) } " " (it.tx_id)

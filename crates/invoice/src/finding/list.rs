@@ -112,6 +112,9 @@ findings! {
     DoubtfulId = "DOUBTFUL_ID", Decisive, DOUBT,
         "A number format shows an id with characters that an id cannot have, so the stored number is used. Or \
          a row with a payee has an id such as `Total`, and **would be paid**.";
+    FileDisagrees = "FILE_DISAGREES", Decisive, DOUBT,
+        "The file [names another unit, account or network](../pay/spreadsheets.md#units-accounts-and-networks) \
+         than the payment has.";
     HiddenCells = "HIDDEN_CELLS", Decisive, DOUBT,
         "A row is hidden, filtered out or struck out, and is **left out**. A hidden column and a cell under a \
          merged cell are still read. So are the rows under a conditional format that can strike them out, \
@@ -133,7 +136,7 @@ findings! {
     FormerAddress = "FORMER_ADDRESS", Decisive, WARNS,
         "The address was removed from your book. Find out why somebody still wants to pay it.";
     ApprovalRevoked = "APPROVAL_REVOKED", Decisive, WARNS,
-        "A person's approval [no longer counts](../operate/policy.md#when-certificates-or-payees-change).";
+        "A person's approval [no longer counts](../operate/certificates.md#revoke-a-certificate).";
     FinalityBroken = "FINALITY_BROKEN", Decisive, WARNS,
         "The payment is CONFIRMED, but [the chain may have undone \
          it](../pay/repeat.md#when-the-chain-undoes-a-payment).";
@@ -142,7 +145,7 @@ findings! {
          with `--digest`, which `quorate status ID` shows.";
     BalanceTooLow = "BALANCE_TOO_LOW", Decisive, DELAYS,
         "The account cannot cover the payments. Those that do not fit [wait for \
-         money](../pay/approvals.md#the-account-has-too-little-money) once they are approved. A single `transferFrom` does not wait, and fails.";
+         money](../pay/repeat.md#the-account-has-too-little-money) once they are approved. A single `transferFrom` does not wait, and fails.";
     LimitWait = "LIMIT_WAIT", Decisive, DELAYS,
         "Your node's vote would wait for a [rolling limit](../operate/policy.md#rolling-limits). The warning says \
          until when, behind which payment, and whether the request expires first. It assumes that payments \
@@ -151,8 +154,7 @@ findings! {
         "The same payee and amount are open under another id, or in the last five days were paid or [failed \
          without an abort proof](../pay/repeat.md#the-evidence-of-a-failure).";
     AmbiguousAmount = "AMBIGUOUS_AMOUNT", Decisive, OF_INPUT,
-        "An amount such as `3.000` is [read as 3](../pay/spreadsheets.md#amounts), or a file names another unit \
-         than the asset.";
+        "An amount such as `3.000` is [read as 3](../pay/spreadsheets.md#amounts).";
     EarlierId = "EARLIER_ID", Decisive, OF_INPUT,
         "A row of the file already has [another id](../pay/spreadsheets.md#ids), which is used instead.";
     AccountUnchecked = "ACCOUNT_UNCHECKED", Decisive, OF_INPUT,
@@ -200,13 +202,15 @@ findings! {
         "A Transaction Builder file does not name its Safe by a valid address.";
     EditedFile = "EDITED_FILE", Ordinary, OF_INPUT,
         "The checksum of a Transaction Builder file does not fit its content.";
+    RoundedDown = "ROUNDED_DOWN", Ordinary, OF_INPUT,
+        "An amount has more decimals than its asset, and is [rounded down](../pay/spreadsheets.md#amounts) as you asked.";
     OtherRows = "OTHER_ROWS", Ordinary, OF_INPUT,
         "You have named one account, and the file also has rows for others.";
     UnreadText = "UNREAD_TEXT", Ordinary, OF_INPUT,
         "A comment line, a total or a worksheet of the file is not read.";
     FirstFunction = "FIRST_FUNCTION", Ordinary, WARNS,
         "No recent payment has called this function of this contract. This is an [anomaly \
-         signal](../operate/policy.md#anomaly-signals).";
+         signal](../operate/monitoring.md#anomaly-signals).";
     UnusualAmount = "UNUSUAL_AMOUNT", Ordinary, WARNS,
         "The amount is much larger than most recent payments. This is an anomaly signal.";
     LargeShare = "LARGE_SHARE", Ordinary, WARNS,

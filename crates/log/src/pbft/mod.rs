@@ -412,7 +412,7 @@ impl LogStore for Pbft {
             (last, held) if last < held => Err(StoreError::Unavailable(format!(
                 "PBFT ends at segment {last}, but this node holds the log up to segment {held}: \
                  to move an existing log to PBFT, use `quorate cluster move`; after lost disks, \
-                 read docs/design/pbft.md before you set pbft.restart_at"
+                 read docs/recover/data.md before you set pbft.restart_at"
             ))),
             (last, _) => Ok(last),
         }

@@ -18,6 +18,7 @@ mod known;
 pub(crate) mod limits;
 pub(crate) mod notifier;
 pub(crate) mod outcome;
+pub(crate) mod prefix;
 mod recent;
 pub(crate) mod review;
 mod screen;

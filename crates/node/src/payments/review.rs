@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_engine::Engine;
 use quorate_invoice::warning::item_error;
-use quorate_invoice::{Finding, Origin};
+use quorate_invoice::{Finding, Origin, Status};
 use quorate_protocol::request::RequestError;
 use quorate_protocol::statement::check_request_id;
 use quorate_protocol::wire::{ItemError, ItemReview, ReviewRequest, ReviewResponse};
@@ -89,6 +89,8 @@ pub(crate) async fn rows(
                 Row::of(viewer.payment(&item.tx_id, facts), item)
             }
         };
+        let (book, rules) = (&viewer.book, &viewer.rules);
+        book.add_own_file(rules, &row.item, &mut row.payment);
         if row.payment.request.is_none() && !standing.others.is_empty() {
             let why =
                 "this id is already requested with a different value, and only one can be paid";
@@ -113,7 +115,14 @@ fn conclude(viewer: &Viewer<'_>, row: Row, standing: Standing) -> ItemReview {
             }
             false => user.advice.trim_end_matches('.'),
         };
-        error.message += &format!(". It is {} for {}. {advice}", user.status, user.description);
+        let when = match Status::of(&user) {
+            Status::Confirmed => format!(", and {}", quorate_invoice::status::standing(&user)),
+            _ => String::new(),
+        };
+        error.message += &format!(
+            ". It is {} for {}{when}. {advice}",
+            user.status, user.description
+        );
     }
     // An open request can still be declined, so it gets only the warning.
     let error = error.or_else(|| row.stop(Origin::Request).filter(|_| row.is_new()));

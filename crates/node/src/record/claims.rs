@@ -204,6 +204,13 @@ impl Claims {
         Ok(None)
     }
 
+    /// The names of the trustee's accounts, beginning with this node's own.
+    pub(crate) fn accounts(&self) -> Vec<String> {
+        let mut all = self.section.all.clone();
+        all.sort_by_key(|it| *it != self.section.name);
+        all
+    }
+
     /// Why this account cannot claim a payment, if another account has it.
     pub(crate) fn refusal(&self, tx_id: &TxId, value: &Value) -> Option<String> {
         // `claim` and the health check report a file that cannot be read.

@@ -50,7 +50,7 @@ const AHEAD: u64 = 2 * RECENT as u64;
 
 /// What a new member of PBFT waits for before it can ask for segments.
 const UNCONFIRMED: &str = "too few peers confirm that the rules or the store changed there. Start \
-    the nodes of the previous members, or see \"Change the members\" in docs/design/pbft.md";
+    the nodes of the previous members, or see docs/operate/rules.md#with-pbft";
 
 /// Why the log cannot be fed any more.
 #[derive(Debug, thiserror::Error)]

@@ -21,7 +21,9 @@ use tonic_health::server::HealthReporter;
 use crate::peers::exchange::Sessions;
 use crate::serve::operator::Operators;
 use crate::serve::paced::Paced;
-use crate::serve::service::{Api, GateLayer, GateRules, MAX_ITEMS_LEN, MAX_REQUEST, Routes};
+use crate::serve::service::{
+    Api, GateLayer, GateRules, MAX_ITEMS_LEN, MAX_REQUEST, MAX_ROWS_LEN, Routes,
+};
 use crate::shared::pace::Pace;
 use crate::watch::health::{Cause, Readiness};
 
@@ -45,7 +47,7 @@ pub(crate) async fn serve(
     let pbft = operators.streams.service();
     let operators = OperatorServiceServer::new(operators).max_decoding_message_size(MAX_REQUEST);
     let requests =
-        RequestServiceServer::from_arc(api.clone()).max_decoding_message_size(MAX_ITEMS_LEN);
+        RequestServiceServer::from_arc(api.clone()).max_decoding_message_size(MAX_ROWS_LEN);
     let (reporter, health) = tonic_health::server::health_reporter();
     // Report NOT_SERVING until the first health check has run.
     report(&reporter, &Readiness::default()).await;

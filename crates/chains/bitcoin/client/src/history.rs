@@ -1,4 +1,4 @@
-//! Finds the account's earlier balances, deposits and fees.
+//! Finds the account's earlier balances and its movements.
 //!
 //! An endpoint without a wallet knows no balances. So the blocks that have touched the account are
 //! read again from the first one on, and only the unspent coins are kept. The scan says which blocks
@@ -9,11 +9,11 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use bitcoin::{OutPoint, ScriptBuf, Transaction, TxIn};
-use quorate_bitcoin_rules::{DUST, id_of};
+use bitcoin::{Network, OutPoint, ScriptBuf, Transaction, TxIn};
+use quorate_bitcoin_rules::{DUST, id_of, network_of};
 use quorate_chain::ChainError;
-use quorate_chain::history::{History, Kept, Movement, Stretch};
-use quorate_protocol::payment::Token;
+use quorate_chain::history::{Flow, History, Kept, Movement, Stretch};
+use quorate_protocol::payment::{Address, Token};
 
 use crate::follower::final_height;
 use crate::rpc::{Rpc, RpcError};
@@ -23,6 +23,7 @@ use crate::standing::Standing;
 /// The account after some block.
 #[derive(Clone, Default)]
 struct Coins {
+    network: Option<Network>,
     scripts: Vec<ScriptBuf>,
     unspent: BTreeMap<OutPoint, u64>,
     /// Why some coins are not known.
@@ -31,7 +32,7 @@ struct Coins {
 
 impl Coins {
     /// Applies a transaction. Outputs to the account are change if the account has sent it.
-    fn read(&mut self, tx: &Transaction, block: u64) -> Option<Movement> {
+    fn read(&mut self, tx: &Transaction, block: u64) -> Vec<Movement> {
         let spent = tx.input.iter();
         let spent = Vec::from_iter(spent.filter_map(|it| self.unspent.remove(&it.previous_output)));
         let names_account = |it: &TxIn| {
@@ -41,6 +42,7 @@ impl Coins {
         let is_own =
             !spent.is_empty() || self.missing.is_some() && tx.input.iter().any(names_account);
         let (mut received, mut sent, mut txid) = (0, 0, None);
+        let mut found = Vec::new();
         for (vout, output) in (0..).zip(&tx.output) {
             let satoshis = output.value.to_sat();
             sent += u128::from(satoshis);
@@ -48,6 +50,12 @@ impl Coins {
                 let txid = *txid.get_or_insert_with(|| tx.compute_txid());
                 self.unspent.insert(OutPoint::new(txid, vout), satoshis);
                 received += u128::from(satoshis);
+            } else if is_own {
+                let payee = self
+                    .network
+                    .and_then(|it| bitcoin::Address::from_script(&output.script_pubkey, it).ok());
+                let payee = payee.map(|it| Address::canonical(&it.to_string()));
+                found.push((Flow::Out, satoshis.into(), payee));
             }
         }
         let units = match is_own {
@@ -56,14 +64,20 @@ impl Coins {
             true if spent.len() < tx.input.len() => 0,
             true => u128::from(spent.iter().sum::<u64>()).saturating_sub(sent),
         };
-        (units > 0).then(|| Movement {
-            is_fee: is_own,
+        found.push((if is_own { Flow::Fee } else { Flow::In }, units, None));
+        let movement = |(flow, units, counterparty)| Movement {
+            flow,
             token: None,
             units,
-            sender: None,
-            transaction: id_of(tx.compute_txid()),
+            counterparty,
+            transaction: id_of(*txid.get_or_insert_with(|| tx.compute_txid())).into(),
             block,
-        })
+        };
+        found
+            .into_iter()
+            .filter(|it| it.1 > 0)
+            .map(movement)
+            .collect()
     }
 }
 
@@ -88,6 +102,7 @@ impl Past {
             scan,
             next: 1,
             coins: Coins {
+                network: network_of(&now.rules().chain().chain_id),
                 scripts: scripts_of(&now.demand.owners),
                 ..Coins::default()
             },
@@ -117,8 +132,8 @@ impl Past {
                 let oldest = self.rpc.tip().await?.oldest;
                 stretch.last = oldest.saturating_sub(1).clamp(height, end);
                 stretch.missing = Some(format!(
-                    "The deposits and fees in the blocks {height} to {} are not listed, because no \
-                     endpoint shows these blocks ({why}).",
+                    "The deposits, outflows and fees in the blocks {height} to {} are not listed, \
+                     because no endpoint shows these blocks ({why}).",
                     stretch.last
                 ));
                 // A coin that was spent in those blocks does no harm, as no balance is given now.

@@ -152,7 +152,7 @@ impl Recovery for CoinRecovery<'_> {
             has_optional_checksum: false,
             has_memos: false,
             can_change_id: false,
-            page: "docs/chains/bitcoin.md",
+            page: "docs/recover/money.md#on-bitcoin",
         }
     }
 

@@ -1,4 +1,5 @@
-//! Reads the account's earlier balances, and finds its fees by following its sequence numbers.
+//! Reads the account's earlier balances, and finds its fees by following its sequence numbers. Its
+//! transfers come from the index of transactions, if an endpoint has one.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -6,19 +7,25 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_chain::ChainError;
-use quorate_chain::history::{History, Kept, Movement, Stretch};
+use quorate_chain::history::{Flow, History, Kept, Movement, Stretch};
 use quorate_cosmos_rules::Payments;
 use quorate_protocol::Rules;
-use quorate_protocol::payment::Token;
+use quorate_protocol::payment::{Address, Token};
+use serde_json::{Value, json};
 
-use crate::node::{Node, account_at, balance_at, time_at};
-use crate::results::{Found, in_block};
+use crate::node::{Node, account_at, balance_at, number, time_at};
+use crate::results::{Found, in_block, items};
+
+/// The most transactions that an index returns at once.
+const PAGE: u64 = 100;
 
 pub(crate) struct Past {
     node: Arc<Node>,
     format: Payments,
     /// The addresses of all epochs.
     addresses: BTreeMap<String, Arc<Rules>>,
+    /// The transfers of the period that are still to be listed, newest first.
+    transfers: Option<Kept<Vec<Movement>>>,
 }
 
 impl Past {
@@ -30,6 +37,7 @@ impl Past {
             node,
             format: Payments::of(rules.chain()),
             addresses: addresses.collect(),
+            transfers: None,
         }
     }
 
@@ -41,6 +49,146 @@ impl Past {
         let endpoints = &self.node.endpoints;
         let found = endpoints.shown(|it| account_at(it, address, block)).await?;
         Ok(found.map(|(_, account)| account.map_or(0, |it| it.sequence)))
+    }
+
+    /// The transfers in one result of a search in which `address` has the first of these roles.
+    fn transfers_in(
+        &self,
+        hit: &Value,
+        tokens: &[Token],
+        address: &str,
+        (flow, own, other): (Flow, &str, &str),
+    ) -> Option<Vec<Movement>> {
+        fn text<'a>(event: &'a Value, key: &str) -> Option<&'a str> {
+            items(&event["attributes"]).find(|it| it["key"] == key)?["value"].as_str()
+        }
+        let (hash, block) = (
+            hex::decode(hit["hash"].as_str()?).ok()?,
+            number(&hit["height"])?,
+        );
+        // The fee is transferred before the signatures are checked, and has a line of its own.
+        let events =
+            items(&hit["tx_result"]["events"]).skip_while(|it| text(it, "acc_seq").is_none());
+        let mut all = Vec::new();
+        for event in events.filter(|it| it["type"] == "transfer" && text(it, own) == Some(address))
+        {
+            let other = text(event, other);
+            let is_inside = other.is_some_and(|it| self.addresses.contains_key(it));
+            let coins = text(event, "amount")
+                .filter(|_| !is_inside)
+                .unwrap_or_default();
+            all.extend(coins.split(',').filter_map(|coin| {
+                let (units, denom) = coin.split_at(coin.find(|it: char| !it.is_ascii_digit())?);
+                let token = tokens
+                    .iter()
+                    .find(|it| self.format.denom(it.as_ref()) == denom)?;
+                Some(Movement {
+                    flow,
+                    token: token.clone(),
+                    units: units.parse().unwrap_or(u128::MAX),
+                    counterparty: other.map(Address::canonical),
+                    transaction: hash.clone(),
+                    block,
+                })
+            }));
+        }
+        Some(all)
+    }
+
+    /// Searches the index. Many providers forbid that or let it time out, so no error ends a statement.
+    async fn search(&self, tokens: &[Token], (from, to): (u64, u64)) -> Kept<Vec<Movement>> {
+        let (endpoints, mut all) = (&self.node.endpoints, Vec::new());
+        for roles in [
+            (Flow::In, "recipient", "sender"),
+            (Flow::Out, "sender", "recipient"),
+        ] {
+            for address in self.addresses.keys() {
+                let role = roles.1;
+                let query = format!(
+                    "transfer.{role}='{address}' AND tx.height>={from} AND tx.height<={to}"
+                );
+                let read = |it: Value| {
+                    let hits =
+                        items(&it["txs"]).map(|it| self.transfers_in(it, tokens, address, roles));
+                    Some((
+                        hits.collect::<Option<Vec<_>>>()?,
+                        number(&it["total_count"])?,
+                    ))
+                };
+                for page in 1_u64.. {
+                    let params = json!({ "query": query, "page": page.to_string(), "per_page": PAGE.to_string(), "order_by": "asc" });
+                    endpoints.spare_turn().await;
+                    let found = endpoints.shown(|it| it.call("tx_search", params.clone(), read));
+                    let (hits, total) = found.await.map_err(|it| it.to_string())??;
+                    all.extend(hits.concat());
+                    if hits.is_empty() || page * PAGE >= total {
+                        break;
+                    }
+                }
+            }
+        }
+        all.sort_by_key(|it| std::cmp::Reverse(it.block));
+        Ok(all)
+    }
+
+    /// The fees up to the first of these blocks that has any.
+    async fn fees(&mut self, blocks: RangeInclusive<u64>) -> Result<Stretch, ChainError> {
+        self.spare_turn().await;
+        let ((from, mut last), mut sent) = (blocks.into_inner(), Vec::new());
+        for (address, rules) in &self.addresses {
+            match self.first_sent(address, (from, last)).await? {
+                Ok(found) if found.is_empty() => {}
+                Ok(found) => {
+                    let number = self
+                        .node
+                        .account(address)
+                        .await?
+                        .1
+                        .map_or(0, |it| it.number);
+                    for (sequence, mut used) in found {
+                        // A recovery between the account's own addresses costs only its fee.
+                        used.content.take_if(|it| {
+                            (it.account_number, it.sequence) = (number, sequence);
+                            it.is_recovery(rules) && !self.addresses.contains_key(&it.to)
+                        });
+                        sent.push(used);
+                    }
+                }
+                Err(why) => {
+                    let missing = Some(format!(
+                        "The fees in the blocks {from} to {last} are not listed, because no \
+                         endpoint shows the account's transactions ({why})."
+                    ));
+                    return Ok(Stretch {
+                        missing,
+                        ..Stretch::empty(last)
+                    });
+                }
+            }
+            last = sent.iter().map(|it| it.height).fold(last, u64::min);
+        }
+        let mut stretch = Stretch::empty(last);
+        for it in sent.into_iter().filter(|it| it.height == last) {
+            match it.content.map(|it| it.fee.into()) {
+                Some(units) => stretch.movements.push(Movement {
+                    flow: Flow::Fee,
+                    token: None,
+                    units,
+                    counterparty: None,
+                    transaction: it.hash.into(),
+                    block: last,
+                }),
+                None => {
+                    stretch.has_outside_spend = true;
+                    stretch.missing = Some(format!(
+                        "The account has sent the transaction {} in block {last} outside the \
+                         cluster, so its fee is not listed, and its amounts may not be.",
+                        hex::encode_upper(it.hash)
+                    ));
+                }
+            }
+        }
+        Ok(stretch)
     }
 
     /// The first transactions that an address has sent in these blocks. They share one block.
@@ -108,65 +256,26 @@ impl History for Past {
 
     async fn movements(
         &mut self,
-        _: &[Token],
+        tokens: &[Token],
         blocks: RangeInclusive<u64>,
     ) -> Result<Stretch, ChainError> {
-        self.spare_turn().await;
-        let ((from, mut last), mut sent) = (blocks.into_inner(), Vec::new());
-        for (address, rules) in &self.addresses {
-            match self.first_sent(address, (from, last)).await? {
-                Ok(found) if found.is_empty() => {}
-                Ok(found) => {
-                    let number = self
-                        .node
-                        .account(address)
-                        .await?
-                        .1
-                        .map_or(0, |it| it.number);
-                    for (sequence, mut used) in found {
-                        // A recovery between the account's own addresses costs only its fee.
-                        used.content.take_if(|it| {
-                            (it.account_number, it.sequence) = (number, sequence);
-                            it.is_recovery(rules) && !self.addresses.contains_key(&it.to)
-                        });
-                        sent.push(used);
-                    }
-                }
-                Err(why) => {
-                    let missing = Some(format!(
-                        "The fees in the blocks {from} to {last} are not listed, because no \
-                         endpoint shows the account's transactions ({why})."
-                    ));
-                    return Ok(Stretch {
-                        missing,
-                        ..Stretch::empty(last)
-                    });
-                }
-            }
-            last = sent.iter().map(|it| it.height).fold(last, u64::min);
+        if self.transfers.is_none() {
+            self.transfers = Some(self.search(tokens, blocks.clone().into_inner()).await);
         }
-        let mut stretch = Stretch::empty(last);
-        for it in sent.into_iter().filter(|it| it.height == last) {
-            match it.content.map(|it| it.fee.into()) {
-                Some(units) => stretch.movements.push(Movement {
-                    is_fee: true,
-                    token: None,
-                    units,
-                    sender: None,
-                    transaction: it.hash,
-                    block: last,
-                }),
-                None => {
-                    stretch.has_outside_spend = true;
-                    stretch.missing = Some(format!(
-                        "The account has sent the transaction {} in block {last} outside the \
-                         cluster, so its amounts and its fee are not listed.",
-                        hex::encode_upper(it.hash)
-                    ));
-                }
-            }
+        let mut stretch = self.fees(blocks).await?;
+        if let Some(Ok(all)) = &mut self.transfers {
+            let due = all.partition_point(|it| it.block > stretch.last);
+            stretch.movements.splice(..0, all.drain(due..).rev());
         }
         Ok(stretch)
+    }
+
+    fn search_note(&self) -> Option<String> {
+        let why = self.transfers.as_ref()?.as_ref().err()?;
+        Some(format!(
+            "Deposits and outflows are not listed one by one, because no endpoint has searched its \
+             transactions ({why}). The calculated deposits can hide money that has left."
+        ))
     }
 
     async fn spare_turn(&mut self) {

@@ -88,7 +88,7 @@ impl Recovery for BankRecovery<'_> {
             has_optional_checksum: false,
             has_memos: true,
             can_change_id: true,
-            page: "docs/chains/cosmos.md",
+            page: "docs/recover/money.md#on-cosmos",
         }
     }
 

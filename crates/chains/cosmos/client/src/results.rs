@@ -27,7 +27,7 @@ pub(crate) struct Used {
 /// Transactions by their sequence.
 pub(crate) type Found = BTreeMap<u64, Used>;
 
-fn items(value: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 

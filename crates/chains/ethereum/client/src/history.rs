@@ -1,5 +1,5 @@
-//! Reads the account's earlier balances, and finds its deposits in the logs of the Safe and of the
-//! tokens. Ether that arrives without a call of the Safe has no log, and is not found.
+//! Reads the account's earlier balances, and finds its movements in the logs of the Safe and of the
+//! tokens. Ether has a log only when it arrives with a call of the Safe.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -8,16 +8,16 @@ use async_trait::async_trait;
 use quorate_chain::ChainError;
 use quorate_chain::history::{History, Kept, Movement, Stretch};
 use quorate_chain::rpc::Meaning;
-use quorate_ethereum_rules::{ChainAddress, abi, keccak};
-use quorate_protocol::payment::{Address, Token};
+use quorate_ethereum_rules::{ChainAddress, abi};
+use quorate_protocol::payment::Token;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::blocks::Header;
-use super::encoding::{Bytes, Data, Quantity, data, quantity};
+use super::encoding::{Data, Quantity, data, quantity};
 use super::events::RANGES;
-use super::invalid;
+use super::movements::{self, EVENTS, Log, addresses, filter, units_in};
 use super::rpc::Endpoints;
 
 /// No client prunes the headers of so many of the latest blocks.
@@ -30,30 +30,11 @@ const WIDEST: u64 = 10_000;
 /// reason for a refusal.
 const WIDEN_AFTER: u32 = 50;
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Log {
-    address: Bytes<20>,
-    topics: Vec<Bytes<32>>,
-    data: Data,
-    block_number: Quantity,
-    transaction_hash: Bytes<32>,
-}
-
 pub(super) struct Past {
     endpoints: Arc<Endpoints>,
     account: ChainAddress,
     /// The range of the next log query, and how many queries of that range have succeeded.
     width: (u64, u32),
-}
-
-fn neutral(address: ChainAddress) -> Address {
-    Address::canonical(&address.to_string())
-}
-
-/// The first word of some data as a number.
-fn units_in(bytes: &[u8]) -> Option<u128> {
-    Some(abi::read_number(bytes.first_chunk()?).unwrap_or(u128::MAX))
 }
 
 impl Past {
@@ -95,44 +76,32 @@ impl Past {
         Ok(header.await?)
     }
 
-    async fn deposits(
+    async fn logged(
         &self,
         tokens: &[ChainAddress],
         (from, to): (u64, u64),
     ) -> Result<Kept<Vec<Movement>>, ChainError> {
-        let event = |text: &str| data(&keccak(&[text.as_bytes()]));
+        let [received, transfer, wrap, unwrap] =
+            [EVENTS.received, EVENTS.transfer, EVENTS.wrap, EVENTS.unwrap].map(|it| data(&it));
         let (own, mut all) = (data(&abi::address(&self.account)), Vec::new());
-        let ether = [event("SafeReceived(address,uint256)")];
-        let transfers = [event("Transfer(address,address,uint256)"), Value::Null, own];
-        let filters = [(&[self.account][..], &ether[..]), (tokens, &transfers[..])];
+        let filters = [
+            (&[self.account][..], json!([received])),
+            (tokens, json!([transfer, null, own])),
+            (tokens, json!([[transfer, wrap, unwrap], own])),
+        ];
         for (sources, topics) in filters.into_iter().filter(|it| !it.0.is_empty()) {
-            let filter = json!([{
-                "address": Vec::from_iter(sources.iter().map(|it| it.to_lower())),
-                "fromBlock": quantity(from),
-                "toBlock": quantity(to),
-                "topics": topics,
-            }]);
-            let logs: Vec<Log> = match self.ask("eth_getLogs", filter).await? {
+            let asked = self.ask("eth_getLogs", filter(sources, (from, to), &topics));
+            let logs: Vec<Log> = match asked.await? {
                 Ok(logs) => logs,
                 Err(why) => return Ok(Err(why)),
             };
-            all.extend(logs.into_iter().filter_map(|log| {
-                let (source, block) = (ChainAddress(log.address.0), log.block_number.0);
-                let is_asked_for = sources.contains(&source) && (from..=to).contains(&block);
-                // Anybody can send transfers of nothing, to plant an address that looks familiar.
-                let units = units_in(&log.data.0).filter(|it| is_asked_for && *it > 0)?;
-                Some(Movement {
-                    is_fee: false,
-                    token: (source != self.account).then(|| neutral(source)),
-                    units,
-                    sender: abi::read_address(&log.topics.get(1)?.0).map(neutral),
-                    transaction: log.transaction_hash.0,
-                    block,
-                })
-            }));
+            all.extend(
+                logs.into_iter()
+                    .filter(|it| it.is_from(sources, (from, to))),
+            );
         }
-        all.sort_by_key(|it| it.block);
-        Ok(Ok(all))
+        all.sort_by_key(Log::place);
+        Ok(Ok(movements::of(&all, self.account)))
     }
 }
 
@@ -170,8 +139,7 @@ impl History for Past {
         tokens: &[Token],
         blocks: RangeInclusive<u64>,
     ) -> Result<Stretch, ChainError> {
-        let tokens = tokens.iter().flatten().map(|it| it.as_str().parse());
-        let tokens: Vec<ChainAddress> = tokens.collect::<Result<_, _>>().map_err(invalid)?;
+        let tokens = addresses(tokens)?;
         let (from, end) = blocks.into_inner();
         if self.width.1 >= WIDEN_AFTER {
             let wider = RANGES.into_iter().rfind(|it| *it > self.width.0);
@@ -180,7 +148,7 @@ impl History for Past {
         let why = loop {
             let last = end.min(from.saturating_add(self.width.0 - 1));
             let narrower = RANGES.into_iter().find(|it| *it <= last - from);
-            match (self.deposits(&tokens, (from, last)).await, narrower) {
+            match (self.logged(&tokens, (from, last)).await, narrower) {
                 (Ok(Ok(movements)), _) => {
                     self.width.1 += 1;
                     return Ok(Stretch {
@@ -201,7 +169,7 @@ impl History for Past {
         let (mut last, mut kept) = (from, end.saturating_add(1));
         while last + 1 < kept {
             let middle = last.midpoint(kept);
-            match self.deposits(&tokens, (middle, middle)).await? {
+            match self.logged(&tokens, (middle, middle)).await? {
                 Ok(_) => kept = middle,
                 Err(_) => last = middle,
             }
@@ -209,8 +177,8 @@ impl History for Past {
         self.width = (WIDEST, 0);
         Ok(Stretch {
             missing: Some(format!(
-                "The deposits in the blocks {from} to {last} are not listed, because no endpoint \
-                 shows their logs ({why})."
+                "The deposits in the blocks {from} to {last} are not listed, and neither are the \
+                 outflows, because no endpoint shows their logs ({why})."
             )),
             ..Stretch::empty(last)
         })

@@ -31,6 +31,7 @@ mod fees;
 mod follower;
 mod gas;
 mod history;
+mod movements;
 mod network;
 mod outcome;
 mod recovery;
@@ -183,6 +184,7 @@ pub struct Ethereum {
     safe: Safe,
     approver: Option<AccountKey>,
     outcomes: Outcomes,
+    sent: movements::Sent,
     demand: Arc<Demand>,
     /// It was opened by a command that only looks, and not by a node.
     is_command: bool,
@@ -252,6 +254,7 @@ impl Ethereum {
         let mut tasks = JoinSet::new();
         tasks.spawn(follower.run());
         Ok(Self {
+            sent: movements::Sent::new(endpoints.clone(), safe.account),
             outcomes: Outcomes::new(endpoints.clone(), safe.clone()),
             endpoints,
             safe,
@@ -560,6 +563,16 @@ impl Books for Ethereum {
                 block_number: block,
             })
         }))
+    }
+
+    async fn sent(
+        &self,
+        hash: &Word,
+        block: u64,
+        tokens: &[Token],
+        signed: &[Transfer],
+    ) -> Result<Kept<Vec<Transfer>>, ChainError> {
+        self.sent.during(hash, block, tokens, signed).await
     }
 
     async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {

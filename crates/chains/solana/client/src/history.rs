@@ -1,5 +1,7 @@
-//! Reads the account's earlier balances. An endpoint keeps no earlier state, but each transaction
-//! records the balances that it found. Nothing records the rent of that time, so a balance includes
+//! Reads the account's earlier balances and its movements. An endpoint keeps no earlier state, but
+//! each transaction records the balances before and after it.
+//!
+//! Nothing records the rent of that time, so a balance includes
 //! its rent. Subtracting the current rent would change past statements whenever that falls.
 
 use std::collections::BTreeSet;
@@ -8,7 +10,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_chain::ChainError;
-use quorate_chain::history::{History, Kept, Stretch};
+use quorate_chain::history::{Flow, History, Kept, Movement, Stretch};
 use quorate_chain::rpc::{Meaning, RpcError, Server};
 use quorate_protocol::Rules;
 use quorate_protocol::payment::Token;
@@ -27,6 +29,10 @@ pub(crate) struct Past {
     node: Arc<Node>,
     /// The multisigs of all epochs.
     multisigs: BTreeSet<Pubkey>,
+    /// The slots and signatures of the period's transactions that are still to be read.
+    unread: Option<BTreeSet<(u64, String)>>,
+    /// A transaction that is gone has been reported.
+    has_gaps: bool,
 }
 
 /// The time of the last block up to a slot.
@@ -47,31 +53,59 @@ async fn time_at(server: Server<'_>, slot: u64) -> Result<u64, RpcError> {
     Err(why)
 }
 
-/// What an address held before a transaction.
-fn held_before(tx: &Value, address: &str) -> Option<Held> {
+/// What an address held before ("pre") or after ("post") a transaction that names it.
+fn held(tx: &Value, address: &str, when: &str) -> Option<Held> {
     let (meta, loaded) = (&tx["meta"], &tx["meta"]["loadedAddresses"]);
     let named = &tx["transaction"]["message"]["accountKeys"];
     let lists = [named, &loaded["writable"], &loaded["readonly"]].map(Value::as_array);
     let mut keys = lists.into_iter().flatten().flatten();
     let at = keys.position(|it| it == address)?;
-    let units = meta["preTokenBalances"].as_array().and_then(|all| {
-        let own = all.iter().find(|it| it["accountIndex"] == at);
-        own.map_or(Some(0), |it| {
-            it["uiTokenAmount"]["amount"].as_str()?.parse().ok()
-        })
-    });
-    Some((meta["preBalances"][at].as_u64()?, units))
+    let units = meta[format!("{when}TokenBalances")]
+        .as_array()
+        .and_then(|all| {
+            let own = all.iter().find(|it| it["accountIndex"] == at);
+            own.map_or(Some(0), |it| {
+                it["uiTokenAmount"]["amount"].as_str()?.parse().ok()
+            })
+        });
+    Some((meta[format!("{when}Balances")][at].as_u64()?, units))
 }
 
-/// What an address held after a slot. `now` was read before this call, in a later final slot.
-async fn held_at(
+async fn transaction<T>(
     server: Server<'_>,
-    (address, now): (&str, &Stored),
+    signature: &str,
+    read: impl Fn(Value) -> Option<T>,
+) -> Result<T, RpcError> {
+    let options = json!({ "encoding": "json", "commitment": "finalized", "maxSupportedTransactionVersion": 1 });
+    server
+        .call("getTransaction", json!([signature, options]), read)
+        .await
+}
+
+/// What these addresses have gained or lost of an asset in a transaction.
+fn change(tx: &Value, token: &Token, addresses: &[String]) -> Option<(Flow, u128)> {
+    let sum = |when| {
+        let all = addresses.iter().filter_map(|it| held(tx, it, when));
+        all.map(|it| if token.is_some() { it.1 } else { Some(it.0) }.map(u128::from))
+            .sum::<Option<u128>>()
+    };
+    let (before, after) = (sum("pre")?, sum("post")?);
+    let flow = if after > before { Flow::In } else { Flow::Out };
+    tx["meta"]
+        .is_object()
+        .then_some((flow, after.abs_diff(before)))
+}
+
+/// Passes the slot and the signature of each transaction of an address after a slot to `take`,
+/// newest first. Returns the oldest of them, and whether the endpoint has an earlier one.
+async fn since(
+    server: Server<'_>,
+    address: &str,
     slot: u64,
-) -> Result<Held, RpcError> {
-    // The list is newest first, so this ends as the first transaction after the slot.
+    mut take: impl FnMut((u64, String)),
+) -> Result<(Option<String>, bool), RpcError> {
     let mut first: Option<String> = None;
-    let reaches_slot = loop {
+    loop {
         let read = |it: Value| {
             let each = |it: &Value| Some((it["slot"].as_u64()?, it["signature"].as_str()?.into()));
             let all = it.as_array()?.iter().map(each);
@@ -83,19 +117,25 @@ async fn held_at(
         let is_stuck = later.is_none() || later == first;
         first = later.or(first);
         let reaches_slot = page.iter().any(|it| it.0 <= slot);
+        page.into_iter()
+            .filter(|it| it.0 > slot)
+            .for_each(&mut take);
         if reaches_slot || is_stuck {
-            break reaches_slot;
+            return Ok((first, reaches_slot));
         }
-    };
+    }
+}
+
+/// What an address held after a slot. `now` was read before this call, in a later final slot.
+async fn held_at(
+    server: Server<'_>,
+    (address, now): (&str, &Stored),
+    slot: u64,
+) -> Result<Held, RpcError> {
+    let (first, reaches_slot) = since(server, address, slot, drop).await?;
     let held = match first {
-        None => Some((now.lamports, Some(now.units().unwrap_or(0)))),
-        Some(signature) => {
-            let options = json!({ "encoding": "json", "commitment": "finalized", "maxSupportedTransactionVersion": 1 });
-            let (params, read) = (json!([signature, options]), |it| {
-                held_before(&it, address).map(Some)
-            });
-            server.call("getTransaction", params, read).await?
-        }
+        None => (now.lamports, Some(now.units().unwrap_or(0))),
+        Some(signature) => transaction(server, &signature, |it| held(&it, address, "pre")).await?,
     };
     // An address with lamports has an earlier transaction. If that is gone, later ones may be too.
     let gone = || {
@@ -104,7 +144,9 @@ async fn held_at(
             &format!("the transactions of {address} are gone"),
         )
     };
-    held.filter(|it| reaches_slot || it.0 == 0).ok_or_else(gone)
+    Some(held)
+        .filter(|it| reaches_slot || it.0 == 0)
+        .ok_or_else(gone)
 }
 
 impl Past {
@@ -113,7 +155,20 @@ impl Past {
         Self {
             node,
             multisigs: multisigs.map(|it| it.address).collect(),
+            unread: None,
+            has_gaps: false,
         }
+    }
+
+    /// The two addresses at which each multisig can hold an asset.
+    fn holders(&self, token: &Token) -> Result<Vec<[Pubkey; 2]>, ChainError> {
+        let mint = token.as_ref().map(|it| it.as_str().parse()).transpose();
+        let mint: Option<Pubkey> = mint.map_err(|why: &str| ChainError::Settings(why.into()))?;
+        let of = |multisig: &Pubkey| match mint {
+            None => [*multisig, multisig.token_account(WRAPPED_SOL, TOKEN)],
+            Some(mint) => [TOKEN, TOKEN_2022].map(|it| multisig.token_account(mint, it)),
+        };
+        Ok(self.multisigs.iter().map(of).collect())
     }
 }
 
@@ -129,21 +184,15 @@ impl History for Past {
     }
 
     async fn balance(&mut self, token: &Token, block: u64) -> Result<Kept<u128>, ChainError> {
-        let mint = token.as_ref().map(|it| it.as_str().parse()).transpose();
-        let mint: Option<Pubkey> = mint.map_err(|why: &str| ChainError::Settings(why.into()))?;
         let (node, mut sum) = (&self.node, 0);
-        for multisig in self.multisigs.iter().copied() {
-            let addresses = match mint {
-                None => [multisig, multisig.token_account(WRAPPED_SOL, TOKEN)],
-                Some(mint) => [TOKEN, TOKEN_2022].map(|it| multisig.token_account(mint, it)),
-            };
+        for addresses in self.holders(token)? {
             let stored = node.these(addresses, Commitment::Finalized(block)).await?;
             for (address, stored) in addresses.map(|it| it.to_string()).iter().zip(&stored) {
                 let held = node
                     .endpoints
                     .shown(|it| held_at(it, (address, stored), block))
                     .await?;
-                sum += u128::from(match (held, mint) {
+                sum += u128::from(match (held, token) {
                     (Err(why), _) => return Ok(Err(why)),
                     (Ok((lamports, _)), None) => lamports,
                     (Ok((_, Some(units))), _) => units,
@@ -161,12 +210,84 @@ impl History for Past {
 
     async fn movements(
         &mut self,
-        _: &[Token],
+        tokens: &[Token],
         blocks: RangeInclusive<u64>,
     ) -> Result<Stretch, ChainError> {
-        Ok(Stretch::empty(*blocks.end()))
+        let ((from, end), mut assets) = (blocks.into_inner(), Vec::new());
+        for token in tokens {
+            let all = self.holders(token)?.concat();
+            assets.push((token, Vec::from_iter(all.iter().map(Pubkey::to_string))));
+        }
+        let (endpoints, mut stretch, mut gone) = (&self.node.endpoints, Stretch::empty(end), None);
+        let missing = |why| {
+            format!(
+                "Some deposits and outflows from slot {from} on are not listed, because no endpoint \
+                 shows their transactions ({why})."
+            )
+        };
+        let mut listed = BTreeSet::new();
+        for (_, addresses) in if self.unread.is_none() {
+            &assets[..]
+        } else {
+            &[]
+        } {
+            for address in addresses {
+                endpoints.spare_turn().await;
+                let found = endpoints.shown(|server| async move {
+                    let mut all = Vec::new();
+                    since(server, address, from - 1, |it| {
+                        all.extend((it.0 <= end).then_some(it))
+                    })
+                    .await?;
+                    Ok(all)
+                });
+                match found.await? {
+                    Ok(all) => listed.extend(all),
+                    Err(why) => {
+                        return Ok(Stretch {
+                            missing: Some(missing(why)),
+                            ..stretch
+                        });
+                    }
+                }
+            }
+        }
+        let unread = self.unread.get_or_insert(listed);
+        stretch.last = unread.first().map_or(end, |it| it.0);
+        let (block, next) = (stretch.last, (stretch.last + 1, String::new()));
+        for (_, signature) in unread.range(..next.clone()) {
+            let read = |tx: Value| {
+                let all = assets.iter().map(|(token, addresses)| {
+                    let (flow, units) = change(&tx, token, addresses)?;
+                    let transaction = bs58::decode(signature).into_vec().ok()?;
+                    Some(Movement {
+                        flow,
+                        token: (*token).clone(),
+                        units,
+                        counterparty: None,
+                        transaction,
+                        block,
+                    })
+                });
+                all.collect::<Option<Vec<_>>>()
+            };
+            endpoints.spare_turn().await;
+            match endpoints
+                .shown(|it| transaction(it, signature, read))
+                .await?
+            {
+                Ok(all) => stretch.movements.extend(all),
+                Err(why) => gone = Some(why),
+            }
+        }
+        *unread = unread.split_off(&next);
+        stretch.missing = gone
+            .filter(|_| !std::mem::replace(&mut self.has_gaps, true))
+            .map(missing);
+        Ok(stretch)
     }
 
+    /// An endpoint can drop old transactions without saying so.
     fn lists_deposits(&self) -> bool {
         false
     }

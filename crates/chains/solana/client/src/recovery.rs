@@ -125,7 +125,7 @@ impl Recovery for NonceRecovery<'_> {
             has_optional_checksum: false,
             has_memos: true,
             can_change_id: false,
-            page: "docs/chains/solana.md",
+            page: "docs/recover/money.md#on-solana",
         }
     }
 

@@ -151,7 +151,7 @@ fn warnings(cover: &pki::Cover, list: &CrlFacts) -> Vec<String> {
             "the key of {serial} may have other certificates that are still valid. The CA has no \
              record of what an earlier release issued or renewed, or of what was issued after a \
              backup that was restored. Revoke those by their files or with --serial, or replace \
-             the CA. See \"What a revocation covers\" in docs/operate/monitoring.md"
+             the CA. See docs/operate/certificates.md#what-a-revocation-covers"
         )
     });
     let renewals = cover.renewals.iter().map(|it| (it, "the SAME key"));

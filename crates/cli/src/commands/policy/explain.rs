@@ -85,7 +85,7 @@ pub(super) async fn run(args: ExplainArgs, out: Out) -> Outcome {
 fn print_value(out: Out, answer: ExplainPolicyResponse) {
     let payment = answer.payment.unwrap_or_default();
     let mut rows = vec![("value", Tone::Plain, payment.description)];
-    for signal in payment.signals {
+    for signal in quorate_review::merged(&payment.signals) {
         rows.push(("signal", Tone::Warn, signal.message));
     }
     for skipped in answer.skipped {

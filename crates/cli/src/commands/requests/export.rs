@@ -19,7 +19,7 @@ use serde_json::json;
 use super::{count, payments_json};
 use crate::accounts::AccountsArgs;
 use crate::client::Client;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{self, Out, message_json};
 
 const EXAMPLES: &str = "\
@@ -37,8 +37,9 @@ in front. The file is written only if the whole export succeeds.
 A payment that the chain has undone gets a warning, and a row `UNDONE ID` without an amount. In JSON
 it is listed under `undone`. It counts as a payment only if it was paid again.
 
-A statement also has the opening and closing balances, the deposits and the fees. What these do not
-explain, and what no endpoint has any more, gets a line of its own. See docs/pay/statements.md.";
+A statement also has the opening and closing balances, the deposits, the fees, and money that has left
+without an approval. What these do not explain, and what no endpoint has any more, gets a line of its
+own. See docs/pay/statements.md.";
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -61,7 +62,7 @@ pub(crate) struct ExportArgs {
     #[arg(long, value_name = "YYYY-MM-DD", value_parser = day_ms)]
     to: Option<u64>,
 
-    /// Include only payees whose name or address contains this text
+    /// Include only the payee with this name, or else those whose name or address contains the text
     #[arg(long, value_name = "TEXT")]
     payee: Option<String>,
 
@@ -131,7 +132,7 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
         page_size: PAGE,
         ..ListPaymentsRequest::default()
     };
-    let source = Source {
+    let mut source = Source {
         clients: args
             .nodes
             .targets()?
@@ -140,6 +141,7 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
             .collect::<Outcome<_>>()?,
         names_accounts: args.nodes.all_accounts,
     };
+    keep_accounts_with(&mut source, &request.asset).await?;
     warn_of_unknown_names(&source, &request, out).await?;
     let client = source.clients.first().filter(|_| args.statement);
     let statement = client.map(|client| statement::Wanted {
@@ -206,6 +208,9 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
     };
     file.as_file().sync_all().map_err(cannot)?;
     file.persist(path).map_err(|e| cannot(e.error))?;
+    if format == Format::Xlsx {
+        out.line("Add up the column for_sums. In the column amount, long amounts are text so that they stay exact.");
+    }
     if let Some(summary) = &exported.summary {
         let (totals, path) = (statement::totals(summary), path.display().to_string());
         totals.iter().for_each(|it| out.line(it));
@@ -228,6 +233,36 @@ struct Source {
     names_accounts: bool,
 }
 
+/// Leaves out the accounts that do not know an asset, and fails if none knows it.
+async fn keep_accounts_with(source: &mut Source, asset: &str) -> Outcome {
+    if asset.is_empty() {
+        return Ok(());
+    }
+    // This period is empty, so a node only checks the filter.
+    let probe = ListPaymentsRequest {
+        asset: asset.into(),
+        confirmed_only: true,
+        until_ms: 1,
+        ..ListPaymentsRequest::default()
+    };
+    let mut refusal = None;
+    for client in std::mem::take(&mut source.clients) {
+        match client
+            .list_payments(probe.clone())
+            .await
+            .map_err(|it| it.on_account(client.account()))
+        {
+            Err(it) if it.reason() == Some("UNKNOWN_ASSET") => {
+                refusal = Some(it.ending(Exit::Usage))
+            }
+            answer => answer.map(|_| source.clients.push(client))?,
+        }
+    }
+    refusal
+        .filter(|_| source.clients.is_empty())
+        .map_or(Ok(()), Err)
+}
+
 /// A mistyped name matches nothing, and an empty export could be taken to mean "never paid".
 async fn warn_of_unknown_names(source: &Source, filter: &ListPaymentsRequest, out: Out) -> Outcome {
     if filter.payee.is_empty() && filter.asset.is_empty() {
@@ -239,6 +274,19 @@ async fn warn_of_unknown_names(source: &Source, filter: &ListPaymentsRequest, ou
             .get_address_book()
             .await
             .map_err(|it| it.on_account(client.account()))?;
+        let wanted = filter.payee.trim().to_lowercase();
+        let names = Vec::from_iter(book.payees.iter().map(|it| it.name.to_lowercase()));
+        let similar = names.iter().find(|it| it.contains(&wanted));
+        // Another account may have a payee with exactly this name.
+        if let Some((account, name)) = client.account().zip(similar)
+            && source.names_accounts
+            && !wanted.is_empty()
+            && !names.contains(&wanted)
+        {
+            out.note(format!(
+                "warning: {account} has no payee {wanted:?}, so its rows include {name}"
+            ));
+        }
         payees.extend(book.payees.into_iter().flat_map(|it| [it.name, it.address]));
         assets.extend(book.assets.into_iter().flat_map(|it| [it.symbol, it.token]));
     }

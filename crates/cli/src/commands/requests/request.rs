@@ -322,7 +322,10 @@ async fn create(part: &Part, args: &RequestArgs, out: Out) -> Outcome<Value> {
             .map(|it| format!(" --account {it}"))
             .unwrap_or_default();
         let which = match &args.file {
-            Some(_) => format!("--file FILE{on}` with its own copy of the file"),
+            Some(_) => format!(
+                "--file FILE{}{on}` with its own copy of the file",
+                args.reading.flags()
+            ),
             None if args.value.batch.is_some() => format!(
                 "{}{on} --batch FILE` with its own copy of the file",
                 new[0].tx_id

@@ -202,6 +202,15 @@ impl Replica {
         )
     }
 
+    /// The next ids of archived ballots and ended requests that begin with `start`, in ascending order.
+    pub(crate) fn ids_after(&self, after: &str, start: &str, limit: usize) -> Vec<TxId> {
+        let sql = "SELECT tx_id FROM ballots WHERE tx_id > ?1 AND tx_id < ?2
+                   UNION SELECT tx_id FROM closed WHERE tx_id > ?1 AND tx_id < ?2
+                   ORDER BY tx_id LIMIT ?3";
+        let end = format!("{start}{}", char::MAX);
+        self.select(sql, params![after, end, column(limit as u64)], tx_id)
+    }
+
     /// The latest ids that were decided under a key. One of them may be from an abandoned fork,
     /// so the caller must compare them with the state.
     pub(crate) fn decided_for(&self, key: &Key) -> Vec<TxId> {

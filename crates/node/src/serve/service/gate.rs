@@ -91,7 +91,7 @@ fn allowed(path: &str) -> Allowed {
         },
         Some(("RequestService", method)) => match method {
             "Review" | "ListPayments" | "GetPayment" | "GetAddressBook" => Rights::Read,
-            "GetAccountStatement" => Rights::Read,
+            "GetAccountStatement" | "MatchRows" => Rights::Read,
             "CreateRequests" | "CancelRequests" => Rights::Request,
             "AnswerRequests" | "ApproveUnlessDeclined" => Rights::Approve,
             _ => Rights::Vote,
@@ -453,6 +453,7 @@ const METHODS: &[&str] = &[
     "GetCaller",
     "ApproveWithPasskey",
     "CancelRequests",
+    "MatchRows",
 ];
 
 /// A method's name as a label: callers may ask for any path.

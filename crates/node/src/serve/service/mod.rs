@@ -60,7 +60,7 @@ use crate::watch::payments::Payments;
 pub(crate) use crate::shared::status::{DEADLINE, in_time, shutting_down};
 pub(crate) use gate::{Cluster, GateLayer, Rules as GateRules};
 pub(crate) use quota::Quota;
-pub(crate) use requests::{MAX_ITEMS_LEN, MOST_STATEMENTS};
+pub(crate) use requests::{MAX_ITEMS_LEN, MAX_ROWS_LEN, MOST_STATEMENTS};
 pub(crate) use route::Routes;
 
 /// The largest request: a statement of 16 KiB with its signature fits many times.

@@ -28,7 +28,7 @@ On Solana, a plan names its t signers, and only the wallet that has made it can 
   quorate chain recover plan --config alice.toml --to ADDRESS --signers alice,bob,carol
 
 A recovery bypasses all votes, pauses and limits, and pending payments can survive it. Stop the
-nodes first. docs/recover/money.md and the pages in docs/chains have the whole procedure.";
+nodes first. docs/recover/money.md has the whole procedure.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]

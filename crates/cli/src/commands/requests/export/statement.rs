@@ -33,9 +33,15 @@ pub(super) async fn each_line(
         let part = wanted.client.explained(statement.next().await)?;
         for line in &part.lines {
             take(line)?;
-            if line.kind == "missing" {
-                bar.suspend(|| wanted.out.note(format!("warning: {}", line.description)));
-            }
+            let warning = match &*line.kind {
+                "missing" => line.description.clone(),
+                "outflow" => format!(
+                    "{} {} in the transaction {} is {}",
+                    line.amount, line.asset, line.transaction_hash, line.description
+                ),
+                _ => continue,
+            };
+            bar.suspend(|| wanted.out.note(format!("warning: {warning}")));
         }
         if let Some(summary) = part.summary {
             return Ok(summary);
@@ -84,10 +90,15 @@ pub(super) fn heading(summary: &AccountSummary) -> String {
 /// The totals as lines of text. A table would break long amounts across lines.
 pub(super) fn totals(summary: &AccountSummary) -> Vec<String> {
     let mut lines = vec![heading(summary)];
-    for [asset, figures @ .., result] in summary.assets.iter().map(summary_cells) {
+    for [asset, figures @ .., result, outflows] in summary.assets.iter().map(summary_cells) {
         lines.push(format!("{asset}: {result}"));
         let named = SUMMARY_COLUMNS[1..].iter().zip(figures);
         lines.extend(named.map(|(name, figure)| format!("  {name:<12} {figure}")));
+        if !matches!(&*outflows, "0" | "not known") {
+            lines.push(format!(
+                "  The unexplained amount includes outflows of {outflows}."
+            ));
+        }
     }
     [lines, summary.notes.clone()].concat()
 }

@@ -8,10 +8,10 @@ use quorate_sheet::{
     statement_cells, summary_cells,
 };
 use quorate_wire::v1::{AccountSummary, ListPaymentsRequest};
-use rust_xlsxwriter::{Format, Workbook, Worksheet, XlsxError};
+use rust_xlsxwriter::{Color, Format, Workbook, Worksheet, XlsxError};
 
 use super::statement::{Wanted, each_line, heading};
-use super::{Exported, Source, each_page};
+use super::{DAY_MS, Exported, Source, each_page};
 use crate::failure::{Failure, Outcome};
 
 /// The width of each column, in characters.
@@ -19,6 +19,12 @@ const WIDTHS: [u8; 13] = [24, 46, 20, 8, 46, 22, 32, 24, 70, 14, 22, 80, 24];
 
 /// The same for a statement.
 const STATEMENT_WIDTHS: [u8; 14] = [12, 22, 8, 22, 24, 46, 20, 32, 24, 24, 46, 70, 14, 80];
+
+/// The last columns of a workbook repeat the amount and the time in the spreadsheet's own types.
+const TYPED_COLUMNS: [&str; 2] = ["for_sums", "date_utc"];
+
+/// The number of 1970-01-01 among a spreadsheet's days.
+const UNIX_EPOCH_DAY: f64 = 25_569.0;
 
 fn cannot(error: XlsxError) -> Failure {
     match error {
@@ -38,22 +44,25 @@ pub(super) async fn export(
     file: &mut File,
 ) -> Outcome<Exported> {
     let (mut book, mut row) = (Workbook::new(), 0);
-    let sheet =
-        begin(&mut book, directory, "Payments", (&EXPORT_COLUMNS, &WIDTHS)).map_err(cannot)?;
-    let last = EXPORT_COLUMNS.len() as u16;
-    if source.names_accounts {
-        sheet
-            .write_string_with_format(0, last, "account", &Format::new().set_bold())
-            .map_err(cannot)?;
-    }
+    let account = Vec::from_iter(source.names_accounts.then_some("account"));
+    let headings = [&EXPORT_COLUMNS[..], &account, &TYPED_COLUMNS].concat();
+    let sheet = begin(&mut book, directory, "Payments", (&headings, &WIDTHS)).map_err(cannot)?;
     let exported = each_page(source, request, |page, account| {
         export_entries(page)
             .try_for_each(|payment| {
                 row += 1;
-                write_row(sheet, row, export_cells(&payment), |column| {
-                    EXPORT_COLUMNS[column] == "amount"
-                })?;
-                account.map_or(Ok(()), |it| sheet.write_string(row, last, it).map(drop))
+                let cells = export_cells(&payment)
+                    .into_iter()
+                    .chain(account.map(str::to_owned));
+                let style = Format::new();
+                write_row(sheet, row, cells, &style, |it| headings[it] == "amount")?;
+                write_typed(
+                    sheet,
+                    (row, headings.len()),
+                    &payment.amount,
+                    payment.block_time_ms,
+                    style,
+                )
             })
             .map_err(cannot)
     })
@@ -69,18 +78,33 @@ pub(super) async fn statement(
     file: &mut File,
 ) -> Outcome<AccountSummary> {
     let (mut book, mut row) = (Workbook::new(), 0);
-    let columns = (&STATEMENT_COLUMNS[..], &STATEMENT_WIDTHS[..]);
+    let headings = [&STATEMENT_COLUMNS[..], &TYPED_COLUMNS].concat();
+    let columns = (&headings[..], &STATEMENT_WIDTHS[..]);
     let sheet = begin(&mut book, directory, "Statement", columns).map_err(cannot)?;
     let summary = each_line(wanted, |line| {
         row += 1;
         let is_amount = |column| STATEMENT_COLUMNS[column] == "amount";
-        write_row(sheet, row, statement_cells(line), is_amount).map_err(cannot)
+        let style = match &*line.kind {
+            "outflow" => Format::new().set_bold().set_font_color(Color::Red),
+            _ => Format::new(),
+        };
+        write_row(sheet, row, statement_cells(line), &style, is_amount).map_err(cannot)?;
+        // The other lines add up to the closing balance, so a sum must not include it.
+        let amount = if line.kind == "closing" {
+            ""
+        } else {
+            &line.amount
+        };
+        write_typed(sheet, (row, headings.len()), amount, line.time_ms, style).map_err(cannot)
     })
     .await?;
-    let columns = (&SUMMARY_COLUMNS[..], &[24; 8][..]);
+    let columns = (&SUMMARY_COLUMNS[..], &[24, 24, 24, 24, 24, 24, 24, 60][..]);
     let sheet = begin(&mut book, directory, "Totals", columns).map_err(cannot)?;
     for (row, it) in (1..).zip(&summary.assets) {
-        write_row(sheet, row, summary_cells(it), |column| column > 0).map_err(cannot)?;
+        write_row(sheet, row, summary_cells(it), &Format::new(), |column| {
+            column > 0
+        })
+        .map_err(cannot)?;
     }
     let notes = [heading(&summary)].into_iter().chain(summary.notes.clone());
     for (row, note) in (summary.assets.len() as u32 + 2..).zip(notes) {
@@ -99,8 +123,8 @@ fn begin<'a>(
     let sheet = book
         .set_tempdir(directory)?
         .add_worksheet_with_constant_memory()?;
-    for (column, width) in (0..).zip(widths) {
-        sheet.set_column_width(column, *width)?;
+    for column in 0..headings.len() {
+        sheet.set_column_width(column as u16, *widths.get(column).unwrap_or(&24))?;
     }
     sheet.set_name(name)?.set_freeze_panes(1, 0)?;
     sheet.write_row_with_format(0, 0, headings.iter().copied(), &Format::new().set_bold())
@@ -112,6 +136,7 @@ fn write_row(
     sheet: &mut Worksheet,
     row: u32,
     cells: impl IntoIterator<Item = String>,
+    style: &Format,
     is_amount: impl Fn(usize) -> bool,
 ) -> Result<(), XlsxError> {
     for (column, text) in (0_u16..).zip(cells) {
@@ -122,11 +147,40 @@ fn write_row(
         match text.parse::<f64>() {
             Ok(amount) if is_amount(column.into()) && digits <= 15 => {
                 let decimals = text.split_once('.').map_or(0, |(_, it)| it.len()).max(2);
-                let format = Format::new().set_num_format(format!("0.{}", "0".repeat(decimals)));
+                let format = style
+                    .clone()
+                    .set_num_format(format!("0.{}", "0".repeat(decimals)));
                 sheet.write_number_with_format(row, column, amount, &format)?
             }
-            _ => sheet.write_string(row, column, text)?,
+            _ if text.is_empty() => continue,
+            _ => sheet.write_string_with_format(row, column, text, style)?,
         };
+    }
+    Ok(())
+}
+
+/// Writes the [`TYPED_COLUMNS`] of a row that has so many columns in all.
+fn write_typed(
+    sheet: &mut Worksheet,
+    (row, columns): (u32, usize),
+    amount: &str,
+    time_ms: u64,
+    style: Format,
+) -> Result<(), XlsxError> {
+    let day = (time_ms >= 1_000).then(|| UNIX_EPOCH_DAY + time_ms as f64 / DAY_MS as f64);
+    let cells = [
+        (amount.parse().ok(), "0.00#######"),
+        (day, "yyyy-mm-dd hh:mm:ss"),
+    ];
+    for (column, (number, format)) in ((columns - cells.len()) as u16..).zip(cells) {
+        if let Some(number) = number {
+            sheet.write_number_with_format(
+                row,
+                column,
+                number,
+                &style.clone().set_num_format(format),
+            )?;
+        }
     }
     Ok(())
 }

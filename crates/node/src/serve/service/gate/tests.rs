@@ -104,7 +104,7 @@ async fn each_role_may_call_what_the_role_before_it_may_and_no_other_nodes_peopl
         ),
         (
             "Request",
-            "Review ListPayments GetPayment GetAddressBook GetAccountStatement",
+            "Review MatchRows ListPayments GetPayment GetAddressBook GetAccountStatement",
             Reader,
         ),
         ("Request", "CreateRequests CancelRequests", Requester),

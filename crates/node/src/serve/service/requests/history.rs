@@ -9,6 +9,7 @@ use prost::Message as _;
 use quorate_chain::ChainError;
 use quorate_chain::history::Kept;
 use quorate_engine::Engine;
+use quorate_protocol::payment::Movement;
 use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{
@@ -159,7 +160,9 @@ async fn ended_calls(viewer: &Viewer<'_>, tx_id: &TxId, value: &Value) -> Option
 /// A payment, and the hash that the trustees observed for it.
 pub(super) struct Found {
     pub(super) payment: Payment,
-    observed: Vec<u8>,
+    pub(super) observed: Vec<u8>,
+    /// Its movements, once they have been compared with the chain's logs.
+    pub(super) moved: Option<Vec<Movement>>,
 }
 
 impl Found {
@@ -167,7 +170,11 @@ impl Found {
         let submission = facts.ballot.as_ref().and_then(|it| it.submission.as_ref());
         let observed = submission.map(|it| it.tx_hash.clone()).unwrap_or_default();
         let payment = viewer.payment(tx_id, facts);
-        Self { payment, observed }
+        Self {
+            payment,
+            observed,
+            moved: None,
+        }
     }
 
     pub(super) async fn add_details(
@@ -225,7 +232,7 @@ pub(super) async fn page(
                 break;
             }
             for it in at(viewer, filter, &place, facts) {
-                if filter.reports_undone(&it.payment) {
+                if filter.reports_undone(&it.payment) && filter.matches(viewer, &it.payment) {
                     page.undone.push(it.payment.clone());
                 }
                 len += it
@@ -241,7 +248,7 @@ pub(super) async fn page(
         let detailed = stream::iter(found).map(|mut found| async move {
             if wanted.chain_details {
                 found
-                    .add_details(viewer)
+                    .add_movements(viewer)
                     .await
                     .unwrap_or_else(|error| Err(error.to_string()))
                     .map_err(|why| ApiError::Unavailable {
@@ -253,6 +260,7 @@ pub(super) async fn page(
             Ok::<_, ApiError>(found.payment)
         });
         let mut detailed: Vec<_> = detailed.buffered(AT_ONCE).try_collect().await?;
+        detailed.retain_mut(|it| filter.narrow(viewer, it));
         viewer.add_people(&mut detailed).await?;
         viewer.add_people(&mut page.undone).await?;
         page.payments
@@ -349,18 +357,12 @@ fn at(
     let found = all.into_iter().map(|facts| {
         let mut found = Found::new(viewer, &tx_id, facts);
         found.payment.opened_ms = opened.0;
-        let Payment {
-            calls, movements, ..
-        } = &mut found.payment;
-        calls.retain(|call| {
-            filter.pays(
-                viewer,
-                movements.iter().filter(|it| it.call.max(1) == call.number),
-            )
-        });
         found
     });
-    found
-        .filter(|it| filter.matches(viewer, &it.payment))
-        .collect()
+    // Only the chain shows whom a contract call has paid.
+    let may_match = |it: &Found| match wanted.chain_details && it.calls_contracts() {
+        true => filter.has_text(&it.payment),
+        false => filter.matches(viewer, &it.payment),
+    };
+    found.filter(may_match).collect()
 }

@@ -24,38 +24,93 @@ use crate::shared::status::{ApiError, invalid};
 
 const DEFAULT_PAGE: usize = 100;
 
-/// A request whose texts are in lower case.
-pub(super) struct Filter(pub(super) ListPaymentsRequest);
+/// A request whose texts are in lower case, and whether its payee is a whole name of the book.
+pub(super) struct Filter(pub(super) ListPaymentsRequest, bool);
 
 fn has(text: &str, part: &str) -> bool {
     part.is_empty() || text.to_lowercase().contains(part)
 }
 
 impl Filter {
-    pub(super) fn matches(&self, viewer: &Viewer<'_>, payment: &Payment) -> bool {
-        let (wanted, memo) = (&self.0, payment.request.as_ref().map_or("", |it| &it.memo));
-        self.pays(viewer, &payment.movements)
-            && (has(&payment.tx_id, &wanted.text) || has(memo, &wanted.text))
+    pub(super) fn new(
+        viewer: &Viewer<'_>,
+        mut request: ListPaymentsRequest,
+    ) -> Result<Self, ApiError> {
+        let (book, asset) = (&viewer.book, request.asset.trim());
+        // A token that the book lacks can be named as its chain does. On Cosmos that is any word, so
+        // one in capitals counts as a symbol.
+        let is_token = book.format.is_address(asset)
+            || book.format.token(asset).is_ok() && asset.contains(char::is_lowercase);
+        if let Some(known) = book.asset(asset) {
+            request.asset = book.asset_of(&known.token).symbol;
+        } else if request.confirmed_only
+            && !asset.is_empty()
+            && !is_token
+            && let Err(error) = book.known_asset(asset)
+        {
+            // An empty export could be taken to mean "never paid".
+            return Err(ApiError::NotPossible {
+                reason: "UNKNOWN_ASSET",
+                why: format!(
+                    "{}. Give one of these, or the token's address",
+                    error.message
+                ),
+            });
+        }
+        for text in [&mut request.payee, &mut request.asset, &mut request.text] {
+            *text = text.trim().to_lowercase();
+        }
+        let name = &request.payee;
+        let is_name = !book.format.is_address(name) && book.payee(name).is_ok()
+            || !book.former(name).is_empty();
+        Ok(Self(request, is_name))
     }
 
-    /// Whether one of these movements has the wanted payee and asset, if any are wanted.
-    pub(super) fn pays<'a>(
-        &self,
-        viewer: &Viewer<'_>,
-        movements: impl IntoIterator<Item = &'a wire::Movement>,
-    ) -> bool {
-        let (payee, asset) = (&self.0.payee, &self.0.asset);
-        payee.is_empty() && asset.is_empty()
-            || movements.into_iter().any(|it| {
-                let mut names = [&it.payee, &it.payee_name]
-                    .into_iter()
-                    .chain(viewer.former_name(&it.payee));
-                names.any(|it| has(it, payee))
-                    && (asset.is_empty()
-                        || [&it.asset, &it.token]
-                            .iter()
-                            .any(|it| it.to_lowercase() == *asset))
-            })
+    pub(super) fn matches(&self, viewer: &Viewer<'_>, payment: &Payment) -> bool {
+        let pays = || payment.movements.iter().any(|it| self.pays(viewer, it));
+        (!self.selects_movements() || pays()) && self.has_text(payment)
+    }
+
+    pub(super) fn has_text(&self, payment: &Payment) -> bool {
+        let memo = payment.request.as_ref().map_or("", |it| &it.memo);
+        has(&payment.tx_id, &self.0.text) || has(memo, &self.0.text)
+    }
+
+    fn selects_movements(&self) -> bool {
+        !(self.0.payee.is_empty() && self.0.asset.is_empty())
+    }
+
+    /// Whether a movement has the wanted payee and asset.
+    fn pays(&self, viewer: &Viewer<'_>, it: &wire::Movement) -> bool {
+        let Self(ListPaymentsRequest { payee, asset, .. }, is_name) = self;
+        let mut names = [&it.payee, &it.payee_name]
+            .into_iter()
+            .chain(viewer.former_name(&it.payee));
+        names.any(|it| {
+            if *is_name {
+                it.to_lowercase() == *payee
+            } else {
+                has(it, payee)
+            }
+        }) && (asset.is_empty()
+            || [&it.asset, &it.token]
+                .iter()
+                .any(|it| it.to_lowercase() == *asset))
+    }
+
+    /// Keeps only the wanted movements and their calls. Returns whether the payment still matches.
+    pub(super) fn narrow(&self, viewer: &Viewer<'_>, payment: &mut Payment) -> bool {
+        if self.selects_movements() {
+            let Payment {
+                calls,
+                movements,
+                gas,
+                ..
+            } = payment;
+            movements.retain(|it| self.pays(viewer, it));
+            calls.retain(|call| *gas == 0 || movements.iter().any(|it| it.call == call.number));
+        }
+        self.matches(viewer, payment)
     }
 
     pub(super) fn has_state(&self, payment: &Payment) -> bool {
@@ -122,7 +177,7 @@ enum Entry {
 pub(super) async fn list(
     api: &Api,
     caller: String,
-    mut request: ListPaymentsRequest,
+    request: ListPaymentsRequest,
 ) -> Result<ListPaymentsResponse, ApiError> {
     let size = match request.page_size as usize {
         0 => DEFAULT_PAGE,
@@ -132,16 +187,14 @@ pub(super) async fn list(
     let unknown = "is not a value that this node knows";
     let scope = PaymentScope::try_from(request.scope).map_err(|_| invalid("scope", unknown))?;
     PaymentSort::try_from(request.sort).map_err(|_| invalid("sort", unknown))?;
-    for text in [&mut request.payee, &mut request.asset, &mut request.text] {
-        *text = text.trim().to_lowercase();
-    }
     let bad_token = || {
         invalid(
             "page_token",
             "is not a token of this list: start again without it",
         )
     };
-    let (filter, mut viewer) = (Filter(request), Viewer::new(&api.assessor)?);
+    let mut viewer = Viewer::new(&api.assessor)?;
+    let filter = Filter::new(&viewer, request)?;
     let given = Some(&*filter.0.page_token).filter(|token| !token.is_empty());
     if let PaymentScope::Inbox | PaymentScope::Open = scope {
         let skip = given.map_or(Ok(0), str::parse).map_err(|_| bad_token())?;
@@ -239,7 +292,7 @@ async fn open(
         .look(move |engine| rows(engine, inbox_of.as_deref()))
         .await?;
     // Decoding thousands of values takes time, so it is done only if a filter or the order needs it.
-    let decodes = !(filter.0.payee.is_empty() && filter.0.asset.is_empty())
+    let decodes = filter.selects_movements()
         || matches!(filter.0.sort(), PaymentSort::Amount | PaymentSort::Payee);
     let outline = |(tx_id, row): (TxId, Entry)| {
         let (opened_ms, value, memo) = match &row {

@@ -7,6 +7,7 @@
 mod cancel;
 mod history;
 mod list;
+mod moved;
 mod policy;
 pub(super) mod say;
 mod statement;
@@ -24,13 +25,18 @@ use quorate_protocol::wire::{
 use tonic::{Request, Response, Status};
 
 use super::{Api, tx_id};
-use crate::payments::{AT_ONCE, MOST_ITEMS, review};
+use crate::payments::item::read_id;
+use crate::payments::{AT_ONCE, MOST_ITEMS, prefix, review};
 use crate::shared::status::{ApiError, invalid};
 
 pub(crate) use statement::MOST_STATEMENTS;
 
 /// The largest request. It fits the most items with the largest values and memos.
 pub(crate) const MAX_ITEMS_LEN: usize = 2 << 20;
+
+/// The most rows of a file, which `MatchRows` needs all at once, and the bytes that they can take.
+const MOST_ROWS: usize = 20_000;
+pub(crate) const MAX_ROWS_LEN: usize = 8 << 20;
 
 fn check_count(field: &'static str, count: usize) -> Result<(), ApiError> {
     match count {
@@ -52,6 +58,18 @@ impl RequestService for Api {
         Ok(Response::new(
             review::review(&self.assessor, request.into_inner()).await?,
         ))
+    }
+
+    async fn match_rows(
+        &self,
+        request: Request<wire::MatchRowsRequest>,
+    ) -> Result<Response<wire::MatchRowsResponse>, Status> {
+        let request = request.into_inner();
+        if request.items.len() > MOST_ROWS {
+            return Err(invalid("items", format!("must be at most {MOST_ROWS}")).into());
+        }
+        read_id(&request.id_prefix).map_err(|it| invalid("id_prefix", it.message))?;
+        Ok(Response::new(prefix::find(&self.assessor, request).await?))
     }
 
     async fn create_requests(
@@ -164,6 +182,7 @@ impl RequestService for Api {
             assets,
             path: self.book.path().display().to_string(),
             warnings: self.oversight.about_book(),
+            account_names: Vec::from_iter(self.assessor.claims.iter().flat_map(|it| it.accounts())),
         }))
     }
 }

@@ -1,10 +1,11 @@
 //! Implements `GetAccountStatement`. It takes the payments from the replicated log, and the
-//! balances, deposits and fees from the chain. What these do not explain becomes a line of its own.
+//! balances and other movements from the chain. What these do not explain becomes a line of its own.
 //!
-//! Each line is sent as soon as it is known, and only the sums of each asset are kept.
+//! Each line is sent as soon as it is known. Only the [`Tally`] is kept.
 
 mod payments;
 mod period;
+mod tally;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
@@ -21,6 +22,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use self::period::{Bound, failure, patiently};
+use self::tally::{Entry, Tally};
+use super::moved::name_of;
 use crate::payments::facts::Viewer;
 use crate::serve::service::{Api, shutting_down};
 use crate::shared::status::{ApiError, invalid, unavailable};
@@ -86,28 +89,6 @@ pub(super) fn start(api: &Api, period: GetAccountStatementRequest) -> Result<Par
     Ok(ReceiverStream::new(parts))
 }
 
-/// The figures of one asset in its smallest unit. A sum that overflows stays at `u128::MAX`.
-#[derive(Clone, Copy, Default)]
-struct Sums {
-    opening: Option<u128>,
-    deposits: u128,
-    payments: u128,
-    fees: u128,
-}
-
-impl Sums {
-    /// The closing balance minus the one that the lines give: whether it is negative, and its size.
-    fn rest(&self, closing: Option<u128>) -> Option<(bool, u128)> {
-        let sum = |all: [u128; 3]| {
-            let sum = all.into_iter().fold(0, u128::saturating_add);
-            Some(sum).filter(|it| *it < u128::MAX)
-        };
-        let had = sum([self.opening?, self.deposits, 0])?;
-        let found = sum([closing?, self.payments, self.fees])?;
-        Some((found < had, found.abs_diff(had)))
-    }
-}
-
 /// A statement that is being made.
 struct Making<'a> {
     viewer: Viewer<'a>,
@@ -118,7 +99,9 @@ struct Making<'a> {
     closing: Bound,
     /// The assets of the address book. Only these are compared with the chain.
     tokens: Vec<Token>,
-    sums: BTreeMap<Token, Sums>,
+    tally: Tally,
+    /// An approved transaction may have moved tokens that its lines do not show.
+    lacks_logs: bool,
     /// Some movements are not listed.
     has_gaps: bool,
     has_outside_spend: bool,
@@ -160,6 +143,8 @@ async fn make(
              fall into the period."
         ));
     }
+    let own = viewer.rules.history();
+    let tally = Tally::new(own.flat_map(|it| viewer.book.format.address(&it.chain().account)));
     let mut making = Making {
         viewer,
         past,
@@ -168,7 +153,8 @@ async fn make(
         opening,
         closing,
         tokens: tokens.clone(),
-        sums: BTreeMap::new(),
+        tally,
+        lacks_logs: false,
         has_gaps: false,
         has_outside_spend: false,
         plausible_fees: 0,
@@ -179,12 +165,13 @@ async fn make(
         let (opening, line) = making
             .balance(token, "opening", making.opening.clone())
             .await?;
-        making.sums.entry(token.clone()).or_default().opening = opening;
+        making.tally.of(token).opening = opening;
         making.send(line).await?;
     }
     making.list_payments().await?;
     making.list_movements().await?;
-    let paid = making.sums.keys().filter(|it| !tokens.contains(it));
+    summary.notes.extend(making.past.search_note());
+    let paid = making.tally.sums.keys().filter(|it| !tokens.contains(it));
     for token in [tokens.clone(), paid.cloned().collect()].concat() {
         summary.assets.push(making.close(&token).await?);
     }
@@ -272,8 +259,8 @@ impl Making<'_> {
         if let Some(why) = self.opening.missing.clone() {
             self.has_gaps = true;
             self.send_missing(format!(
-                "Deposits and fees before block {from} are not listed, because no endpoint has \
-                 the earlier blocks ({why})."
+                "Deposits, outflows and fees before block {from} are not listed, because no \
+                 endpoint has the earlier blocks ({why})."
             ))
             .await?;
         }
@@ -283,12 +270,20 @@ impl Making<'_> {
                 .send_replace(format!("reading block {from} of {end}"));
             let stretch = patiently!(self.past.movements(&self.tokens, from..=end));
             for it in stretch.movements {
+                let hash = self.viewer.node.payments.chain().hash_text(&it.transaction);
+                let Some(entry) = self.tally.count(&hash, &it) else {
+                    continue;
+                };
                 if dated.0 != it.block {
                     let time_ms = patiently!(self.past.time_ms(it.block));
                     dated = (it.block, time_ms.unwrap_or(0));
                 }
-                let line = self.count(it, dated.1);
-                self.send(line).await?;
+                self.send(AccountLine {
+                    time_ms: dated.1,
+                    transaction_hash: hash,
+                    ..self.movement(&it, entry)
+                })
+                .await?;
             }
             self.has_outside_spend |= stretch.has_outside_spend;
             if let Some(missing) = stretch.missing {
@@ -300,31 +295,30 @@ impl Making<'_> {
         Ok(())
     }
 
-    /// Adds a movement to the sums, and returns its line.
-    fn count(&mut self, it: Movement, time_ms: u64) -> AccountLine {
-        let sums = self.sums.entry(it.token.clone()).or_default();
-        let (kind, sum) = match it.is_fee {
-            true => ("fee", &mut sums.fees),
-            false => ("deposit", &mut sums.deposits),
+    /// The line of a movement that is no payment.
+    fn movement(&self, it: &Movement, (kind, units): Entry) -> AccountLine {
+        let description = match kind {
+            "outflow" if self.lacks_logs && it.token.is_some() => {
+                "NOT APPROVED, unless it belongs to a payment that a pending or missing line names"
+            }
+            "outflow" => "NOT APPROVED: this money has left outside any approved transaction",
+            _ => "",
         };
-        *sum = sum.saturating_add(it.units);
-        let name = it.sender.as_ref().and_then(|it| self.viewer.book.name(it));
-        let units = (it.units < u128::MAX).then_some((it.is_fee, it.units));
+        let other = it.counterparty.iter();
         AccountLine {
-            time_ms,
-            counterparty_name: name.unwrap_or_default().into(),
-            counterparty: it.sender.iter().map(ToString::to_string).collect(),
-            transaction_hash: self.viewer.node.payments.chain().hash_text(&it.transaction),
+            counterparty_name: other.clone().map(|it| name_of(&self.viewer, it)).collect(),
+            counterparty: other.map(ToString::to_string).collect(),
             block_number: it.block,
-            ..self.line(kind, &it.token, units)
+            description: description.into(),
+            ..self.line(kind, &it.token, Some(units).filter(|it| it.1 < u128::MAX))
         }
     }
 
     /// Compares an asset's lines with its closing balance.
     async fn close(&mut self, token: &Token) -> Result<AssetSummary, ApiError> {
         let (closing, last) = self.balance(token, "closing", self.closing.clone()).await?;
-        let mut sums = self.sums.get(token).copied().unwrap_or_default();
-        let mut rest = sums.rest(closing);
+        let mut sums = *self.tally.of(token);
+        let mut rest = sums.rest(closing, sums.outflows);
         // A missing deposit explains no loss, and a payment explains no more than its amount.
         let unsettled = self.unsettled.get(token).copied().unwrap_or(0);
         let fees = self.plausible_fees * u128::from(token.is_none() && self.has_gaps);
@@ -339,9 +333,9 @@ impl Making<'_> {
             let is_sure = !(is_negative || self.has_gaps || self.unsettled.contains_key(token));
             let (kind, description) = match is_sure && !self.past.lists_deposits() {
                 true => {
-                    (sums.deposits, rest) = (units, Some((false, 0)));
-                    let words = "all deposits of the period, calculated from the balances and \
-                                 less anything that has left without a line";
+                    (sums.deposits, rest) = (sums.deposits + units, Some((false, 0)));
+                    let words = "the deposits without a line of their own, calculated from the \
+                                 balances and less anything that has left without a line";
                     ("deposit", words)
                 }
                 false if incomplete => (
@@ -359,6 +353,17 @@ impl Making<'_> {
             })
             .await?;
         }
+        let is_unread = self.has_gaps || !self.tokens.contains(token);
+        let is_unsure = !self.past.lists_deposits() && rest.is_none_or(|it| it.1 > 0);
+        let pays_fees = token.is_none() && self.past.fee_note().is_none();
+        let partial = [
+            ("deposits", is_unread || is_unsure),
+            ("fees", pays_fees && (is_unread || rest.is_none())),
+            (
+                "outflows",
+                is_unread || rest.is_none_or(|it| it.0) || self.past.search_note().is_some(),
+            ),
+        ];
         let write = |units| self.line("", token, units).amount;
         let plain = |it: Option<u128>| write(it.filter(|it| *it < u128::MAX).map(|it| (false, it)));
         let summary = AssetSummary {
@@ -368,10 +373,19 @@ impl Making<'_> {
             deposits: plain(Some(sums.deposits)),
             payments: plain(Some(sums.payments)),
             fees: plain(Some(sums.fees)),
-            unexplained: write(rest),
+            unexplained: write(sums.rest(closing, 0)),
+            outflows: plain(Some(sums.outflows)),
+            partial_sums: partial
+                .iter()
+                .filter(|it| it.1)
+                .map(|it| it.0.into())
+                .collect(),
             closing: plain(closing),
-            incomplete,
-            reconciled: rest.is_some_and(|it| it.1 == 0) && !self.has_gaps,
+            incomplete: match sums.outflows {
+                0 => incomplete,
+                _ => rest.is_none() || self.lacks_logs && token.is_some(),
+            },
+            reconciled: rest.is_some_and(|it| it.1 == 0) && !self.has_gaps && sums.outflows == 0,
         };
         self.send(last).await?;
         Ok(summary)

@@ -1,7 +1,6 @@
 //! Lists the payments of a statement, newest first.
 
-use quorate_protocol::Value;
-use quorate_protocol::payment::{Action, Asset, Kind};
+use quorate_invoice::lines;
 use quorate_protocol::wire::{AccountLine, BallotState, ListPaymentsRequest, Payment};
 
 use super::super::history::{self, Found};
@@ -32,12 +31,15 @@ fn line_of(kind: &str, payment: &Payment) -> AccountLine {
 
 impl Making<'_> {
     pub(super) async fn list_payments(&mut self) -> Result<(), ApiError> {
-        let filter = Filter(ListPaymentsRequest {
-            from_ms: self.opening.time_ms.saturating_sub(SLACK_MS),
-            until_ms: self.closing.time_ms.saturating_add(SLACK_MS),
-            confirmed_only: true,
-            ..ListPaymentsRequest::default()
-        });
+        let filter = Filter::new(
+            &self.viewer,
+            ListPaymentsRequest {
+                from_ms: self.opening.time_ms.saturating_sub(SLACK_MS),
+                until_ms: self.closing.time_ms.saturating_add(SLACK_MS),
+                confirmed_only: true,
+                ..ListPaymentsRequest::default()
+            },
+        )?;
         let (mut after, mut read, mut undated) = (None, 0_u64, 0_u64);
         let mut lacks = String::new();
         loop {
@@ -62,7 +64,8 @@ impl Making<'_> {
                         read += 1;
                     }
                     BallotState::Submitted if payment.opened_ms < self.closing.time_ms => {
-                        self.unsettle(payment);
+                        self.unsettle(&found);
+                        self.expect(&found);
                         let mut line = line_of("pending", payment);
                         line.description += ". It is not counted, because it is not confirmed yet. \
                             If the chain has made it in this period, its amount is unexplained.";
@@ -81,28 +84,29 @@ impl Making<'_> {
         if undated > 0 {
             self.send_missing(format!(
                 "No endpoint shows the transaction or the block of some payments ({undated}). They \
-                 are counted, and have the time at which they were confirmed. For the last of \
-                 them, {lacks}."
+                 are counted as they were approved, and may have the time of their confirmation. For \
+                 the last of them, {lacks}."
             ))
             .await?;
         }
         Ok(())
     }
 
-    fn action(&self, payment: &Payment) -> Option<Action> {
-        let value = Value::try_from(payment.value.as_ref()?).ok()?;
-        self.viewer
-            .rules
-            .payment_with(&value, payment.attachment.as_ref())
+    /// Notes that the chain may or may not have made a payment in the period.
+    fn unsettle(&mut self, found: &Found) {
+        for it in found.transfers(&self.viewer) {
+            let sum = self.unsettled.entry(it.token).or_default();
+            *sum = sum.saturating_add(it.units);
+        }
     }
 
-    /// Notes that the chain may or may not have made a payment in the period.
-    fn unsettle(&mut self, payment: &Payment) {
-        let action = self.action(payment);
-        for it in action.iter().flat_map(|it| self.viewer.rules.movements(it)) {
-            let sum = self.unsettled.entry(it.transfer.token).or_default();
-            *sum = sum.saturating_add(it.transfer.units);
-        }
+    /// Notes that a payment's movements are no outflows when the chain shows them.
+    fn expect(&mut self, found: &Found) {
+        self.lacks_logs |= found.moved.is_none() && found.has_logs(&self.viewer);
+        self.tally.expect(
+            &found.payment.transaction_hash,
+            found.transfers(&self.viewer),
+        );
     }
 
     /// Lists a confirmed payment if it is in the period. Returns why it lacks its details.
@@ -116,60 +120,66 @@ impl Making<'_> {
             return Ok(None);
         }
         self.past.spare_turn().await;
-        let lacks = patiently!(found.add_details(&self.viewer)).err();
-        let mut payment = found.payment;
+        let lacks = patiently!(found.add_movements(&self.viewer)).err();
+        let payment = &found.payment;
         let time_ms = Some(payment.block_time_ms).filter(|it| *it > 0);
         let time_ms = time_ms.unwrap_or(ended_ms);
         // Without its block, only a payment that was under way at an end of the period is in doubt.
         let under_way = payment.opened_ms.saturating_sub(CLOCKS_MS)..ended_ms + CLOCKS_MS;
         let ends = [opening.time_ms, closing.time_ms.min(self.began_ms)];
-        if payment.block_number == 0 && ends.iter().any(|it| under_way.contains(it)) {
-            self.unsettle(&payment);
+        let is_in_doubt = payment.block_number == 0 && ends.iter().any(|it| under_way.contains(it));
+        let is_counted = is_within(payment.block_number, time_ms);
+        if is_in_doubt {
+            self.unsettle(&found);
         }
-        if !is_within(payment.block_number, time_ms) {
-            return Ok(None);
+        if is_in_doubt || is_counted {
+            self.expect(&found);
         }
+        // A plain number moves nothing.
+        let Some(action) = found.action(&self.viewer).filter(|_| is_counted) else {
+            return Ok(lacks.filter(|_| is_counted));
+        };
+        let (transfers, mut payment) = (found.transfers(&self.viewer), found.payment);
         self.viewer
             .add_people(std::slice::from_mut(&mut payment))
             .await?;
-        let action = self.action(&payment);
-        // A plain number moves nothing, but a batch whose calls are not known still gets a line.
-        let unknown = [Action::plain(Kind::Call)];
-        let parts = action.as_ref().map_or(&[][..], |it| match it.parts() {
-            [] => &unknown[..],
-            parts => parts,
-        });
-        for (at, part) in parts.iter().enumerate() {
+        for it in lines::of(&payment) {
             let mut line = AccountLine {
                 time_ms,
                 transaction_hash: payment.transaction_hash.clone(),
                 block_number: payment.block_number,
-                counterparty: part.payee.iter().map(ToString::to_string).collect(),
-                counterparty_name: payment.payee_name.clone(),
+                description: it.description,
                 ..line_of("call", &payment)
             };
-            if let Some(call) = payment.calls.get(at).filter(|_| payment.gas > 0) {
-                line.description = format!("call {} of a batch: {}", call.number, call.description);
+            let Some((at, movement)) = it.movement else {
+                let part = it
+                    .call
+                    .and_then(|it| action.parts().get(it.number as usize - 1));
+                line.counterparty
+                    .extend(part.and_then(|it| Some(it.payee.as_ref()?.as_str())));
+                self.send(line).await?;
+                continue;
+            };
+            let transfer = &transfers[at];
+            for (kind, units) in self.tally.pay(transfer) {
+                let AccountLine {
+                    kind,
+                    amount,
+                    asset,
+                    token,
+                    ..
+                } = self.line(kind, &transfer.token, Some(units));
+                self.send(AccountLine {
+                    kind,
+                    amount,
+                    asset,
+                    token,
+                    counterparty: movement.payee.clone(),
+                    counterparty_name: movement.payee_name.clone(),
+                    ..line.clone()
+                })
+                .await?;
             }
-            if let Some(it) = payment
-                .movements
-                .iter()
-                .find(|it| it.call.max(1) as usize == at + 1 && it.payee == line.counterparty)
-            {
-                line.counterparty_name.clone_from(&it.payee_name);
-            }
-            if let Some(Asset::Money(token)) = &part.asset
-                && part.kind != Kind::Allowance
-                && part.units < u128::MAX
-                && !self.viewer.rules.movements(part).is_empty()
-            {
-                let sum = &mut self.sums.entry(token.clone()).or_default().payments;
-                *sum = sum.saturating_add(part.units);
-                let paid = self.line("payment", token, Some((true, part.units)));
-                (line.kind, line.amount) = (paid.kind, paid.amount);
-                (line.asset, line.token) = (paid.asset, paid.token);
-            }
-            self.send(line).await?;
         }
         Ok(lacks)
     }

@@ -1,0 +1,141 @@
+//! Finds what a confirmed payment has moved. The export and the statement both list exactly this.
+
+use std::collections::BTreeMap;
+
+use quorate_chain::ChainError;
+use quorate_chain::history::Kept;
+use quorate_invoice::amount;
+use quorate_protocol::Value;
+use quorate_protocol::payment::{Action, Address, Asset, Movement, Token, Transfer};
+use quorate_protocol::wire::{self, BallotState};
+
+use super::history::Found;
+use crate::payments::facts::Viewer;
+
+/// Corrects the signed movements with the logged ones.
+///
+/// Ether has no logs, and some tokens log less than they take. A signed amount therefore shrinks
+/// only as far as the logs show that the rest went elsewhere, as a token's transfer fee does.
+pub(super) fn merge(mut signed: Vec<Movement>, mut logged: Vec<Transfer>) -> Vec<Movement> {
+    // Some tokens read the largest amount as "everything", so only the log has the real one.
+    signed.retain(|it| it.transfer.units < u128::MAX);
+    let mut shown = vec![None; signed.len()];
+    for is_exact in [true, false] {
+        for (Movement { transfer: own, .. }, shown) in signed.iter().zip(&mut shown) {
+            let fits = |it: &Transfer| {
+                it == own
+                    || !is_exact
+                        && (&it.token, &it.payee) == (&own.token, &own.payee)
+                        && it.units < own.units
+            };
+            *shown = shown.or_else(|| Some(logged.remove(logged.iter().position(fits)?).units));
+        }
+    }
+    let mut elsewhere = BTreeMap::<Token, u128>::new();
+    for it in &logged {
+        let sum = elsewhere.entry(it.token.clone()).or_default();
+        *sum = sum.saturating_add(it.units);
+    }
+    for (Movement { transfer: own, .. }, shown) in signed.iter_mut().zip(shown) {
+        let sum = elsewhere.entry(own.token.clone()).or_default();
+        let diverted = (own.units - shown.unwrap_or(0)).min(*sum);
+        (own.units, *sum) = (own.units - diverted, *sum - diverted);
+    }
+    signed.extend(logged.into_iter().map(|transfer| Movement {
+        call: None,
+        transfer,
+        is_plain: false,
+    }));
+    signed
+}
+
+/// The present or former name of an address, or nothing.
+pub(super) fn name_of(viewer: &Viewer<'_>, address: &Address) -> String {
+    let former = || viewer.book.former_names().get(address).map(String::as_str);
+    viewer
+        .book
+        .name(address)
+        .or_else(former)
+        .unwrap_or_default()
+        .into()
+}
+
+impl Found {
+    pub(super) fn action(&self, viewer: &Viewer<'_>) -> Option<Action> {
+        let value = Value::try_from(self.payment.value.as_ref()?).ok()?;
+        viewer
+            .rules
+            .payment_with(&value, self.payment.attachment.as_ref())
+    }
+
+    /// Whether it has a call that is not a plain payment, and so can move any token to anybody.
+    pub(super) fn calls_contracts(&self) -> bool {
+        self.payment.calls.iter().any(|it| it.amount.is_empty())
+    }
+
+    /// Whether the chain's logs can differ from its bytes.
+    pub(super) fn has_logs(&self, viewer: &Viewer<'_>) -> bool {
+        let pays_tokens = self.payment.movements.iter().any(|it| !it.token.is_empty());
+        viewer.rules.settlement().batches().is_some() && (pays_tokens || self.calls_contracts())
+    }
+
+    /// Adds the details, and replaces the payment's movements with those that the chain has logged.
+    pub(super) async fn add_movements(
+        &mut self,
+        viewer: &Viewer<'_>,
+    ) -> Result<Kept<()>, ChainError> {
+        let details = self.add_details(viewer).await?;
+        let is_due = self.payment.ballot_state() == BallotState::Confirmed
+            && !self.payment.transaction_hash.is_empty()
+            && self.has_logs(viewer);
+        let action = is_due.then(|| self.action(viewer)).flatten();
+        let (Some(action), Ok(hash)) = (action, <[u8; 32]>::try_from(&*self.observed)) else {
+            return Ok(details);
+        };
+        let signed = viewer.rules.movements(&action);
+        let transfers = Vec::from_iter(signed.iter().map(|it| it.transfer.clone()));
+        let mut tokens = Vec::from_iter(viewer.book.assets().map(|it| it.token));
+        tokens.extend(transfers.iter().map(|it| it.token.clone()));
+        tokens.extend(action.parts().iter().filter_map(|it| match &it.asset {
+            Some(Asset::Money(token)) => Some(token.clone()),
+            _ => None,
+        }));
+        tokens.sort_unstable();
+        tokens.dedup();
+        let (chain, block) = (viewer.node.payments.chain(), self.payment.block_number);
+        let mut logged = match chain
+            .books()?
+            .sent(&hash, block, &tokens, &transfers)
+            .await?
+        {
+            Ok(logged) => logged,
+            Err(why) => return Ok(Err(format!("no endpoint shows what it has moved ({why})"))),
+        };
+        // Whoever approves a plain payment approves no movement of another token.
+        logged.retain(|it| {
+            self.calls_contracts() || transfers.iter().any(|own| own.token == it.token)
+        });
+        let write = |Movement { call, transfer, .. }: &Movement| {
+            let asset = viewer.book.asset_of(&transfer.token);
+            wire::Movement {
+                call: call.unwrap_or(0),
+                payee: transfer.payee.to_string(),
+                payee_name: name_of(viewer, &transfer.payee),
+                token: transfer.token.iter().map(Address::as_str).collect(),
+                amount: amount::write(transfer.units, asset.decimals),
+                asset: asset.symbol,
+                chain_memo: transfer.memo.clone(),
+            }
+        };
+        let moved = self.moved.insert(merge(signed, logged));
+        self.payment.movements = moved.iter().map(write).collect();
+        Ok(details)
+    }
+
+    /// The payment's movements in their order, with exact units.
+    pub(super) fn transfers(&self, viewer: &Viewer<'_>) -> Vec<Transfer> {
+        let signed = || Some(viewer.rules.movements(&self.action(viewer)?));
+        let all = self.moved.clone().or_else(signed).unwrap_or_default();
+        all.into_iter().map(|it| it.transfer).collect()
+    }
+}
