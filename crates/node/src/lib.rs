@@ -13,6 +13,7 @@
 )]
 
 pub mod config;
+pub mod monitoring;
 pub mod offline;
 mod payments;
 pub mod peers;
@@ -22,9 +23,10 @@ pub mod record;
 pub mod run;
 pub mod serve;
 mod shared;
-pub mod watch;
 
 pub use config::{Config, ConfigError};
+pub use monitoring::health::{Cause, HealthLimits, Readiness};
+pub use monitoring::metrics::Counts;
 pub use payments::book::payees_in;
 pub use run::chains::with_wallet;
 pub use run::driver::Stopped;
@@ -36,5 +38,3 @@ pub use shared::faults::{Fate, Faults, Freezer, OnEffect};
 pub use shared::keys::Keys;
 pub use shared::network::{Hurt, Network};
 pub use shared::pages::PagesUrl;
-pub use watch::health::{Cause, HealthLimits, Readiness};
-pub use watch::metrics::Counts;

@@ -2,7 +2,7 @@
 //! off must refuse votes, say why, and not hold up the other nodes.
 
 use quorate_node::Faults;
-use quorate_node::watch::health::Cause;
+use quorate_node::monitoring::health::Cause;
 use quorate_protocol::wire::BallotState;
 use tonic::Code;
 use tonic_types::StatusExt as _;

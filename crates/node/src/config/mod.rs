@@ -38,7 +38,7 @@ pub use peer_address::PeerAddress;
 pub use quorate_settings::{ConfigError, SettingLocation};
 pub use telemetry::TelemetrySection;
 
-use crate::watch::notify::NotifySection;
+use crate::monitoring::notify::NotifySection;
 
 /// The documented default configuration, as a file to start from.
 pub const DEFAULT_TOML: &str = include_str!("../../config/default.toml");

@@ -3,7 +3,7 @@
 use quorate_http::{BadEndpoint, Endpoint};
 use quorate_settings::{ConfigError, Settings};
 
-use crate::watch::notify::{Format, NotifySection};
+use crate::monitoring::notify::{Format, NotifySection};
 
 /// Returns `None` if no URL is set.
 pub(super) fn read(settings: &Settings) -> Result<Option<NotifySection>, ConfigError> {

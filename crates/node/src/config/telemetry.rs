@@ -7,8 +7,8 @@ use quorate_telemetry::{Exporter, Pace, Resource, otlp};
 use serde::{Deserialize, Deserializer};
 use tonic::transport::Endpoint;
 
-use crate::watch::alerts::Webhook;
-use crate::watch::traces::Settings;
+use crate::monitoring::alerts::Webhook;
+use crate::monitoring::traces::Settings;
 
 /// `[telemetry]`: where traces go, and how many of them.
 #[derive(Clone, Debug, Deserialize)]

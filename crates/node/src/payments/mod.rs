@@ -32,6 +32,7 @@ use quorate_engine::Engine;
 use quorate_protocol::NodeId;
 
 use self::book::{AddressBook, Book};
+use crate::monitoring::payments::Payments;
 use crate::record::claims::Claims;
 use crate::record::feed::Feed;
 use crate::record::journal::SharedJournal;
@@ -40,7 +41,6 @@ use crate::shared::clock::Clock;
 use crate::shared::mailbox::Mailbox;
 use crate::shared::rules::InForce;
 use crate::shared::status::{ApiError, in_time};
-use crate::watch::payments::Payments;
 
 /// The most items in one call.
 pub(crate) const MOST_ITEMS: usize = 1_000;

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::monitoring::notify::{Batch, Format, Message, Notices, Webhook};
 use crate::payments::book::AddressBook;
 use crate::record::feed::Feed;
 use crate::record::replica::Replica;
@@ -26,7 +27,6 @@ use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::shared::pages::PagesUrl;
 use crate::shared::rules::InForce;
-use crate::watch::notify::{Batch, Format, Message, Notices, Webhook};
 
 /// The name of the file in the data directory.
 const CURSOR: &str = "notify.cursor";

@@ -6,9 +6,9 @@ use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::ballot::{self, is_final};
 use quorate_protocol::wire::{self, Ballot};
 
+use crate::monitoring::payments::attempts::wait_of;
+use crate::monitoring::payments::waits::Waits;
 use crate::payments::outcome::advice;
-use crate::watch::payments::attempts::wait_of;
-use crate::watch::payments::waits::Waits;
 
 /// Names the trustees that have run `quorate give-up`, while they are too few.
 fn asked_to_cancel(engine: &Engine, ballot: &ballot::Ballot) -> Option<String> {

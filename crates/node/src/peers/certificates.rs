@@ -8,11 +8,11 @@ use quorate_engine::{Event, Trust};
 use quorate_tls::{OutwardTls, Registry, TlsError, TlsMaterial};
 use tokio::time::Instant;
 
+use crate::monitoring::alerts::{Alerts, Name};
+use crate::monitoring::metrics::Meter;
 use crate::shared::beats::{Beats, Loop};
 use crate::shared::faults::Faults;
 use crate::shared::mailbox::Mailbox;
-use crate::watch::alerts::{Alerts, Name};
-use crate::watch::metrics::Meter;
 
 /// How often the files are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

@@ -18,12 +18,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::program::{Desk, Later, Waiting, answer};
+use crate::monitoring::notify::{Message, Webhook};
 use crate::payments::assess::{Purpose, assess};
 use crate::payments::facts::Viewer;
 use crate::payments::item::Item;
 use crate::payments::review::rows;
 use crate::shared::status::ApiError;
-use crate::watch::notify::{Message, Webhook};
 
 const EVERY: Duration = Duration::from_secs(1);
 

@@ -16,13 +16,13 @@ use quorate_protocol::{NodeId, TxId, Value};
 
 use super::file::Loaded;
 use super::program::Waiting;
+use crate::monitoring::alerts::{Alerts, Found, Lasting, Name};
+use crate::monitoring::metrics::Meter;
+use crate::monitoring::notify::{Kind, Notice, Notices};
 use crate::people::People;
 use crate::record::requests::VoteRequests;
 use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::Mailbox;
-use crate::watch::alerts::{Alerts, Found, Lasting, Name};
-use crate::watch::metrics::Meter;
-use crate::watch::notify::{Kind, Notice, Notices};
 
 const EVERY: Duration = Duration::from_secs(1);
 

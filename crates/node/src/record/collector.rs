@@ -8,9 +8,9 @@ use quorate_audit::archive::{Archived, Horizon};
 use quorate_audit::retention::archive_some;
 use quorate_audit::{AuditError, AuditStore};
 
+use crate::monitoring::alerts::{Alerts, Name};
+use crate::monitoring::metrics::Meter;
 use crate::shared::clock::Clock;
-use crate::watch::alerts::{Alerts, Name};
-use crate::watch::metrics::Meter;
 
 /// Archives old audit rows.
 pub(crate) struct Collector {

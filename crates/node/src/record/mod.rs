@@ -1,10 +1,10 @@
 //! Holds everything that a node stores: its journal, its replica of the replicated log, and
 //! the projection of the log into the audit store.
 
+pub(crate) mod active_store;
 pub(crate) mod claims;
 pub(crate) mod collector;
 pub(crate) mod compaction;
-pub(crate) mod custody;
 pub(crate) mod feed;
 pub mod first_start;
 pub mod journal;

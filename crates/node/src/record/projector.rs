@@ -19,6 +19,9 @@ use rand::Rng as _;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::monitoring::alerts::Name;
+use crate::monitoring::metrics::Meter;
+use crate::monitoring::traces::Rows;
 use crate::record::collector::{Collector, Round};
 use crate::record::feed::{Feed, FeedError};
 use crate::record::journal::Reached;
@@ -26,9 +29,6 @@ use crate::record::seen::SeenAudit;
 use crate::shared::beats::{Beats, Loop};
 use crate::shared::faults::Faults;
 use crate::shared::mailbox::{Mailbox, Pulse};
-use crate::watch::alerts::Name;
-use crate::watch::metrics::Meter;
-use crate::watch::traces::Rows;
 
 /// Entries projected in one SQL transaction.
 const CHUNK: usize = 1024;

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use quorate_audit::{AuditError, AuditStore, Mark};
 
+use crate::monitoring::alerts::{Alerts, Name};
 use crate::record::journal::{JournalError, Reached, SharedJournal};
-use crate::watch::alerts::{Alerts, Name};
 
 /// How often the highest seen revision is made durable. Each write makes the sign guard
 /// wait for the disk. A smaller rollback is detected only while the node keeps running.
@@ -215,8 +215,8 @@ mod tests {
     use quorate_testkit::Cluster;
 
     use super::*;
+    use crate::monitoring::metrics::Meter;
     use crate::record::journal::Journal;
-    use crate::watch::metrics::Meter;
 
     fn entry(revision: u64) -> BoardEntry {
         BoardEntry {

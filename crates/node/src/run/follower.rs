@@ -18,10 +18,11 @@ use quorate_protocol::wire::BoardEntry;
 use quorate_tls::ClientTls;
 use tokio::sync::watch;
 
+use crate::monitoring::alerts::Alerts;
 use crate::peers::clocks::Whereabouts;
 use crate::peers::pbft::Streams;
+use crate::record::active_store::Switch;
 use crate::record::compaction::fetch::{Download, TURN};
-use crate::record::custody::Switch;
 use crate::record::feed::RECENT;
 use crate::record::journal::{JournalError, SharedJournal};
 use crate::record::replica::Replica;
@@ -31,7 +32,6 @@ use crate::shared::clock::wall_ms;
 use crate::shared::faults::Faults;
 use crate::shared::mailbox::{Arrival, Gone, Mailbox, Message};
 use crate::shared::prewarm::Prewarmer;
-use crate::watch::alerts::Alerts;
 
 /// Entries read and fed together.
 const CHUNK: usize = 256;

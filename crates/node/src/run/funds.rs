@@ -14,9 +14,9 @@ use quorate_protocol::payment::Token;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::monitoring::payments::Payments;
 use crate::payments::Assessor;
 use crate::shared::mailbox::{Gone, Mailbox, Pulse};
-use crate::watch::payments::Payments;
 
 /// The bounds of the pause between two readings for the same claims. It grows with their age.
 const SOONEST: Duration = Duration::from_secs(1);

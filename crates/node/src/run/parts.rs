@@ -18,6 +18,8 @@ use quorate_tls::{OutwardTls, TlsError, TlsMaterial};
 
 use crate::config::peer_address::default_address;
 use crate::config::{Config, ConfigError, PeerAddress, StorageSection, TelemetrySection};
+use crate::monitoring::health::HealthLimits;
+use crate::monitoring::notify::Webhook;
 use crate::record::journal::JournalError;
 use crate::run::chains::open_chain;
 use crate::run::keys::{compare, open_keys};
@@ -27,8 +29,6 @@ use crate::run::stores::{Purpose, open_stores, prepare_shared_dir};
 use crate::serve::limits::Limits;
 use crate::shared::faults::Faults;
 use crate::shared::keys::Keys;
-use crate::watch::health::HealthLimits;
-use crate::watch::notify::Webhook;
 
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]

@@ -18,6 +18,7 @@ use tonic::transport::Server;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
+use crate::monitoring::health::{Cause, Readiness};
 use crate::peers::exchange::Sessions;
 use crate::serve::operator::Operators;
 use crate::serve::paced::Paced;
@@ -25,7 +26,6 @@ use crate::serve::service::{
     Api, GateLayer, GateRules, MAX_ITEMS_LEN, MAX_REQUEST, MAX_ROWS_LEN, Routes,
 };
 use crate::shared::pace::Pace;
-use crate::watch::health::{Cause, Readiness};
 
 /// How often an idle connection is probed, and how long the answer may take.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);

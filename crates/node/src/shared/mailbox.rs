@@ -38,7 +38,7 @@ pub(crate) struct StreamUp {
 }
 
 /// A client's vote on its way in.
-pub(crate) struct Handover {
+pub(crate) struct VoteCall {
     pub(crate) request: RequestId,
     pub(crate) submit: Submit,
     pub(crate) answer: oneshot::Sender<Result<Answer, Reject>>,
@@ -67,7 +67,7 @@ pub(crate) enum Message {
     /// Answers to questions that were asked together.
     Answers(Vec<Event>),
     /// A vote of a client.
-    Submit(Box<Handover>, Span),
+    Submit(Box<VoteCall>, Span),
     /// An operator acts.
     Operate(
         RequestId,

@@ -12,11 +12,11 @@ use quorate_protocol::wire::{
 use quorate_protocol::{TxId, Value};
 
 use super::Notifier;
+use crate::monitoring::notify::{Batch, Kind, Notice};
 use crate::payments::outcome::{Tries, advice};
 use crate::record::replica::history::{closed_by, stands_for};
 use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::Gone;
-use crate::watch::notify::{Batch, Kind, Notice};
 
 /// The ballots that have failed or were reopened, by id. Their `failure` covers all tries.
 type Troubled = BTreeMap<String, Ballot>;

@@ -24,10 +24,10 @@ use quorate_tls::Registry;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::monitoring::metrics::Meter;
 use crate::shared::mailbox::Mailbox;
 use crate::shared::network::Network;
 use crate::shared::prewarm::Prewarmer;
-use crate::watch::metrics::Meter;
 
 pub use codec::RawCodec;
 pub(crate) use dial::Dialler;

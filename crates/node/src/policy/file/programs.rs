@@ -15,9 +15,9 @@ use toml::Spanned;
 use super::rules::is_name;
 use super::values::{duration_ms, mask, parameter};
 use super::{Any, Read, Reader, Text, wrong};
+use crate::monitoring::notify::{Format, NotifySection, Webhook};
 use crate::policy::callback::Callback;
 use crate::policy::watcher::{Ids, Watcher};
-use crate::watch::notify::{Format, NotifySection, Webhook};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -11,11 +11,11 @@ use quorate_testkit::Cluster;
 use tokio::sync::watch;
 
 use super::*;
+use crate::monitoring::alerts::Alerts;
 use crate::record::journal::{Journal, SharedJournal};
 use crate::record::replica::Replica;
 use crate::shared::clock::Clock;
 use crate::shared::mailbox::Mailbox;
-use crate::watch::alerts::Alerts;
 
 /// A store that only reports where the log ends. `None` means that it is unavailable.
 #[derive(Default)]

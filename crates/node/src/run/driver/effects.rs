@@ -10,8 +10,8 @@ use tracing::{Instrument as _, Span};
 
 use super::signing::Unsigned;
 use super::{Driver, Stopped, log};
+use crate::monitoring::events::tell;
 use crate::shared::queue::Enqueued;
-use crate::watch::events::tell;
 
 impl Driver {
     /// Carries effects out: first all that must be durable, in one commit, then the

@@ -12,10 +12,10 @@ use quorate_engine::{Event, Record};
 use tracing::Span;
 
 use super::{Driver, Stopped};
+use crate::monitoring::metrics::number;
 use crate::record::journal::Journal;
 use crate::shared::mailbox::Message;
 use crate::shared::status::no_room;
-use crate::watch::metrics::number;
 
 /// The pause between two tries.
 const AGAIN: Duration = Duration::from_millis(500);

@@ -11,7 +11,7 @@ use quorate_protocol::wire::SignedStatement;
 use tracing::Span;
 
 use super::{Driver, asked};
-use crate::watch::payments::Payments;
+use crate::monitoring::payments::Payments;
 
 type Signed = Result<SignedStatement, String>;
 

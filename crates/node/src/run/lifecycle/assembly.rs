@@ -19,6 +19,11 @@ use super::shutdown::Shutdown;
 use super::storage::Storage;
 use super::threads::Life;
 use crate::config::AccountsSection;
+use crate::monitoring::alerts::Alerts;
+use crate::monitoring::metrics::Meter;
+use crate::monitoring::metrics::stores::Timed;
+use crate::monitoring::payments::Payments;
+use crate::monitoring::traces::{Rows, Traces};
 use crate::payments::Assessor;
 use crate::payments::book::AddressBook;
 use crate::payments::destinations::Destinations;
@@ -43,11 +48,6 @@ use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::shared::network::Distant;
 use crate::shared::prewarm::Prewarmer;
 use crate::shared::rules::InForce;
-use crate::watch::alerts::Alerts;
-use crate::watch::metrics::Meter;
-use crate::watch::metrics::stores::Timed;
-use crate::watch::payments::Payments;
-use crate::watch::traces::{Rows, Traces};
 
 /// Direct messages that a watcher may be behind before it misses some.
 const MESSAGES: usize = 64;

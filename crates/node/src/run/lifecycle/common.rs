@@ -18,6 +18,13 @@ use tokio_util::sync::CancellationToken;
 use super::network::Network;
 use super::shutdown::Shutdown;
 use super::storage::Storage;
+use crate::monitoring::alerts::Alerts;
+use crate::monitoring::health::{HealthLimits, Readiness};
+use crate::monitoring::metrics::{Meter, stalls};
+use crate::monitoring::payments::Payments;
+use crate::monitoring::traces::Traces;
+use crate::monitoring::unexpected;
+use crate::monitoring::wanted::Wanted;
 use crate::payments::Assessor;
 use crate::payments::book::AddressBook;
 use crate::payments::destinations::Destinations;
@@ -47,13 +54,6 @@ use crate::shared::mailbox::{Mailbox, Message, Pulse};
 use crate::shared::pace::Pace;
 use crate::shared::prewarm::Prewarmer;
 use crate::shared::rules::InForce;
-use crate::watch::alerts::Alerts;
-use crate::watch::health::{HealthLimits, Readiness};
-use crate::watch::metrics::{Meter, stalls};
-use crate::watch::payments::Payments;
-use crate::watch::traces::Traces;
-use crate::watch::unexpected;
-use crate::watch::wanted::Wanted;
 
 /// What the parts of a node share.
 pub(super) struct Common {

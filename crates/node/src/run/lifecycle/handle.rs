@@ -15,13 +15,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::shutdown::Shutdown;
 use super::threads::Threads;
+use crate::monitoring::health::Readiness;
+use crate::monitoring::metrics::{Counts, Meter};
 use crate::peers::certificates::Certificates;
 use crate::record::feed::Feed;
 use crate::record::replica::Replica;
 use crate::run::driver::Stopped;
 use crate::shared::mailbox::{Mailbox, Message, Pulse};
-use crate::watch::health::Readiness;
-use crate::watch::metrics::{Counts, Meter};
 
 /// How long waiting clients may still be answered when the node drains.
 const CLIENTS_TIME: Duration = Duration::from_secs(3);

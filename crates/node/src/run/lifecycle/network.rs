@@ -10,7 +10,7 @@ use super::shutdown::Shutdown;
 use crate::peers::clocks::{PeerClocks, Whereabouts};
 use crate::peers::exchange::{Admission, Dialler, Roster, Sessions};
 use crate::peers::pbft::{Streams, Surroundings};
-use crate::record::custody::Switch;
+use crate::record::active_store::Switch;
 use crate::run::parts::Parts;
 use crate::shared::clock::Clock;
 use crate::shared::rules::InForce;

@@ -9,13 +9,13 @@ use quorate_pbft::Past;
 use tokio::runtime::Handle;
 
 use crate::config::PeerAddress;
+use crate::monitoring::metrics::Meter;
 use crate::peers::clocks::Whereabouts;
-use crate::record::custody::Switch;
+use crate::record::active_store::Switch;
 use crate::record::first_start;
 use crate::record::journal::SegmentReader;
 use crate::run::parts::Parts;
 use crate::run::stores::open_for_move;
-use crate::watch::metrics::Meter;
 
 pub(super) fn switch(
     parts: &Parts,

@@ -6,16 +6,16 @@ use quorate_log::LogStore;
 use tokio::sync::watch;
 
 use super::common::Common;
+use crate::monitoring::traces::Rows;
+use crate::record::active_store::Switch;
 use crate::record::collector::Collector;
 use crate::record::compaction::compact;
-use crate::record::custody::Switch;
 use crate::record::feed::Feed;
 use crate::record::journal::SharedJournal;
 use crate::record::replica::{Replica, keep};
 use crate::record::seen::SeenAudit;
 use crate::record::{projector, shown};
 use crate::run::follower::Follower;
-use crate::watch::traces::Rows;
 
 /// The store of the replicated log, the local replica and the audit store.
 pub(super) struct Storage {

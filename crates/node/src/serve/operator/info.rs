@@ -11,9 +11,9 @@ use quorate_protocol::wire::{
 use quorate_telemetry::LogHandle;
 
 use super::Operators;
+use crate::monitoring::payments::trouble;
 use crate::serve::service::in_time;
 use crate::shared::status::ApiError;
-use crate::watch::payments::trouble;
 
 const WEI_IN_GWEI: u128 = 1_000_000_000;
 

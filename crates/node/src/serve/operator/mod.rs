@@ -32,16 +32,16 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
+use crate::monitoring::alerts::Alerts;
+use crate::monitoring::health::Readiness;
 use crate::peers::clocks::{PeerClocks, Whereabouts};
 use crate::peers::pbft::Streams;
-use crate::record::custody::Switch;
+use crate::record::active_store::Switch;
 use crate::record::seen::SeenAudit;
 use crate::serve::service::{in_time, tx_id};
 use crate::shared::mailbox::{Mailbox, Pulse};
 use crate::shared::rules::InForce;
 use crate::shared::status::{ApiError, invalid};
-use crate::watch::alerts::Alerts;
-use crate::watch::health::Readiness;
 
 /// What the methods need.
 pub(crate) struct Operators {

@@ -20,8 +20,8 @@ use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 
+use crate::monitoring::health::Readiness;
 use crate::serve::probes::sample::Sampler;
-use crate::watch::health::Readiness;
 
 /// The most concurrent connections. Further connections wait, so that callers of this port
 /// cannot use up the file descriptors that the node needs for its peers.

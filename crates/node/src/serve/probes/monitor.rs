@@ -16,6 +16,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::progress;
+use crate::monitoring::alerts::{Alerts, Found, Lasting, Name};
+use crate::monitoring::health::{Cause, Finding, HealthLimits, Readiness};
+use crate::monitoring::metrics::{Meter, seconds};
+use crate::monitoring::payments::{Payments, attempts};
 use crate::payments::book::AddressBook;
 use crate::peers::clocks::PeerClocks;
 use crate::peers::pbft::Streams;
@@ -26,10 +30,6 @@ use crate::shared::clock::wall_ms;
 use crate::shared::human;
 use crate::shared::keys::Keys;
 use crate::shared::mailbox::{Mailbox, Pulse};
-use crate::watch::alerts::{Alerts, Found, Lasting, Name};
-use crate::watch::health::{Cause, Finding, HealthLimits, Readiness};
-use crate::watch::metrics::{Meter, seconds};
-use crate::watch::payments::{Payments, attempts};
 
 /// How long a problem must last before it raises an alert. Other nodes cover shorter ones.
 const WORTH_AN_ALERT: Duration = Duration::from_secs(5);

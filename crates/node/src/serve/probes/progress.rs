@@ -6,8 +6,8 @@ use std::time::Duration;
 use quorate_engine::{Engine, Now};
 use quorate_protocol::wire::PbftStatus;
 
+use crate::monitoring::health::{Cause, Finding};
 use crate::shared::human;
-use crate::watch::health::{Cause, Finding};
 
 /// Reports a statement that has waited for the replicated log for longer than `limit`.
 pub(super) fn writes(engine: &Engine, now: Now, limit: Duration) -> Option<Finding> {

@@ -8,13 +8,13 @@ use quorate_protocol::NodeId;
 use quorate_tls::{OutwardTls, TlsMaterial};
 use tokio::sync::watch;
 
+use crate::monitoring::alerts::Alerts;
+use crate::monitoring::metrics::{Meter, number, seconds};
 use crate::record::feed::Feed;
 use crate::record::seen::SeenAudit;
 use crate::serve::probes::monitor::expiries;
 use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::{Mailbox, Pulse};
-use crate::watch::alerts::Alerts;
-use crate::watch::metrics::{Meter, number, seconds};
 
 /// How long a scrape waits for the engine. After that, it reports the previous values.
 const LOOK: Duration = Duration::from_millis(500);

@@ -19,13 +19,13 @@ use tower::{Layer, Service};
 use tracing::Instrument as _;
 
 use super::{patience, sessions};
+use crate::monitoring::metrics::Meter;
 use crate::peers::clocks;
 use crate::peers::exchange::Admission;
 use crate::people::People;
 use crate::serve::limits::Limits;
 use crate::shared::clock::Clock;
 use crate::shared::status::{ApiError, refine, unavailable};
-use crate::watch::metrics::Meter;
 
 /// After this many calls, the rate limiter forgets identities that have been idle for long.
 const FORGET_EVERY: u32 = 4096;

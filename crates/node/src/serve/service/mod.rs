@@ -38,6 +38,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::monitoring::metrics::Meter;
+use crate::monitoring::payments::Payments;
 use crate::payments::Assessor;
 use crate::payments::book::AddressBook;
 use crate::payments::destinations::Destinations;
@@ -51,11 +53,9 @@ use crate::record::requests::VoteRequests;
 use crate::record::seen::SeenAudit;
 use crate::shared::clock::Clock;
 use crate::shared::locks::{is_locked_out, repeats};
-use crate::shared::mailbox::{Gone, Handover, Mailbox, Message, Pulse};
+use crate::shared::mailbox::{Gone, Mailbox, Message, Pulse, VoteCall};
 use crate::shared::rules::InForce;
 use crate::shared::status::{ApiError, invalid, no_room};
-use crate::watch::metrics::Meter;
-use crate::watch::payments::Payments;
 
 pub(crate) use crate::shared::status::{DEADLINE, in_time, shutting_down};
 pub(crate) use gate::{Cluster, GateLayer, Rules as GateRules};
@@ -194,7 +194,7 @@ impl Api {
                 self.destinations.before_vote(tx_id).await?;
             }
             let message = |answer| {
-                let handover = Handover {
+                let handover = VoteCall {
                     request,
                     submit: submit.clone(),
                     answer,

@@ -11,13 +11,13 @@ use quorate_protocol::wire::{
 };
 use tonic::{Request, Response, Status};
 
+use crate::monitoring::notify::{Kind, Notice};
 use crate::payments::book::Book;
 use crate::payments::facts::Viewer;
 use crate::payments::item::read_item;
 use crate::payments::limits::unit_of;
 use crate::serve::service::{Api, in_time, name_of};
 use crate::shared::status::{ApiError, invalid};
-use crate::watch::notify::{Kind, Notice};
 
 fn limit_use(usage: &Usage, book: &Book, now_ms: u64) -> LimitUse {
     let (limit, paid) = (&usage.limit, usage.paid(now_ms));

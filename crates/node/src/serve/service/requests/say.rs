@@ -21,6 +21,7 @@ use quorate_tls::PeerInfo;
 use tokio::time::Instant;
 
 use super::check_count;
+use crate::monitoring::notify::{Kind, Notice};
 use crate::payments::assess::{Purpose, Row, assess};
 use crate::payments::facts::{Facts, Viewer, answer_of};
 use crate::payments::item::{Item, read_item};
@@ -29,7 +30,6 @@ use crate::people::challenges::Approved;
 use crate::serve::service::sessions::SignedIn;
 use crate::serve::service::{Api, deadline, name_of, tx_id};
 use crate::shared::status::{ApiError, invalid, unavailable};
-use crate::watch::notify::{Kind, Notice};
 
 /// The shortest time for which a request stays open.
 const LEAST_LIFETIME_MS: u64 = 1_000;

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use quorate_engine::Engine;
 use quorate_protocol::{Rules, TxId};
 
+use crate::monitoring::alerts::{Alerts, Found, Lasting, Name};
+use crate::monitoring::metrics::Meter;
 use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::{Gone, Mailbox};
-use crate::watch::alerts::{Alerts, Found, Lasting, Name};
-use crate::watch::metrics::Meter;
 
 /// So many ballots have an alert of their own within this time.
 const OWN: usize = 10;

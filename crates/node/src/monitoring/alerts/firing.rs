@@ -55,7 +55,7 @@ impl Firing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::watch::alerts::Name;
+    use crate::monitoring::alerts::Name;
 
     #[test]
     fn an_alert_fires_until_it_is_over_or_old_and_lesser_ones_do_not_push_it_out() {

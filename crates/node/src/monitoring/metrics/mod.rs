@@ -310,7 +310,7 @@ impl Meter {
             calls_limited: self.rate_limited.of(["calls"]).get(),
             streams_opened: peers.map(|p| self.streams_opened.of([p]).get()).sum(),
             frames_malformed: self.gossip_messages_malformed.get(),
-            alerts: crate::watch::alerts::Name::ALL
+            alerts: crate::monitoring::alerts::Name::ALL
                 .iter()
                 .map(|name| self.alerts.of([name.word()]).get())
                 .sum(),

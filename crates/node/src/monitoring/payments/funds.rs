@@ -9,7 +9,7 @@ use quorate_protocol::TxId;
 use quorate_protocol::payment::{Denomination, Token};
 
 use super::{BLOCKED, Payments};
-use crate::watch::metrics::number;
+use crate::monitoring::metrics::number;
 
 /// How many requests a warning names.
 const NAMED: usize = 3;

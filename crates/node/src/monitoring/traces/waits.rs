@@ -11,7 +11,7 @@ use quorate_protocol::wire::BallotState;
 use quorate_telemetry::TraceContext;
 
 use super::{Traces, WAITS_LONGEST_MS};
-use crate::watch::payments::Payments;
+use crate::monitoring::payments::Payments;
 
 impl Traces {
     /// An operator must hear of something about a transaction.

@@ -15,8 +15,8 @@ use quorate_protocol::words::violation_word;
 use quorate_protocol::{ClusterId, NodeId, Rules};
 use tokio::sync::mpsc;
 
-use crate::watch::events::trace_of;
-use crate::watch::metrics::Meter;
+use crate::monitoring::events::trace_of;
+use crate::monitoring::metrics::Meter;
 pub(crate) use lasting::{Found, Lasting};
 pub use webhook::{BadWebhook, Webhook};
 

@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use quorate_chain::{Report, TroubleKind};
 
-use crate::watch::alerts::{About, Found, Name};
-use crate::watch::health::{Cause, Finding};
+use crate::monitoring::alerts::{About, Found, Name};
+use crate::monitoring::health::{Cause, Finding};
 
 /// How long a problem must last before it raises an alert. Shorter ones resolve themselves.
 pub(super) const WORTH_AN_ALERT: Duration = Duration::from_secs(5);

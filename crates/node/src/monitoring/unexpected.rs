@@ -17,8 +17,8 @@ use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::state::LogState;
 use tokio::sync::watch;
 
+use crate::monitoring::alerts::{Alerts, Name};
 use crate::shared::mailbox::{Gone, Mailbox, Pulse};
-use crate::watch::alerts::{Alerts, Name};
 
 /// The pause between two checks.
 const EVERY: Duration = Duration::from_secs(2);

@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 use quorate_chain::{Chain, ChainError, Report, TroubleKind};
 use quorate_protocol::Rules;
 
+use crate::monitoring::alerts::{Alerts, Found, Lasting, Name};
+use crate::monitoring::health::{Cause, Finding};
+use crate::monitoring::metrics::Meter;
 use crate::shared::clock::Clock;
-use crate::watch::alerts::{Alerts, Found, Lasting, Name};
-use crate::watch::health::{Cause, Finding};
-use crate::watch::metrics::Meter;
 use attempts::{Delay, Delays, STUCK};
 use waits::{Passed, Waits};
 

@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 
 use super::Raised;
-use crate::watch::metrics::Meter;
+use crate::monitoring::metrics::Meter;
 
 /// The path of the API.
 const PATH: &str = "/api/v2/alerts";
