@@ -22,8 +22,8 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser};
 use quorate_console::{
-    accounts, args, attempts, client, config_file, contexts, failure, files, keys, operator,
-    output, prompt, remote, rounds, signals, waiting,
+    accounts, args, client, config_file, contexts, failure, files, keys, operator, output, prompt,
+    remote, repeats, rounds, signals, waiting,
 };
 
 use crate::failure::{Exit, Failure};

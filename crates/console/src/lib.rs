@@ -7,7 +7,6 @@
 
 pub mod accounts;
 pub mod args;
-pub mod attempts;
 pub mod busy;
 pub mod client;
 pub mod config_file;
@@ -23,6 +22,7 @@ pub mod prompt;
 pub mod proofs;
 pub mod remote;
 pub mod repair;
+pub mod repeats;
 pub mod rounds;
 pub mod signals;
 pub mod ui;

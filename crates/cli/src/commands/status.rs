@@ -12,11 +12,11 @@ use tonic::Code;
 
 use super::requests::{payments_json, print_request};
 use crate::args::TxArg;
-use crate::attempts::{Failed, with_markers};
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::output::{Out, message_json, print_advice, print_ballot};
 use crate::remote::RemoteArgs;
+use crate::repeats::{Failed, with_markers};
 
 const EXAMPLES: &str = "\
 Examples:

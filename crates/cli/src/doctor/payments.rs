@@ -7,11 +7,11 @@ use quorate_protocol::TxId;
 use quorate_wire::v1::{BallotState, ListRequest};
 
 use super::Findings;
-use crate::attempts::{Failed, with_markers};
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::output::{clock, clock_ms};
 use crate::remote::Target;
+use crate::repeats::{Failed, with_markers};
 
 /// A failure is named for a week, because a payment may have been cancelled on purpose.
 const RECENT_MS: u64 = 7 * 86_400_000;

@@ -1,9 +1,9 @@
 //! Writes a command's output: human-readable tables and sentences, or JSON with `--json`. Colours
 //! are used only on a terminal.
 
+mod ballot;
 mod events;
 mod json;
-mod ledger;
 mod pbft;
 mod words;
 
@@ -15,9 +15,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use comfy_table::{Cell, Color, ContentArrangement, Table, presets};
 use serde_json::Value;
 
+pub use ballot::{path_text, print_advice, print_ballot};
 pub use events::{event_line, event_text, message_line};
 pub use json::{message_json, message_json_as};
-pub use ledger::{path_text, print_advice, print_ballot};
 pub use pbft::pbft_text;
 pub use words::{
     ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,

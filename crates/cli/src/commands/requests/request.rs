@@ -16,12 +16,12 @@ use super::file::{self, ReadArgs};
 use super::review::Part;
 use super::{payments_json, progress, review};
 use crate::args::parse_tx_id;
-use crate::attempts::with_markers;
 use crate::client::Client;
 use crate::commands::vote;
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::remote::RemoteArgs;
+use crate::repeats::with_markers;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -259,7 +259,7 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
             let mut items = [args.item()?];
             let client = Client::connect(&args.remote.target()?)?;
             if let Some(failed) = &args.again {
-                crate::attempts::repeat(&client, failed, &mut items[0]).await?;
+                crate::repeats::repeat(&client, failed, &mut items[0]).await?;
             }
             Part::of_items(client, act, &items, out).await?
         }
