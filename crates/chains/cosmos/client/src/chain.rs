@@ -24,7 +24,7 @@ use crate::check::payment;
 pub(crate) use crate::follower::Cosmos;
 use crate::follower::{Outgoing, USUAL_GAS};
 use crate::history::Past;
-use crate::node::time_at;
+use crate::rpc::time_at;
 
 /// A node that is a little behind the log can see a sequence before its reservation.
 const CATCHING_UP: Duration = Duration::from_secs(5);

@@ -8,8 +8,8 @@ use quorate_protocol::multisig::start_number;
 use quorate_protocol::payment::{Address, Transfer};
 
 use crate::follower::USUAL_GAS;
-use crate::node::{Node, broadcast};
 use crate::results::in_block;
+use crate::rpc::{Node, broadcast};
 use crate::settings::CosmosSettings;
 
 /// A payment for a simulation.

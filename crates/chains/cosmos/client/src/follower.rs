@@ -14,9 +14,9 @@ use quorate_cosmos_rules::{
 use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::{Rules, RulesDigest};
 
-use crate::node::{LAG, Node, Tip};
 use crate::price::Prices;
 use crate::results::Used;
+use crate::rpc::{LAG, Node, Tip};
 use crate::settings::CosmosSettings;
 
 /// How long a simulation's success is relied on, and its failure.

@@ -13,8 +13,8 @@ use quorate_protocol::Rules;
 use quorate_protocol::payment::{Address, Token};
 use serde_json::{Value, json};
 
-use crate::node::{Node, account_at, balance_at, number, time_at};
 use crate::results::{Found, in_block, items};
+use crate::rpc::{Node, account_at, balance_at, number, time_at};
 
 /// The most transactions that an index returns at once.
 const PAGE: u64 = 100;

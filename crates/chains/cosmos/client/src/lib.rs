@@ -24,13 +24,13 @@ mod check;
 mod follower;
 mod history;
 mod networks;
-mod node;
 mod outbox;
 mod outcome;
 mod price;
 mod provider;
 mod recovery;
 mod results;
+mod rpc;
 mod settings;
 
 pub use provider::CLIENT;

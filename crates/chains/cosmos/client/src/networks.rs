@@ -3,7 +3,7 @@
 use quorate_chain::{ChainError, Finding, Founding, Remote};
 use quorate_protocol::wire::CosmosNetwork;
 
-use crate::node::Node;
+use crate::rpc::Node;
 
 /// When the presets were last checked. The manual has this date too.
 const CHECKED: &str = "2026-12-29";

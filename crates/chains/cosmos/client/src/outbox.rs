@@ -10,7 +10,7 @@ use quorate_protocol::attempt::{Task, Work};
 use quorate_protocol::sends::Sent;
 
 use crate::follower::{Cosmos, Outgoing, State};
-use crate::node::{EARLY, broadcast};
+use crate::rpc::{EARLY, broadcast};
 
 /// A mempool can evict a transaction, so it is offered again after so many blocks.
 const OFFER_BLOCKS: u64 = 5;

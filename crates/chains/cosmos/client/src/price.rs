@@ -10,7 +10,7 @@ use quorate_protocol::Rules;
 use quorate_protocol::wire::CosmosCoin;
 
 use crate::networks::least_price;
-use crate::node::{Node, inner};
+use crate::rpc::{Node, inner};
 
 /// The price if nothing says another.
 const GUESS: u64 = 5_000;

@@ -16,8 +16,8 @@ use quorate_protocol::wire::{ChainKind, ChainTarget, PayloadEncoding};
 use quorate_settings::{ConfigError, Key, Kind};
 
 use crate::chain::Cosmos;
-use crate::node::Node;
 use crate::recovery::BankRecovery;
+use crate::rpc::Node;
 use crate::settings::CosmosSettings;
 use crate::{check, networks};
 

@@ -19,7 +19,7 @@ use quorate_protocol::rules::Member;
 use quorate_protocol::sends::Sent;
 use quorate_signer::{AccountKey, SignError};
 
-use crate::node::{Node, broadcast};
+use crate::rpc::{Node, broadcast};
 use crate::settings::CosmosSettings;
 
 /// How many seconds `send` waits for a block.

@@ -8,7 +8,7 @@ use quorate_cosmos_rules::{Transaction, tag_in};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::node::{Node, account_at, bytes, number};
+use crate::rpc::{Node, account_at, bytes, number};
 
 /// How many sequences at earlier heights are remembered.
 const REMEMBERED: usize = 1_024;

@@ -7,8 +7,8 @@ use quorate_protocol::attempt::Ceilings;
 use quorate_settings::de;
 use serde::{Deserialize, Deserializer};
 
-use crate::node::Node;
 use crate::price::{Prices, read_price};
+use crate::rpc::Node;
 
 /// The settings of a node whose cluster pays on a Cosmos SDK chain.
 #[derive(Clone, Debug, Deserialize)]

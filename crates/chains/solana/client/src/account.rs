@@ -7,7 +7,7 @@ use quorate_signer::AccountKey;
 use quorate_solana_rules::steps::{self, MINT_BYTES, MULTISIG_BYTES};
 use quorate_solana_rules::{Account, Payment, Pubkey, Stored, TOKEN, WRAPPED_SOL};
 
-use crate::node::{Commitment, Node, has_called, key_of};
+use crate::rpc::{Commitment, Node, has_called, key_of};
 
 pub(crate) fn account_of(rules: &Rules) -> Result<&Account, RpcError> {
     Account::of(rules)

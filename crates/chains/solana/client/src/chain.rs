@@ -27,8 +27,8 @@ use crate::follower::Outgoing;
 pub(crate) use crate::follower::Solana;
 use crate::history::Past;
 use crate::inspect::Payable;
-use crate::node::key_of;
 use crate::preparing::is_wanted;
+use crate::rpc::key_of;
 
 const SLOT_SECONDS: f64 = 0.4;
 const FINALITY_SECONDS: f64 = 13.0;

@@ -9,7 +9,7 @@ use quorate_solana_rules::{
 
 use crate::account::Checked;
 use crate::account::{account_of, verify};
-use crate::node::{Commitment, MOST_UNITS, Node, key_of};
+use crate::rpc::{Commitment, MOST_UNITS, Node, key_of};
 use crate::settings::SolanaSettings;
 
 pub(crate) async fn check_chain(

@@ -21,7 +21,7 @@ use tokio::sync::Semaphore;
 
 use crate::account::{Fault, account_of, fault_of};
 use crate::inspect::{Payable, spendable};
-use crate::node::{Commitment, Node, Rent, key_of};
+use crate::rpc::{Commitment, Node, Rent, key_of};
 use crate::settings::SolanaSettings;
 
 /// Under a rate limit, a poll reads the final state of only so many markers that have landed, and of so

@@ -17,7 +17,7 @@ use quorate_protocol::payment::Token;
 use quorate_solana_rules::{Account, Pubkey, Stored, TOKEN, TOKEN_2022, WRAPPED_SOL};
 use serde_json::{Value, json};
 
-use crate::node::{Commitment, Node, SKIPPED};
+use crate::rpc::{Commitment, Node, SKIPPED};
 
 /// After so many slots without a block, the endpoint is taken to lack them.
 const MOST_SKIPPED: u64 = 32;

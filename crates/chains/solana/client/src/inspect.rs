@@ -10,7 +10,7 @@ use quorate_solana_rules::{
     Mint, Payment, Pubkey, SYSTEM, Stored, TOKEN, TOKEN_2022, WRAPPED_SOL, sol,
 };
 
-use crate::node::{Commitment, Node, Rent};
+use crate::rpc::{Commitment, Node, Rent};
 
 /// A token, with the account's and the payee's accounts for it.
 type Accounts = (Mint, [Pubkey; 2]);

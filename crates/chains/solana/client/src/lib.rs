@@ -24,11 +24,11 @@ mod check;
 mod follower;
 mod history;
 mod inspect;
-mod node;
 mod outcome;
 mod preparing;
 mod provider;
 mod recovery;
+mod rpc;
 mod settings;
 
 pub use provider::CLIENT;

@@ -10,7 +10,7 @@ use quorate_solana_rules::{Account, CLOCK, Marker, Pubkey};
 
 use crate::account::Fault;
 use crate::follower::Solana;
-use crate::node::Commitment;
+use crate::rpc::Commitment;
 
 /// A final state this much later than a ballot's end must have its marker, even if clocks differ.
 const MISSING: Duration = Duration::from_secs(120);

@@ -19,8 +19,8 @@ use quorate_solana_rules::Pubkey;
 
 use crate::account::Checked;
 use crate::chain::Solana;
-use crate::node::Node;
 use crate::recovery::NonceRecovery;
+use crate::rpc::Node;
 use crate::settings::{SolanaSettings, random};
 use crate::{account, check};
 

@@ -24,7 +24,7 @@ use quorate_solana_rules::{
 use serde_json::{Value, json};
 
 use crate::account::account_of;
-use crate::node::{Commitment, MOST_UNITS, Node, Rent, key_of, signature_of};
+use crate::rpc::{Commitment, MOST_UNITS, Node, Rent, key_of, signature_of};
 use crate::settings::{SolanaSettings, random};
 
 /// The most tokens of a plan. Each may need a new account, and a transaction has 64 instructions.

@@ -5,7 +5,7 @@ use quorate_protocol::Rules;
 use quorate_protocol::attempt::Ceilings;
 use serde::Deserialize;
 
-use crate::node::Node;
+use crate::rpc::Node;
 
 /// The settings of a node whose cluster pays on Solana.
 #[derive(Clone, Debug, Deserialize)]

@@ -4,7 +4,7 @@ use quorate_chain::recovery::{Left, Plan, RecoveryError, Rest, Scope};
 use quorate_cosmos_rules::{MAX_DENOMS, Payments, Transaction, coin, fee_for};
 use quorate_protocol::payment::Token;
 
-use crate::node::Node;
+use crate::rpc::Node;
 use crate::settings::CosmosSettings;
 
 /// Each denomination costs two requests, so only so many of the unknown ones are tried.

@@ -10,7 +10,7 @@ use quorate_protocol::Rules;
 use quorate_protocol::payment::PaymentFormat as _;
 use quorate_protocol::wire::CosmosCoin;
 
-use crate::node::{Node, balance_at, units};
+use crate::rpc::{Node, balance_at, units};
 
 /// Anybody can send denominations, so only so many pages of this length are read.
 const PAGES: u64 = 25;
