@@ -49,9 +49,9 @@ pub struct Ticket {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub u64);
 
-/// Names a client's request; the driver never gives the same number twice.
+/// Names a client's call. The driver never gives the same number twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RequestId(pub u64);
+pub struct CallId(pub u64);
 /// An input to the engine.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
@@ -60,19 +60,19 @@ pub enum Event {
     /// A client submits.
     Submit {
         /// Names the request.
-        request: RequestId,
+        request: CallId,
         /// What it asks.
         submit: Submit,
     },
     /// The client went away or its deadline passed; no answer is wanted any more.
     Abandon {
         /// Names the request.
-        request: RequestId,
+        request: CallId,
     },
     /// This node's operator acts; answered by [`Effect::Operated`].
     Operate {
         /// Names the request.
-        request: RequestId,
+        request: CallId,
         /// What is done.
         act: OperatorAct,
     },
@@ -345,7 +345,7 @@ pub enum Effect {
     /// Answer a client.
     Answer {
         /// Names the request.
-        request: RequestId,
+        request: CallId,
         /// The answer.
         result: Box<Result<Answer, Reject>>,
     },
@@ -353,7 +353,7 @@ pub enum Effect {
     /// acknowledged.
     Operated {
         /// Names the request.
-        request: RequestId,
+        request: CallId,
         /// The answer.
         result: Result<Accepted, Reject>,
     },

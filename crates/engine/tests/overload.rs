@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use prost::Message as _;
-use quorate_engine::{Effect, Event, Handed, OperatorAct, Reject, RequestId, Submit, Wait};
+use quorate_engine::{CallId, Effect, Event, Handed, OperatorAct, Reject, Submit, Wait};
 use quorate_protocol::TxId;
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{BallotState, LogMessage, LogMessages, Paused, frame};
@@ -134,7 +134,7 @@ fn a_trustee_whose_client_stops_waiting_is_not_marked_silent() {
             handed: Handed::Choice(number(1).into()),
             wait: Wait::Recorded,
         };
-        let request = RequestId(u64::MAX);
+        let request = CallId(u64::MAX);
         world.feed(3, Event::Submit { request, submit });
         if patience_ms > 0 {
             world.run(patience_ms);

@@ -19,7 +19,7 @@ use quorate_protocol::wire::BallotState;
 use super::clients::{Call, unavailable};
 use super::local::Journal;
 use super::{Engine, Timer};
-use crate::api::{Handed, Now, RequestId, Submit};
+use crate::api::{CallId, Handed, Now, Submit};
 
 /// So many ballots may always be in progress.
 const LEAST_WINDOW: usize = 256;
@@ -64,11 +64,11 @@ pub(super) struct Admission {
     /// How long a vote takes to reach the log without load.
     calm_ms: u64,
     /// The calls that wait, in order. Their votes are in [`super::Local::parked`].
-    waiting: VecDeque<(u64, TxId, RequestId)>,
+    waiting: VecDeque<(u64, TxId, CallId)>,
     /// The votes that were turned away, with the call that brought each.
-    kept: BTreeMap<TxId, (RequestId, Submit)>,
+    kept: BTreeMap<TxId, (CallId, Submit)>,
     /// The same in order, with their times and sizes.
-    kept_order: VecDeque<(u64, TxId, RequestId, usize)>,
+    kept_order: VecDeque<(u64, TxId, CallId, usize)>,
     kept_bytes: usize,
     /// When a client was last told to retry.
     turned_away_mono: Option<u64>,
@@ -135,7 +135,7 @@ impl Admission {
     }
 
     /// Keeps a vote for which no client waits any more.
-    pub(super) fn keep(&mut self, now: Now, tx_id: TxId, request: RequestId, submit: Submit) {
+    pub(super) fn keep(&mut self, now: Now, tx_id: TxId, request: CallId, submit: Submit) {
         const OVERHEAD: usize = 512;
         let len = OVERHEAD
             + match &submit.handed {
@@ -198,7 +198,7 @@ impl Engine {
     }
 
     /// Queues a call whose vote is parked.
-    pub(super) fn await_turn(&mut self, now: Now, tx_id: TxId, request: RequestId) {
+    pub(super) fn await_turn(&mut self, now: Now, tx_id: TxId, request: CallId) {
         let waiting = &mut self.admission.waiting;
         waiting.push_back((now.mono_ms, tx_id, request));
     }
@@ -222,7 +222,7 @@ impl Engine {
             let Some(submit) = local.parked.remove(&request) else {
                 continue;
             };
-            self.requests.remove(&request);
+            self.calls.remove(&request);
             self.touch(&tx_id);
             if has_room {
                 self.submit(now, Call::Admitted(request), submit);
@@ -250,7 +250,7 @@ impl Engine {
             return;
         };
         for (request, submit) in std::mem::take(&mut local.parked) {
-            self.requests.remove(&request);
+            self.calls.remove(&request);
             self.submit(now, Call::Admitted(request), submit);
         }
         if let Some(submit) = self.admission.take_kept(tx_id) {

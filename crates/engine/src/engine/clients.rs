@@ -10,7 +10,7 @@ use quorate_protocol::{Choice, Domain, NodeId, TxId};
 
 use super::local::{Journal, Local};
 use super::{Engine, Holder, Pending, Signing, Waiting};
-use crate::api::{Answer, Effect, Handed, Now, Record, Reject, RequestId, Submit, Wait};
+use crate::api::{Answer, CallId, Effect, Handed, Now, Record, Reject, Submit, Wait};
 
 /// When a client should try again, in milliseconds.
 pub(super) const RETRY_MS: u64 = 1_000;
@@ -19,15 +19,15 @@ pub(super) const RETRY_MS: u64 = 1_000;
 #[derive(Clone, Copy)]
 pub(super) enum Call {
     /// Its client waits, and it has not passed admission control yet.
-    New(RequestId),
+    New(CallId),
     /// Its client waits, and its turn has come.
-    Admitted(RequestId),
+    Admitted(CallId),
     /// Its client no longer waits, and another trustee has opened the ballot since.
     Kept,
 }
 
 impl Call {
-    fn request(self) -> Option<RequestId> {
+    fn request(self) -> Option<CallId> {
         match self {
             Self::New(request) | Self::Admitted(request) => Some(request),
             Self::Kept => None,
@@ -146,7 +146,7 @@ impl Engine {
             self.begin_vote(now, &tx_id, choice, vote)?;
         }
         if let Some(request) = call.request() {
-            self.requests.insert(request, waiting);
+            self.calls.insert(request, waiting);
             self.local(now, &tx_id).waiters.insert(request);
         }
         self.touch(&tx_id);
@@ -154,10 +154,10 @@ impl Engine {
     }
 
     /// Sets a call aside until the journal has answered, or until its turn has come.
-    fn park(&mut self, now: Now, request: RequestId, submit: Submit, waiting: Waiting) {
+    fn park(&mut self, now: Now, request: CallId, submit: Submit, waiting: Waiting) {
         let local = self.local(now, &waiting.tx_id);
         local.parked.insert(request, submit);
-        self.requests.insert(request, waiting);
+        self.calls.insert(request, waiting);
     }
 
     pub(super) fn not_its_ballot(&self, ballot: &Ballot) -> Reject {
@@ -382,14 +382,14 @@ impl Engine {
         let ready: Vec<_> = local
             .waiters
             .iter()
-            .filter(|request| self.requests.get(request).is_none_or(reached))
+            .filter(|request| self.calls.get(request).is_none_or(reached))
             .copied()
             .collect();
         for request in ready {
             if let Some(local) = self.locals.get_mut(tx_id) {
                 local.waiters.remove(&request);
             }
-            let (Some(waiting), Some(view)) = (self.requests.remove(&request), self.view(tx_id))
+            let (Some(waiting), Some(view)) = (self.calls.remove(&request), self.view(tx_id))
             else {
                 continue;
             };
@@ -414,12 +414,12 @@ impl Engine {
             return;
         };
         for request in std::mem::take(&mut local.waiters) {
-            self.requests.remove(&request);
+            self.calls.remove(&request);
             self.answer(request, Err(reject.clone()));
         }
     }
 
-    pub(super) fn reject_closed(&mut self, request: RequestId, tx_id: &TxId, state: BallotState) {
+    pub(super) fn reject_closed(&mut self, request: CallId, tx_id: &TxId, state: BallotState) {
         let tx_id = tx_id.clone();
         self.answer(request, Err(Reject::BallotClosed { tx_id, state }));
     }
@@ -457,8 +457,8 @@ impl Engine {
     }
 
     /// Stops answering a call. A vote that was still waiting is kept like one that was turned away.
-    pub(super) fn abandon(&mut self, now: Now, request: RequestId) {
-        if let Some(waiting) = self.requests.remove(&request) {
+    pub(super) fn abandon(&mut self, now: Now, request: CallId) {
+        if let Some(waiting) = self.calls.remove(&request) {
             if let Some(local) = self.locals.get_mut(&waiting.tx_id) {
                 local.waiters.remove(&request);
                 if let Some(submit) = local.parked.remove(&request) {

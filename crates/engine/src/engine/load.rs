@@ -49,7 +49,7 @@ impl Engine {
             own_votes: self.locals.values().filter(|l| l.is_voting()).count(),
             held_votes: self.writer.backlog.votes(),
             questions: self.tickets.len(),
-            requests: self.requests.len(),
+            requests: self.calls.len(),
             waiting_votes: self.admission.waiting(),
             streams: self.peers.stream_count(),
             timers: self.timers.len(),

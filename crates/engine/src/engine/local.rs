@@ -11,7 +11,7 @@ use quorate_protocol::{Choice, Domain, NodeId, wire};
 
 use super::delivery::Handover;
 use super::evaluate::Proof;
-use crate::api::{RequestId, Submit, Ticket};
+use crate::api::{CallId, Submit, Ticket};
 
 /// Whether the journal was asked about this transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,8 +66,8 @@ pub(super) struct Local {
     /// A report on the ballot has already caused a look at the chain.
     pub(super) prompted: bool,
     /// Calls that wait for the journal, or for their turn to open the ballot.
-    pub(super) parked: LiteMap<RequestId, Submit>,
-    pub(super) waiters: BTreeSet<RequestId>,
+    pub(super) parked: LiteMap<CallId, Submit>,
+    pub(super) waiters: BTreeSet<CallId>,
     pub(super) decisions: LiteMap<NodeId, Decision>,
     pub(super) aborts: LiteMap<NodeId, Abort>,
     pub(super) observations: LiteMap<NodeId, Observation>,

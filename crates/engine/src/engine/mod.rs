@@ -75,7 +75,7 @@ use quorate_protocol::state::{LogState, Snapshot};
 use quorate_protocol::statement::{self, Body, KeyRole, OperatorActBody, Signed};
 use quorate_protocol::{Choice, NodeId, Rules, TxId, TxMap, Verifier};
 
-use crate::api::{Alert, Answer, Durable, Effect, Event, Now, Record, Reject, RequestId, Ticket};
+use crate::api::{Alert, Answer, CallId, Durable, Effect, Event, Now, Record, Reject, Ticket};
 pub use accounts::{ClaimedIds, Holder};
 use clients::Call;
 use duplicates::Duplicates;
@@ -173,7 +173,7 @@ pub struct Engine {
     /// The collected ballots that are always watched.
     last_collected: Vec<TxId>,
     duplicates: Duplicates,
-    requests: BTreeMap<RequestId, Waiting>,
+    calls: BTreeMap<CallId, Waiting>,
     touched: BTreeSet<TxId>,
     timers: timers::Timers,
     out: Vec<Effect>,
@@ -213,7 +213,7 @@ impl Engine {
             afterwards: VecDeque::new(),
             last_collected: Vec::new(),
             duplicates: Duplicates::default(),
-            requests: BTreeMap::new(),
+            calls: BTreeMap::new(),
             touched: BTreeSet::new(),
             timers: timers::Timers::default(),
             out: Vec::new(),
@@ -442,7 +442,7 @@ impl Engine {
         self.out.push(Effect::Alert(alert));
     }
 
-    fn answer(&mut self, request: RequestId, result: Result<Answer, Reject>) {
+    fn answer(&mut self, request: CallId, result: Result<Answer, Reject>) {
         self.out.push(Effect::Answer {
             request,
             result: Box::new(result),

@@ -20,7 +20,7 @@ use quorate_protocol::wire::{
 
 use super::mesh::Worth;
 use super::{Engine, Pending, Signing, Timer};
-use crate::api::{Accepted, Effect, MAX_MESSAGE, Now, OperatorAct, Reject, RequestId, StreamId};
+use crate::api::{Accepted, CallId, Effect, MAX_MESSAGE, Now, OperatorAct, Reject, StreamId};
 
 /// When to retry if a peer is unreachable, in milliseconds.
 const RETRY_MS: u64 = 1_000;
@@ -71,7 +71,7 @@ impl Engine {
             .collect()
     }
 
-    pub(super) fn operate(&mut self, now: Now, request: RequestId, act: OperatorAct) {
+    pub(super) fn operate(&mut self, now: Now, request: CallId, act: OperatorAct) {
         let done = match act {
             OperatorAct::Ban { node_id } => self.operator_ban(now, node_id),
             OperatorAct::Unban {
@@ -115,7 +115,7 @@ impl Engine {
         self.operated(request, done);
     }
 
-    fn operated(&mut self, request: RequestId, result: Result<(), Reject>) {
+    fn operated(&mut self, request: CallId, result: Result<(), Reject>) {
         let result = result.map(|()| Accepted::Done);
         self.out.push(Effect::Operated { request, result });
     }
@@ -310,7 +310,7 @@ impl Engine {
 
     fn send_message(
         &mut self,
-        request: RequestId,
+        request: CallId,
         node_id: &NodeId,
         data: Vec<u8>,
     ) -> Result<(), Reject> {

@@ -344,7 +344,7 @@ impl Engine {
         local.end_persisted = entry.ended.is_some();
         let parked = std::mem::take(&mut local.parked);
         for request in parked.keys() {
-            self.requests.remove(request);
+            self.calls.remove(request);
         }
         if let Some(state) = entry.ended
             && self.state.ballot(&tx_id).is_none()

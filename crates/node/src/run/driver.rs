@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 
 use quorate_chain::{Chain, Ownership};
 use quorate_crypto::CachedVerifier;
-use quorate_engine::{Accepted, Answer, Effect, Engine, Event, Now, Reject, RequestId, StreamId};
+use quorate_engine::{Accepted, Answer, CallId, Effect, Engine, Event, Now, Reject, StreamId};
 use quorate_log::LogStore;
 use quorate_protocol::wire::{Goodbye, GoodbyeReason, MessageReceived};
 use quorate_telemetry::Exporter;
@@ -118,8 +118,8 @@ pub(crate) struct Driver {
     mailbox: Mailbox,
     inbox: mpsc::Receiver<Message>,
     streams: HashMap<StreamId, Queue>,
-    clients: HashMap<RequestId, oneshot::Sender<Result<Answer, Reject>>>,
-    operators: HashMap<RequestId, oneshot::Sender<Result<Accepted, Reject>>>,
+    clients: HashMap<CallId, oneshot::Sender<Result<Answer, Reject>>>,
+    operators: HashMap<CallId, oneshot::Sender<Result<Accepted, Reject>>>,
     /// Events that resulted from effects. They are handled before any new message.
     own: VecDeque<(Event, Span)>,
     /// Messages that arrived while the journal could not be written.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_engine::{
-    Accepted, Answer, Engine, Event, Now, OperatorAct, Reject, RequestId, StreamId, Submit,
+    Accepted, Answer, CallId, Engine, Event, Now, OperatorAct, Reject, StreamId, Submit,
 };
 use quorate_protocol::NodeId;
 use quorate_protocol::wire::{Frame, RequestAct};
@@ -39,7 +39,7 @@ pub(crate) struct StreamUp {
 
 /// A client's vote on its way in.
 pub(crate) struct VoteCall {
-    pub(crate) request: RequestId,
+    pub(crate) request: CallId,
     pub(crate) submit: Submit,
     pub(crate) answer: oneshot::Sender<Result<Answer, Reject>>,
     /// When the call came in.
@@ -70,7 +70,7 @@ pub(crate) enum Message {
     Submit(Box<VoteCall>, Span),
     /// An operator acts.
     Operate(
-        RequestId,
+        CallId,
         Box<OperatorAct>,
         oneshot::Sender<Result<Accepted, Reject>>,
     ),
@@ -210,7 +210,7 @@ impl Mailbox {
     ) -> Result<Vec<Result<Accepted, Reject>>, Gone> {
         let mut results = Vec::with_capacity(acts.len());
         for act in acts {
-            let request = RequestId(next_request.fetch_add(1, Ordering::Relaxed));
+            let request = CallId(next_request.fetch_add(1, Ordering::Relaxed));
             let (answer, result) = oneshot::channel();
             self.send(Message::Operate(request, Box::new(act), answer))
                 .await?;

@@ -1,7 +1,7 @@
 //! Simulated clients and operators. Each client submits one vote and retries until it gets a final
 //! answer. Operators act in groups of t.
 
-use quorate_engine::{Answer, Engine, Event, Handed, Reject, RequestId, Submit, Wait};
+use quorate_engine::{Answer, CallId, Engine, Event, Handed, Reject, Submit, Wait};
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{self, OperatorActKind, SignedStatement};
 use quorate_protocol::{Choice, NodeId, TxId, Value};
@@ -117,9 +117,9 @@ impl World {
     }
 
     /// Asks a machine's engine now, under a new number; gives that.
-    pub(super) fn request(&mut self, place: usize, event: impl FnOnce(RequestId) -> Event) -> u64 {
+    pub(super) fn request(&mut self, place: usize, event: impl FnOnce(CallId) -> Event) -> u64 {
         self.requests += 1;
-        self.post(0, place, event(RequestId(self.requests)));
+        self.post(0, place, event(CallId(self.requests)));
         self.requests
     }
 
@@ -194,7 +194,7 @@ impl World {
         self.ask_in(index, 4 * AGAIN_MS);
     }
 
-    pub(super) fn answered(&mut self, request: RequestId, result: Result<Answer, Reject>) {
+    pub(super) fn answered(&mut self, request: CallId, result: Result<Answer, Reject>) {
         let Some(index) = self.request_of.remove(&request.0) else {
             let detail = format!("a second answer to request {}", request.0);
             self.fail("stage", detail);

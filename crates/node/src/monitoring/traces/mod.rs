@@ -41,7 +41,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use quorate_engine::{RequestId, StreamId, Ticket};
+use quorate_engine::{CallId, StreamId, Ticket};
 use quorate_protocol::{Choice, ClusterId, NodeId, Rules, TxId, TxMap};
 use quorate_telemetry::span::Voice;
 use quorate_telemetry::{Span, SpanId, SpanIds, Stage, StageSink, TraceContext};
@@ -124,7 +124,7 @@ pub(crate) struct Traces {
     deliveries: HashMap<Ticket, Vec<TxId>>,
     /// What is in the batches on their way to the log.
     writing: HashMap<Ticket, Vec<Question>>,
-    requests: HashMap<RequestId, VoteKey>,
+    requests: HashMap<CallId, VoteKey>,
     streams: HashMap<StreamId, NodeId>,
     closed: VecDeque<(Instant, NodeId, Arc<str>)>,
     lies: HashMap<NodeId, VecDeque<TxId>>,

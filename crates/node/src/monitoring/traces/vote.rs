@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use quorate_engine::{Handed, Reject, RequestId, StreamId, Submit, Ticket, Written};
+use quorate_engine::{CallId, Handed, Reject, StreamId, Submit, Ticket, Written};
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::{Frame, Misbehaviour, SignedStatement, frame, misbehaviour};
 use quorate_protocol::{Choice, NodeId, Rules, TxId};
@@ -34,7 +34,7 @@ impl Traces {
     /// A client handed a vote in; the engine handles it next.
     pub(crate) fn submitted(
         &mut self,
-        request: RequestId,
+        request: CallId,
         submit: &Submit,
         arrived: Instant,
         link: Option<TraceContext>,
@@ -53,7 +53,7 @@ impl Traces {
     }
 
     /// The engine has checked it as far as it can be without asking anybody.
-    pub(crate) fn checked(&mut self, request: RequestId) {
+    pub(crate) fn checked(&mut self, request: CallId) {
         let (from, until) = (self.handled.began, self.handled.ended);
         self.measure(Stage::Validate, from, until);
         if let Some(key) = self.requests.get(&request).cloned() {
@@ -62,7 +62,7 @@ impl Traces {
     }
 
     /// The request was answered, or nobody waits for an answer.
-    pub(crate) fn answered(&mut self, request: RequestId, reject: Option<&Reject>) {
+    pub(crate) fn answered(&mut self, request: CallId, reject: Option<&Reject>) {
         let Some((tx_id, voter, choice)) = self.requests.remove(&request) else {
             return;
         };

@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use quorate_engine::{Engine, Event, OperatorAct, RequestId};
+use quorate_engine::{CallId, Engine, Event, OperatorAct};
 use quorate_protocol::NodeId;
 use quorate_protocol::ballot::is_aborted;
 use quorate_protocol::detector::proof_digest;
@@ -25,7 +25,7 @@ pub(super) const SHOWN_WITHIN: Duration = Duration::from_secs(5);
 impl Operators {
     /// Passes an act to the engine and waits for the engine's answer.
     pub(super) async fn act(&self, act: OperatorAct, limit: Duration) -> Result<(), ApiError> {
-        let request = RequestId(self.next_request.fetch_add(1, Ordering::Relaxed));
+        let request = CallId(self.next_request.fetch_add(1, Ordering::Relaxed));
         let asked = self
             .mailbox
             .ask(|answer| Message::Operate(request, Box::new(act), answer));

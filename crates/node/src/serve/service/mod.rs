@@ -19,9 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate_engine::{
-    Answer, Engine, Event, Handed, Reject, RequestId, Submit, Verification, Wait,
-};
+use quorate_engine::{Answer, CallId, Engine, Event, Handed, Reject, Submit, Verification, Wait};
 use quorate_grpc::v1::vote_service_server::VoteService;
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::{
@@ -106,7 +104,7 @@ pub(crate) struct Api {
 
 /// Tells the engine that a request was abandoned, when its caller disconnects.
 struct Abandon {
-    request: RequestId,
+    request: CallId,
     mailbox: Option<Mailbox>,
 }
 
@@ -181,7 +179,7 @@ impl Api {
             Some((client, tx_id)) => self.enter(client, tx_id).await?,
             None => None,
         };
-        let request = RequestId(self.next_request.fetch_add(1, Ordering::Relaxed));
+        let request = CallId(self.next_request.fetch_add(1, Ordering::Relaxed));
         let span = self.span(tx_id.as_ref());
         let mut abandon = Abandon {
             request,

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use quorate_engine::{OperatorAct, RequestId};
+use quorate_engine::{CallId, OperatorAct};
 use quorate_protocol::NodeId;
 use quorate_protocol::statement::{OperatorActBody, parse};
 use quorate_protocol::wire::{RelayUnbanRequest, RelayUnbanResponse};
@@ -20,7 +20,7 @@ pub(super) async fn relayed(
     let (_, body) =
         parse::<OperatorActBody>(&act.statement).map_err(|error| invalid("act", error))?;
     let banned = NodeId::new(&body.subject).map_err(|error| invalid("act", error))?;
-    let id = RequestId(api.next_request.fetch_add(1, Ordering::Relaxed));
+    let id = CallId(api.next_request.fetch_add(1, Ordering::Relaxed));
     let keep = Box::new(OperatorAct::KeepUnbans { acts: vec![act] });
     in_time(api.mailbox.ask(|answer| Message::Operate(id, keep, answer))).await???;
     let acts = api.look(move |engine| engine.unban_acts(&banned)).await?;
