@@ -9,13 +9,13 @@ use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::{Abort, Decision, Observation, ObservationBody, OperatorAct};
 use quorate_protocol::{Choice, Domain, NodeId, wire};
 
-use super::delivery::Handover;
-use super::evaluate::Proof;
+use super::settlement::delivery::Handover;
+use super::votes::evaluate::Proof;
 use crate::api::{CallId, Submit, Ticket};
 
 /// Whether the journal was asked about this transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Journal {
+pub(crate) enum Journal {
     #[default]
     NotAsked,
     /// A lookup with this ticket is pending. The answer to an earlier lookup may be older than the
@@ -26,89 +26,89 @@ pub(super) enum Journal {
 
 /// This node's latest observation of the chain.
 #[derive(Clone, Debug)]
-pub(super) struct OwnObservation {
-    pub(super) body: ObservationBody,
+pub(crate) struct OwnObservation {
+    pub(crate) body: ObservationBody,
     /// Whether it went into a report. Otherwise it is a statement of its own.
-    pub(super) reported: bool,
+    pub(crate) reported: bool,
     /// That statement. It is `None` while it is being signed.
-    pub(super) signed: Option<wire::SignedStatement>,
+    pub(crate) signed: Option<wire::SignedStatement>,
 }
 
 /// What this node alone knows about one transaction.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Local {
-    pub(super) journal: Journal,
+pub(crate) struct Local {
+    pub(crate) journal: Journal,
     /// The sign guard: what this trustee has chosen, and the statement's bytes.
-    pub(super) guard: Option<(Choice, Vec<u8>)>,
+    pub(crate) guard: Option<(Choice, Vec<u8>)>,
     /// A signature over the guard's statement is being made.
-    pub(super) signing_vote: bool,
+    pub(crate) signing_vote: bool,
     /// Whether a released request asks for a vote in this ballot.
-    pub(super) is_requested: bool,
+    pub(crate) is_requested: bool,
     /// The node does not try to abstain again before this monotonic time.
-    pub(super) abstain_mono: u64,
+    pub(crate) abstain_mono: u64,
     /// The signed vote, on its way into the log.
-    pub(super) own_vote: Option<wire::SignedStatement>,
+    pub(crate) own_vote: Option<wire::SignedStatement>,
     /// When to check whether the vote can still be recorded, on the monotonic clock.
-    pub(super) own_vote_mono: u64,
+    pub(crate) own_vote_mono: u64,
     /// The signed outcome that was or may be signed: never a decision and an abort.
-    pub(super) outcome: Option<(Domain, Vec<u8>)>,
+    pub(crate) outcome: Option<(Domain, Vec<u8>)>,
     /// The only nonce for which this node may still sign a decision, if it has promised that.
-    pub(super) last_nonce: Option<u64>,
+    pub(crate) last_nonce: Option<u64>,
     /// Whether `decided_at` covers the segment that ruled out another nonce.
-    pub(super) knows_last_nonce: bool,
+    pub(crate) knows_last_nonce: bool,
     /// The segment in which the ballot was decided or aborted.
-    pub(super) decided_at: Option<u64>,
+    pub(crate) decided_at: Option<u64>,
     /// The signed outcome's signature is being made.
-    pub(super) signing_outcome: bool,
+    pub(crate) signing_outcome: bool,
     /// The signed outcome with its signature.
-    pub(super) own_outcome: Option<(Domain, wire::SignedStatement)>,
-    pub(super) own_observation: Option<OwnObservation>,
+    pub(crate) own_outcome: Option<(Domain, wire::SignedStatement)>,
+    pub(crate) own_observation: Option<OwnObservation>,
     /// A report on the ballot has already caused a look at the chain.
-    pub(super) prompted: bool,
+    pub(crate) prompted: bool,
     /// Calls that wait for the journal, or for their turn to open the ballot.
-    pub(super) parked: LiteMap<CallId, Submit>,
-    pub(super) waiters: BTreeSet<CallId>,
-    pub(super) decisions: LiteMap<NodeId, Decision>,
-    pub(super) aborts: LiteMap<NodeId, Abort>,
-    pub(super) observations: LiteMap<NodeId, Observation>,
+    pub(crate) parked: LiteMap<CallId, Submit>,
+    pub(crate) waiters: BTreeSet<CallId>,
+    pub(crate) decisions: LiteMap<NodeId, Decision>,
+    pub(crate) aborts: LiteMap<NodeId, Abort>,
+    pub(crate) observations: LiteMap<NodeId, Observation>,
     /// The proofs that were already passed to the log writer.
-    pub(super) written: Vec<Proof>,
+    pub(crate) written: Vec<Proof>,
     /// When this node's statements are sent to the peers again.
-    pub(super) resend_mono: Option<u64>,
-    pub(super) resend_after_ms: u64,
+    pub(crate) resend_mono: Option<u64>,
+    pub(crate) resend_after_ms: u64,
     /// When the chain is looked at again.
-    pub(super) look_mono: Option<u64>,
-    pub(super) look_after_ms: u64,
-    pub(super) looking: Option<(Ticket, u64)>,
+    pub(crate) look_mono: Option<u64>,
+    pub(crate) look_after_ms: u64,
+    pub(crate) looking: Option<(Ticket, u64)>,
     /// The acts that give the payment up, by signer.
-    pub(super) give_ups: LiteMap<NodeId, OperatorAct>,
-    pub(super) handover: Handover,
+    pub(crate) give_ups: LiteMap<NodeId, OperatorAct>,
+    pub(crate) handover: Handover,
     /// When it is evaluated again, on the monotonic clock: its [`super::Timer`] rings then.
-    pub(super) alarm: Option<u64>,
+    pub(crate) alarm: Option<u64>,
     /// Finished, and only watched for a reorganisation.
-    pub(super) afterwards: bool,
+    pub(crate) afterwards: bool,
     /// Whether the last look at the chain found nothing to correct.
-    pub(super) is_checked: bool,
+    pub(crate) is_checked: bool,
     /// The journal was asked to remember its end.
-    pub(super) end_persisted: bool,
+    pub(crate) end_persisted: bool,
 }
 
 impl Local {
     /// Whether this node has observed that the concluded transaction left the chain, and the log
     /// does not have t such observations yet.
-    pub(super) fn says_undone(&self, ballot: &Ballot) -> bool {
+    pub(crate) fn says_undone(&self, ballot: &Ballot) -> bool {
         self.own_observation.as_ref().is_some_and(|own| {
             own.body.outcome == wire::ChainOutcome::Undone && own.body.round == ballot.round
         })
     }
 
     /// Its trustee's vote is being signed, or is on its way to the log.
-    pub(super) fn is_voting(&self) -> bool {
+    pub(crate) fn is_voting(&self) -> bool {
         self.signing_vote || self.own_vote.is_some()
     }
 
     /// Nobody waits for anything here, and nothing is under way.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.waiters.is_empty()
             && self.parked.is_empty()
             && self.own_vote.is_none()

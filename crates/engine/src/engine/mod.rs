@@ -1,71 +1,26 @@
 //! The engine's state and its dispatch of events. The logic is in these modules:
 //!
-//! - [`start`] catches up with the log and records the boot generation.
-//! - [`writer`] reads and writes the log, and [`log`] reacts to its events.
-//! - [`clients`] accepts votes, and [`own_vote`] follows them into the log. [`admission`] makes new
-//!   ballots wait under overload, and [`spreading`] sends votes and heads to the peers.
-//! - [`operator`] handles operators' requests, and [`views`] answers queries.
-//! - [`requests`] signs approvals, and votes for the requests that are released. [`funds`] says
-//!   whether the account can pay them, and [`presence`] whether their approvers are at work.
-//! - [`gate`], [`consent`] and [`limits`] apply the trustee's policy to votes, approvals and sums.
-//! - [`peers`] runs the peer protocol, and [`intake`] processes incoming statements.
-//! - [`addresses`] spreads addresses, [`versions`] negotiates the protocol version, and [`mesh`]
-//!   relays statements in a large cluster.
-//! - [`evaluate`] decides what to do for one transaction, and [`outcomes`] signs decisions, aborts
-//!   and observations.
-//! - [`delivery`] sends transactions to the chain, [`give_up`] cancels them, and [`observer`]
-//!   watches the chain. [`reports`] signs many observations at once.
-//! - [`attempts`] proposes, signs and sends transactions on chains whose signatures cover the fee.
-//! - [`epochs`] switches to new rules, and [`timers`] schedules wake-ups.
+//! - [`votes`] accepts this trustee's votes, and signs decisions and aborts.
+//! - [`requests`] signs approvals under the trustee's policy, and votes for released requests.
+//! - [`settlement`] delivers, cancels and observes transactions on the chain.
+//! - [`peers`] runs the peer protocol.
+//! - [`log`] reads and writes the replicated log, and reacts to its events.
+//! - [`operator`] handles operators' calls, and [`timers`] schedules wake-ups.
 //!
 //! The engine never blocks. Each request that it makes carries a [`Ticket`], and each transaction
 //! has one [`Local`] with this node's own state. After every event the affected transactions are
 //! evaluated again from the log's state, so a lost reply or a restart needs no special handling.
 
-mod accounts;
-mod accusations;
-mod addresses;
-mod admission;
-mod attempts;
-mod clients;
-mod consent;
-mod dates;
-mod delivery;
-mod destinations;
-mod duplicates;
-mod epochs;
-mod evaluate;
-mod funds;
-mod gate;
-mod give_up;
-mod intake;
-mod limits;
 mod load;
 mod local;
 mod log;
-mod mesh;
-mod messages;
-mod observer;
 mod operator;
-mod outcomes;
-mod own_vote;
 mod peers;
-mod presence;
-mod related;
-pub mod replacements;
-mod reports;
 mod requests;
-mod revocation;
-mod screening;
-mod spreading;
-mod staff;
-mod start;
+mod settlement;
 mod tickets;
 mod timers;
-mod versions;
-mod vetoes;
-mod views;
-mod writer;
+mod votes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -76,19 +31,20 @@ use quorate_protocol::statement::{self, Body, KeyRole, OperatorActBody, Signed};
 use quorate_protocol::{Choice, NodeId, Rules, TxId, TxMap, Verifier};
 
 use crate::api::{Alert, Answer, CallId, Durable, Effect, Event, Now, Record, Reject, Ticket};
-pub use accounts::{ClaimedIds, Holder};
-use clients::Call;
-use duplicates::Duplicates;
-pub use funds::Claims;
 pub use load::Load;
 use local::Local;
-use peers::Stream;
-pub use requests::Holding;
-use start::Phase;
+use log::start::Phase;
+use peers::duplicates::Duplicates;
+use peers::streams::Stream;
+pub use peers::versions::{PROTOCOL_MIN, PROTOCOL_VERSION};
+pub use requests::accounts::{ClaimedIds, Holder};
+pub use requests::approvals::Holding;
+pub use requests::funds::Claims;
+pub use requests::replacements;
+pub use requests::vetoes::StoredVetoes;
 use tickets::{Asked, Pending};
 use timers::Timer;
-pub use versions::{PROTOCOL_MIN, PROTOCOL_VERSION};
-pub use vetoes::StoredVetoes;
+use votes::clients::Call;
 
 /// The least stagger between two ranks, in milliseconds.
 const LEAST_STAGGER_MS: u64 = 250;
@@ -145,29 +101,29 @@ pub struct Engine {
     verifier: Arc<dyn Verifier>,
     /// The protocol versions that this engine speaks: least and greatest.
     speaks: (u32, u32),
-    addresses: addresses::Addresses,
-    admission: admission::Admission,
-    unspread: spreading::Unspread,
+    addresses: peers::addresses::Addresses,
+    admission: votes::admission::Admission,
+    unspread: votes::spreading::Unspread,
     state: LogState,
-    writer: writer::Writer,
-    reports: reports::Reports,
-    attempts: attempts::Attempts,
-    approvals: requests::Approvals,
-    gate: gate::Gate,
+    writer: log::writer::Writer,
+    reports: settlement::reports::Reports,
+    attempts: settlement::attempts::Attempts,
+    approvals: requests::approvals::Approvals,
+    gate: votes::gate::Gate,
     phase: Phase,
     signing: Signing,
     generation: u64,
     tickets: tickets::Tickets,
     /// The boot statements that this process signed.
     boots: Vec<Vec<u8>>,
-    peers: peers::Peers,
+    peers: peers::streams::Peers,
     /// To whom statements go; none in a cluster where everybody tells everybody.
-    mesh: Option<mesh::Statements>,
-    presence: BTreeMap<NodeId, presence::Heard>,
-    accusations: accusations::Accusations,
+    mesh: Option<peers::mesh::Statements>,
+    presence: BTreeMap<NodeId, requests::presence::Heard>,
+    accusations: peers::accusations::Accusations,
     /// What members' operators say, by the member that it is about and by who says it.
     acts: BTreeMap<(NodeId, NodeId), Signed<OperatorActBody>>,
-    messages: messages::Messages,
+    messages: peers::messages::Messages,
     locals: TxMap<Box<Local>>,
     afterwards: VecDeque<TxId>,
     /// The collected ballots that are always watched.
@@ -187,28 +143,28 @@ impl Engine {
         let generation = durable.generation.saturating_add(1);
         Self {
             generation,
-            mesh: mesh::mesh_for(state.rules(), &config.node_id, generation),
+            mesh: peers::mesh::mesh_for(state.rules(), &config.node_id, generation),
             durable,
             verifier,
             speaks: (PROTOCOL_MIN, PROTOCOL_VERSION),
-            addresses: addresses::Addresses::default(),
-            admission: admission::Admission::default(),
-            unspread: spreading::Unspread::default(),
+            addresses: peers::addresses::Addresses::default(),
+            admission: votes::admission::Admission::default(),
+            unspread: votes::spreading::Unspread::default(),
             state,
-            writer: writer::Writer::default(),
-            reports: reports::Reports::default(),
-            attempts: attempts::Attempts::default(),
-            approvals: requests::Approvals::default(),
-            gate: gate::Gate::default(),
+            writer: log::writer::Writer::default(),
+            reports: settlement::reports::Reports::default(),
+            attempts: settlement::attempts::Attempts::default(),
+            approvals: requests::approvals::Approvals::default(),
+            gate: votes::gate::Gate::default(),
             phase: Phase::Kept,
             signing: Signing::Open,
             tickets: tickets::Tickets::default(),
             boots: Vec::new(),
-            peers: peers::Peers::default(),
+            peers: peers::streams::Peers::default(),
             presence: BTreeMap::new(),
-            accusations: accusations::Accusations::default(),
+            accusations: peers::accusations::Accusations::default(),
             acts: BTreeMap::new(),
-            messages: messages::Messages::default(),
+            messages: peers::messages::Messages::default(),
             locals: TxMap::default(),
             afterwards: VecDeque::new(),
             last_collected: Vec::new(),
@@ -232,7 +188,8 @@ impl Engine {
     /// segments.
     pub fn resume(&mut self, state: LogState) {
         if std::mem::replace(&mut self.state, state).rules() != self.state.rules() {
-            self.mesh = mesh::mesh_for(self.state.rules(), &self.config.node_id, self.generation);
+            self.mesh =
+                peers::mesh::mesh_for(self.state.rules(), &self.config.node_id, self.generation);
         }
     }
 

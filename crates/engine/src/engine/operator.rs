@@ -18,7 +18,7 @@ use quorate_protocol::wire::{
     self, AccusationKind, GoodbyeReason, OperatorActKind, SignedStatement, frame,
 };
 
-use super::mesh::Worth;
+use super::peers::mesh::Worth;
 use super::{Engine, Pending, Signing, Timer};
 use crate::api::{Accepted, CallId, Effect, MAX_MESSAGE, Now, OperatorAct, Reject, StreamId};
 
@@ -71,7 +71,7 @@ impl Engine {
             .collect()
     }
 
-    pub(super) fn operate(&mut self, now: Now, request: CallId, act: OperatorAct) {
+    pub(crate) fn operate(&mut self, now: Now, request: CallId, act: OperatorAct) {
         let done = match act {
             OperatorAct::Ban { node_id } => self.operator_ban(now, node_id),
             OperatorAct::Unban {
@@ -147,7 +147,7 @@ impl Engine {
     }
 
     /// Checks that this node is in service and has not stopped signing.
-    pub(super) fn check_live(&self) -> Result<(), Reject> {
+    pub(crate) fn check_live(&self) -> Result<(), Reject> {
         let why = match &self.signing {
             Signing::Stopped(why) => ("SIGNING_STOPPED", why.clone()),
             _ if !self.is_in_service() => ("STARTING", "this node is still starting".to_owned()),
@@ -252,7 +252,7 @@ impl Engine {
 
     /// Handles a signed act. If signing fails, the operator is not told and must repeat the
     /// request.
-    pub(super) fn act_signed(&mut self, now: Now, signed: SignedStatement) {
+    pub(crate) fn act_signed(&mut self, now: Now, signed: SignedStatement) {
         let Ok(Some(act)) = self.open_peer::<OperatorActBody>(&signed) else {
             return;
         };
@@ -267,7 +267,7 @@ impl Engine {
 
     /// Keeps each member's latest act about each ban until that ban is lifted. This includes bans
     /// that this node has not read in the log yet.
-    pub(super) fn take_act(&mut self, now: Now, act: Signed<OperatorActBody>) -> Worth {
+    pub(crate) fn take_act(&mut self, now: Now, act: Signed<OperatorActBody>) -> Worth {
         if act.body.kind == OperatorActKind::GiveUp {
             return self.take_give_up(act);
         }
@@ -288,12 +288,12 @@ impl Engine {
     }
 
     /// A ban was lifted: its acts have done their work.
-    pub(super) fn forget_acts(&mut self, subject: &NodeId) {
+    pub(crate) fn forget_acts(&mut self, subject: &NodeId) {
         self.acts.retain(|(of, _), _| of != subject);
     }
 
     /// The acts that lift bans, of those for which t are in hand.
-    pub(super) fn unbans_in_hand(&self) -> Vec<SignedStatement> {
+    pub(crate) fn unbans_in_hand(&self) -> Vec<SignedStatement> {
         let t = self.state.rules().threshold();
         let subjects: BTreeSet<_> = self.acts.keys().map(|(of, _)| of).collect();
         let acts = subjects.into_iter().map(|of| self.unban_acts(of));
@@ -303,7 +303,7 @@ impl Engine {
     }
 
     /// The acts in hand, for a peer that may not have heard them.
-    pub(super) fn acts_to_resend(&self) -> impl Iterator<Item = SignedStatement> {
+    pub(crate) fn acts_to_resend(&self) -> impl Iterator<Item = SignedStatement> {
         let unbans = self.acts.values().map(|act| act.signed.clone());
         unbans.chain(self.give_ups_to_resend())
     }
@@ -334,7 +334,7 @@ impl Engine {
     }
 
     /// A direct message came on an established stream.
-    pub(super) fn message(&mut self, id: StreamId, message: wire::DirectMessage) {
+    pub(crate) fn message(&mut self, id: StreamId, message: wire::DirectMessage) {
         let Some(from) = self.peers.stream(id).map(|stream| stream.peer.clone()) else {
             return;
         };
@@ -352,14 +352,14 @@ impl Engine {
         self.send(id, frame::Body::DirectAcknowledgement(acknowledgement));
     }
 
-    pub(super) fn acknowledged(&mut self, id: StreamId, token: u64) {
+    pub(crate) fn acknowledged(&mut self, id: StreamId, token: u64) {
         if let Some(request) = self.messages.acknowledge(id, token) {
             self.operated(request, Ok(()));
         }
     }
 
     /// Fails the direct messages on a closed stream. They may or may not have arrived.
-    pub(super) fn messages_lost(&mut self, id: StreamId) {
+    pub(crate) fn messages_lost(&mut self, id: StreamId) {
         for request in self.messages.lose(id) {
             let why = "the stream ended before the message was acknowledged";
             self.operated(request, Err(away(why.to_owned())));

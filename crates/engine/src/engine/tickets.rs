@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use quorate_protocol::segment::Head;
 use quorate_protocol::{NodeId, TxId};
 
-use super::attempts::Step;
-use super::delivery::Handed;
+use super::settlement::attempts::Step;
+use super::settlement::delivery::Handed;
 use crate::api::{StreamId, Ticket};
 
 /// The purpose of a pending request.
 #[derive(Clone, Debug)]
-pub(super) enum Pending {
+pub(crate) enum Pending {
     // The request keeps the bytes that are being signed. The transaction's statement may change
     // before the answer arrives, and a signature attached to other bytes would get this node
     // accused.
@@ -45,24 +45,24 @@ pub(super) enum Pending {
 
 /// A question under way.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
-    pub(super) what: Pending,
+pub(crate) struct Asked {
+    pub(crate) what: Pending,
     /// When, on the monotonic clock.
-    pub(super) mono_ms: u64,
+    pub(crate) mono_ms: u64,
     /// How far the log had been read at that time. A store that reports an earlier head has lost
     /// segments.
-    pub(super) position: u64,
+    pub(crate) position: u64,
 }
 
 /// The questions that have not been answered.
 #[derive(Default)]
-pub(super) struct Tickets {
+pub(crate) struct Tickets {
     issued: u64,
     open: BTreeMap<Ticket, Asked>,
 }
 
 impl Tickets {
-    pub(super) fn issue(&mut self, generation: u64, asked: Asked) -> Ticket {
+    pub(crate) fn issue(&mut self, generation: u64, asked: Asked) -> Ticket {
         self.issued += 1;
         let number = self.issued;
         let ticket = Ticket { generation, number };
@@ -71,17 +71,17 @@ impl Tickets {
     }
 
     /// Returns the question that an answer belongs to. A second answer gets `None`.
-    pub(super) fn redeem(&mut self, ticket: Ticket) -> Option<Asked> {
+    pub(crate) fn redeem(&mut self, ticket: Ticket) -> Option<Asked> {
         self.open.remove(&ticket)
     }
 
     /// Ignores further answers to the start's questions about the head of the log.
-    pub(super) fn cancel_first_head(&mut self) {
+    pub(crate) fn cancel_first_head(&mut self) {
         self.open
             .retain(|_, asked| !matches!(asked.what, Pending::FirstHead));
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.open.len()
     }
 }

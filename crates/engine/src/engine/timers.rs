@@ -9,7 +9,7 @@ use crate::api::{Now, StreamId};
 
 /// What wakes the engine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Timer {
+pub(crate) enum Timer {
     Start,
     Members,
     Log,
@@ -27,7 +27,7 @@ pub(super) enum Timer {
 
 /// The timers that are set. Each has one time, on the monotonic clock.
 #[derive(Default)]
-pub(super) struct Timers {
+pub(crate) struct Timers {
     queue: BTreeSet<(u64, Timer)>,
     /// When each timer rings. A transaction keeps that time itself, in [`super::Local::alarm`].
     times: BTreeMap<Timer, u64>,
@@ -35,7 +35,7 @@ pub(super) struct Timers {
 
 impl Timers {
     /// Sets a timer, and replaces its previous time.
-    pub(super) fn wake_at(&mut self, timer: Timer, at: u64) {
+    pub(crate) fn wake_at(&mut self, timer: Timer, at: u64) {
         let old = self.times.insert(timer.clone(), at);
         if old != Some(at) {
             self.reschedule(timer, old, Some(at));
@@ -43,19 +43,19 @@ impl Timers {
     }
 
     /// Sets a timer unless it already rings earlier.
-    pub(super) fn wake_by(&mut self, timer: Timer, at: u64) {
+    pub(crate) fn wake_by(&mut self, timer: Timer, at: u64) {
         if self.times.get(&timer).is_none_or(|old| *old > at) {
             self.wake_at(timer, at);
         }
     }
 
-    pub(super) fn unset(&mut self, timer: Timer) {
+    pub(crate) fn unset(&mut self, timer: Timer) {
         let old = self.times.remove(&timer);
         self.reschedule(timer, old, None);
     }
 
     /// Moves a timer whose time the caller keeps. `None` means that the timer is not set.
-    pub(super) fn reschedule(&mut self, timer: Timer, old: Option<u64>, new: Option<u64>) {
+    pub(crate) fn reschedule(&mut self, timer: Timer, old: Option<u64>, new: Option<u64>) {
         let entry = (old.unwrap_or_default(), timer);
         if old.is_some() {
             self.queue.remove(&entry);
@@ -63,7 +63,7 @@ impl Timers {
         self.queue.extend(new.map(|at| (at, entry.1)));
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.queue.len()
     }
 
@@ -85,7 +85,7 @@ impl Engine {
         self.timers.earliest()
     }
 
-    pub(super) fn tick(&mut self, now: Now) {
+    pub(crate) fn tick(&mut self, now: Now) {
         while let Some(timer) = self.timers.pop_due(now.mono_ms) {
             match timer {
                 Timer::Start => self.start(now),
@@ -111,7 +111,7 @@ impl Engine {
     }
 
     /// Sets when a transaction is evaluated again.
-    pub(super) fn nap(&mut self, now: Now, tx_id: &TxId, at: Option<u64>) {
+    pub(crate) fn nap(&mut self, now: Now, tx_id: &TxId, at: Option<u64>) {
         let longest = now.mono_ms + super::LONGEST_NAP_MS;
         let at = at.map(|at| at.clamp(now.mono_ms + 1, longest));
         let Some(local) = self.locals.get_mut(tx_id) else {

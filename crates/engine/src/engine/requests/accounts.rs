@@ -1,0 +1,75 @@
+//! Keeps a trustee from approving or voting for one id on two of its accounts.
+//!
+//! Each account is a cluster with its own replicated log, so no log can enforce this. Two sets of t
+//! voters share an honest trustee if there are fewer than 2t - N liars, and that trustee refuses.
+
+use std::sync::Arc;
+
+use quorate_protocol::{TxId, Value};
+
+use crate::api::{Now, Reject};
+use crate::engine::Engine;
+
+/// How soon an automatic approval is tried again if the claims cannot be used.
+const AGAIN_MS: u64 = 1_000;
+
+/// What a claim on an id is for.
+#[derive(Clone, Copy, Debug)]
+pub enum Holder<'a> {
+    /// This trustee's approval of the request with this id.
+    Approval(&'a TxId),
+    /// This trustee's vote in this ballot, or the ballot's decision.
+    Ballot(&'a TxId),
+}
+
+/// The ids that a trustee's accounts have claimed. All of the trustee's nodes see a claim at once.
+pub trait ClaimedIds: Send + Sync {
+    /// Claims the ids of a payment. The claim must be durable before the next record is.
+    ///
+    /// # Errors
+    /// [`Reject::Policy`] if another account has one of them, and otherwise [`Reject::Unavailable`].
+    fn claim(&self, holder: Holder<'_>, value: &Value) -> Result<(), Reject>;
+}
+
+impl Engine {
+    /// Makes the engine claim an id before each approval and each vote for a value.
+    #[must_use]
+    pub fn claiming(mut self, ids: Option<Arc<dyn ClaimedIds>>) -> Self {
+        self.gate.claimed = ids;
+        self
+    }
+
+    pub(crate) fn claim(
+        &mut self,
+        now: Now,
+        holder: Holder<'_>,
+        value: &Value,
+    ) -> Result<(), Reject> {
+        let Some(claimed) = &self.gate.claimed else {
+            return Ok(());
+        };
+        let (Holder::Approval(tx_id) | Holder::Ballot(tx_id)) = holder;
+        // Nothing would release the claim of a vote that comes after the abort proof.
+        let is_aborted = |id| {
+            self.state
+                .ballot(id)
+                .is_some_and(|it| !it.aborts.is_empty())
+        };
+        if matches!(holder, Holder::Ballot(id) if is_aborted(id)) {
+            return Ok(());
+        }
+        let (result, tx_id) = (claimed.claim(holder, value), tx_id.user_id());
+        match (&result, holder) {
+            (Err(Reject::Unavailable { .. }), Holder::Approval(_)) => {
+                self.gate.delays.insert((now.wall_ms + AGAIN_MS, tx_id));
+            }
+            // This node will not vote, so the others must not count on its approval.
+            (Err(Reject::Policy { .. }), Holder::Ballot(_)) if self.owed_vote(&tx_id).is_some() => {
+                self.keep_approval(&tx_id, None);
+                self.revisit(now, &tx_id);
+            }
+            _ => {}
+        }
+        result
+    }
+}

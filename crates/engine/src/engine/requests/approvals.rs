@@ -1,0 +1,442 @@
+//! Signs this trustee's requests and answers, and votes for the released requests that it approves.
+//!
+//! Only this node has its statements about requests, so it writes them to the log itself. Callers
+//! see in the log's state when a statement has arrived, and repeat it if it has not.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_protocol::ballot::is_final;
+use quorate_protocol::request::{Release, Request, RequestError};
+use quorate_protocol::statement::RequestBody;
+use quorate_protocol::wire::log_message::Said;
+use quorate_protocol::wire::{
+    AttachedRequest, Attachment, RequestAct, RequestChange, RequestChanged, SignedStatement,
+};
+use quorate_protocol::{Choice, TxId};
+
+use crate::api::{Approval, Consents, Funding, Now, Record, Reject};
+use crate::engine::local::Journal;
+use crate::engine::{Engine, Holder, LONGEST_NAP_MS, Pending, Signing, Timer};
+
+/// The most votes for requests that are under way at once. Thousands of requests can be released
+/// together, and their ballots would miss their deadlines if all started at the same time.
+const MOST_UNDER_WAY: usize = 256;
+
+/// A vote stops counting as under way after so long, so that ballots which a liar leaves unfinished
+/// do not hold up the others.
+const UNDER_WAY_MS: u64 = 5_000;
+
+/// How soon the released requests are looked at again while the limit holds votes back, and
+/// otherwise.
+const BUSY_MS: u64 = 50;
+const AGAIN_MS: u64 = 1_000;
+
+/// What this node alone knows about requests.
+#[derive(Default)]
+pub(crate) struct Approvals {
+    /// The approvals in the journal.
+    approved: BTreeMap<TxId, Approval>,
+    /// The counter of each answer that is on its way to the log.
+    said: BTreeMap<TxId, u64>,
+    /// The ids whose requests have changed since they were compared with the journal.
+    pub(crate) changed: BTreeSet<TxId>,
+    /// The released requests that this trustee approves, by the segment of the release. All nodes
+    /// vote in this order.
+    released: BTreeSet<(u64, TxId)>,
+    /// Whether a vote waits until t members hold the log.
+    pub(crate) awaits_heads: bool,
+    pub(crate) checks_funds: bool,
+    /// Whether the account can pay each try.
+    pub(crate) funding: BTreeMap<TxId, Funding>,
+}
+
+/// Why this node does not vote for a released request yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Holding {
+    /// Fewer than t approvers are reachable, so the ballot would time out.
+    Unreachable,
+    /// Fewer than t members hold the log up to the release, so it may be on a fork.
+    Unheld,
+    /// The trustee is paused, or its node has no valid policy.
+    Shut,
+    /// A rolling limit has no room for the request yet.
+    Limit,
+    /// The account is not known to have the money, or a batch would fail. See [`Engine::funding`].
+    Funds,
+}
+
+impl Engine {
+    /// Loads the approvals from the journal.
+    #[must_use]
+    pub fn approving(mut self, kept: impl IntoIterator<Item = (TxId, Approval)>) -> Self {
+        self.approvals.approved.extend(kept);
+        self
+    }
+
+    /// Whether the node holds the vote key. Otherwise its client must vote for released requests.
+    pub fn signs_votes(&self) -> bool {
+        self.config.signs_votes
+    }
+
+    /// Whether both the journal and the log show that this trustee approves a request.
+    pub fn approves(&self, tx_id: &TxId, request: &Request) -> bool {
+        let kept = self.approvals.approved.get(tx_id);
+        request.answer_of(&self.config.node_id) == RequestAct::Approve
+            && kept.is_some_and(|it| {
+                (it.digest, it.expires_ms) == (request.digest, request.expires_ms)
+            })
+    }
+
+    /// Whether an answer of this trustee is still on its way to the log.
+    pub fn is_answering(&self, tx_id: &TxId) -> bool {
+        let said = self.approvals.said.get(tx_id);
+        said.is_some_and(|said| *said > self.counter_in_log(tx_id))
+    }
+
+    fn counter_in_log(&self, tx_id: &TxId) -> u64 {
+        let requested = self.state.requested(tx_id);
+        requested.map_or(0, |it| it.counter_of(&self.config.node_id))
+    }
+
+    /// The try in which this trustee has yet to vote, and why it holds that vote back, if it does.
+    pub fn owed_vote(&self, tx_id: &TxId) -> Option<(&Release, Option<Holding>)> {
+        let requested = self.state.requested(tx_id)?;
+        let release = requested.release.as_ref()?;
+        let request = requested.of_digest(&release.digest)?;
+        let ballot = self.state.ballot(&release.ballot);
+        let is_over = ballot.is_some_and(|it| is_final(it.state) || !self.takes_part(it));
+        if !self.approves(tx_id, request) || is_over || self.own_recorded(&release.ballot).is_some()
+        {
+            return None;
+        }
+        // The chain may have undone the failure since the approval.
+        self.check_replacement(tx_id, &request.value).ok()?;
+        let approvers = self.state.approvers(request);
+        let reachable = approvers.filter(|it| self.reaches(it));
+        // A ballot that has started will time out whether or not this node votes.
+        let holding = if self.is_shut() {
+            Some(Holding::Shut)
+        } else if !self.fits(release.segment, tx_id) {
+            Some(Holding::Limit)
+        } else if reachable.count() < self.state.rules().threshold()
+            && !ballot.is_some_and(|it| it.is_started())
+        {
+            Some(Holding::Unreachable)
+        } else if self.awaits_funds(release) {
+            Some(Holding::Funds)
+        } else {
+            (self.committed() < release.segment).then_some(Holding::Unheld)
+        };
+        Some((release, holding))
+    }
+
+    /// Signs a statement that the policy allows, and stores what the clients have said with it.
+    pub(crate) fn say_request(
+        &mut self,
+        now: Now,
+        mut said: RequestBody,
+        mut consents: Consents,
+    ) -> Result<(), Reject> {
+        self.check_live()?;
+        let (own, tx_id) = (&self.config.node_id, said.tx_id.clone());
+        let kept = self.approvals.approved.get(&tx_id).copied();
+        if said.is_answer() {
+            let counters = [
+                self.counter_in_log(&tx_id),
+                kept.map_or(0, |it| it.counter),
+                self.approvals.said.get(&tx_id).copied().unwrap_or(0),
+            ];
+            // The clock keeps the counter rising when the disk is lost.
+            let after = counters.into_iter().max().unwrap_or(0);
+            said.counter = now.wall_ms.max(after.saturating_add(1));
+        }
+        if !self.state.takes_request(own, &said)? {
+            return Ok(());
+        }
+        let requested = self.state.requested(&tx_id).filter(|_| said.is_answer());
+        if let Some(request) = requested.and_then(|it| it.of_value(&said.value)) {
+            let approval = Approval {
+                digest: request.digest,
+                expires_ms: request.expires_ms,
+                counter: said.counter,
+            };
+            if said.act == RequestAct::Approve {
+                let in_log = requested.and_then(|it| it.approved_by(own));
+                let in_force = [in_log.map(|it| it.digest), kept.map(|it| it.digest)];
+                if in_force.iter().flatten().any(|it| *it != approval.digest) {
+                    return Err(RequestError::OtherApproval(tx_id).into());
+                }
+                // In a quarantine the node could not cast the vote that the approval promises.
+                self.not_signing(now).map_or(Ok(()), Err)?;
+                self.claim(now, Holder::Approval(&tx_id), &said.value)?;
+                self.keep_approval(&tx_id, Some(approval));
+                let consent = consents.of(approval.digest, approval.expires_ms);
+                consent.overruled = consent.vetoed;
+            } else if kept.is_some_and(|it| it.digest == approval.digest) {
+                self.keep_approval(&tx_id, None);
+            }
+            self.approvals.said.insert(tx_id.clone(), said.counter);
+            consents.counter = said.counter;
+        }
+        self.keep_consents(&tx_id, Some(consents));
+        let rules = self.state.rules().clone();
+        let pending = Pending::SignRequest(tx_id, said.attachment.take());
+        self.sign(now, |_| pending, &rules, &said);
+        Ok(())
+    }
+
+    pub(crate) fn keep_approval(&mut self, tx_id: &TxId, approval: Option<Approval>) {
+        match approval {
+            Some(approval) => self.approvals.approved.insert(tx_id.clone(), approval),
+            None => self.approvals.approved.remove(tx_id),
+        };
+        let tx_id = tx_id.clone();
+        self.persist(Record::Approval { tx_id, approval });
+    }
+
+    pub(crate) fn request_signed(
+        &mut self,
+        now: Now,
+        tx_id: TxId,
+        attachment: Option<&Attachment>,
+        result: Result<SignedStatement, String>,
+    ) {
+        let message = result.ok().map(|signed| match attachment {
+            None => Said::Request(signed),
+            Some(attachment) => Said::AttachedRequest(AttachedRequest {
+                request: Some(signed),
+                attachment: Some(attachment.clone()),
+            }),
+        });
+        // The rules may have changed while the statement was being signed.
+        let wanted = |said: &Said| {
+            let said = Some(said.clone());
+            self.state
+                .wants(&quorate_protocol::wire::LogMessage { said })
+        };
+        match message.filter(wanted) {
+            Some(said) => self.writer.backlog.put(now, said),
+            None => {
+                self.approvals.said.remove(&tx_id);
+                self.approvals.changed.insert(tx_id);
+                self.timers.wake_by(Timer::Requests, now.mono_ms + AGAIN_MS);
+            }
+        }
+    }
+
+    pub(crate) fn request_changed(&mut self, now: Now, tx_id: &TxId, changed: &RequestChanged) {
+        match changed.change() {
+            RequestChange::Requested if self.has_replayed() => {
+                let digest = changed.request.as_ref().map_or(&[][..], |it| &it.digest);
+                self.rule_on(now, "request", tx_id, digest);
+            }
+            RequestChange::Released => self.tell_head_soon(),
+            // The log may no longer want the answer that is on its way.
+            RequestChange::Closed => drop(self.approvals.said.remove(tx_id)),
+            _ => {}
+        }
+        self.revisit(now, tx_id);
+    }
+
+    /// Looks at the requests for an id again soon.
+    pub(crate) fn revisit(&mut self, now: Now, tx_id: &TxId) {
+        if self.is_in_service() {
+            self.approvals.changed.insert(tx_id.clone());
+            self.timers.wake_by(Timer::Requests, now.mono_ms);
+        }
+    }
+
+    /// Compares all requests with the journal, after a start or a change of rules.
+    pub(crate) fn review_requests(&mut self, now: Now) {
+        self.approvals.said.clear();
+        self.revisit_requests(now);
+    }
+
+    /// Looks at all requests again soon.
+    pub(crate) fn revisit_requests(&mut self, now: Now) {
+        let requests = &mut self.approvals;
+        let open = self.state.requests().map(|(tx_id, _)| tx_id);
+        let all = open
+            .chain(requests.approved.keys())
+            .chain(self.gate.kept.consents.keys());
+        requests.changed.extend(all.cloned());
+        if !requests.changed.is_empty() || !self.limits().is_empty() {
+            self.timers.wake_by(Timer::Requests, now.mono_ms);
+        }
+    }
+
+    /// Drops all approvals, because the journal may lack a later withdrawal.
+    pub(crate) fn forget_approvals(&mut self, now: Now) {
+        for tx_id in self.approvals.approved.keys().cloned().collect::<Vec<_>>() {
+            self.keep_approval(&tx_id, None);
+        }
+        self.gate.kept.outdated_ms = Some(now.wall_ms);
+        self.persist(Record::Outdated(now.wall_ms));
+        self.drop_approvers(true);
+        self.review_requests(now);
+    }
+
+    /// Drops the approvals that can still be taken back.
+    pub(crate) fn drop_undecided_approvals(&mut self) {
+        let approved = self.approvals.approved.keys();
+        let undecided = approved.filter(|tx_id| !self.state.is_used(tx_id));
+        for tx_id in undecided.cloned().collect::<Vec<_>>() {
+            self.keep_approval(&tx_id, None);
+        }
+    }
+
+    /// Does what is due for requests, and sets the timer again.
+    pub(crate) fn pursue_requests(&mut self, now: Now) {
+        if !self.is_in_service() || matches!(self.signing, Signing::Stopped(_)) {
+            return;
+        }
+        self.count_history(now);
+        self.forget_absent(now);
+        let due = self
+            .gate
+            .delays
+            .extract_if(.., |(at_ms, _)| *at_ms <= now.wall_ms);
+        self.approvals.changed.extend(due.map(|(_, tx_id)| tx_id));
+        while let Some(tx_id) = self.approvals.changed.pop_first() {
+            self.count_pending(&tx_id);
+            self.compare_with_journal(now, &tx_id);
+        }
+        if let Some((at_ms, _)) = self.gate.delays.first() {
+            let wait_ms = at_ms.saturating_sub(now.wall_ms).min(LONGEST_NAP_MS);
+            self.timers.wake_by(Timer::Requests, now.mono_ms + wait_ms);
+        }
+        let is_counting = self.settle_limits(now);
+        let mut released = std::mem::take(&mut self.approvals.released);
+        let mut under_way = 0;
+        self.approvals.awaits_heads = false;
+        released.retain(|(segment, tx_id)| {
+            under_way >= MOST_UNDER_WAY || self.pursue_release(now, *segment, tx_id, &mut under_way)
+        });
+        if !released.is_empty() || is_counting {
+            let is_busy = under_way >= MOST_UNDER_WAY;
+            let wait_ms = if is_busy { BUSY_MS } else { AGAIN_MS };
+            self.timers.wake_by(Timer::Requests, now.mono_ms + wait_ms);
+        }
+        self.approvals.released = released;
+    }
+
+    fn compare_with_journal(&mut self, now: Now, tx_id: &TxId) {
+        let requested = self.state.requested(tx_id).cloned().unwrap_or_default();
+        let kept = self.approvals.approved.get(tx_id);
+        let is_open = |it: &Approval| {
+            let request = requested.of_digest(&it.digest);
+            request.is_some_and(|request| request.expires_ms == it.expires_ms)
+        };
+        if kept.is_some_and(|it| !is_open(it)) {
+            self.keep_approval(tx_id, None);
+        }
+        if !self.is_answering(tx_id) {
+            self.approvals.said.remove(tx_id);
+        }
+        self.gate.screenings.tidy(tx_id, &requested);
+        self.recall_vetoes(tx_id);
+        self.tidy_consents(tx_id, &requested);
+        self.drop_revoked(tx_id);
+        self.repeat_decline(now, tx_id, &requested);
+        self.answer_by_policy(now, tx_id, &requested);
+        let Some(request) = requested.approved_by(&self.config.node_id) else {
+            return;
+        };
+        if self.approves(tx_id, request) {
+            let release = requested
+                .release
+                .as_ref()
+                .filter(|_| self.config.signs_votes);
+            let place = release.map(|release| (release.segment, tx_id.clone()));
+            self.approvals.released.extend(place);
+        } else if !self.is_answering(tx_id) {
+            // This node will not vote, so the others must not count on its approval. The request
+            // returns to the trustee's inbox.
+            self.answer_by_itself(now, tx_id, request, RequestAct::Withdraw);
+        }
+    }
+
+    fn answer_by_itself(&mut self, now: Now, tx_id: &TxId, request: &Request, act: RequestAct) {
+        let said = RequestBody {
+            voted_otherwise: act == RequestAct::Approve,
+            ..RequestBody::new(
+                act,
+                tx_id.clone(),
+                request.value.clone(),
+                request.expires_ms,
+            )
+        };
+        // A refusal means that the node signs nothing now, or that the request has ended.
+        let _ = self.say_request(now, said, self.consents(tx_id));
+    }
+
+    /// Begins the vote for one release if it is due. Returns whether the release must be kept.
+    fn pursue_release(
+        &mut self,
+        now: Now,
+        segment: u64,
+        tx_id: &TxId,
+        under_way: &mut usize,
+    ) -> bool {
+        let release = self
+            .state
+            .requested(tx_id)
+            .and_then(|it| it.release.as_ref());
+        let Some(release) = release.filter(|release| release.segment == segment) else {
+            return false;
+        };
+        let ballot = release.ballot.clone();
+        if let Some(vote) = self.own_recorded(&ballot) {
+            // Until it has a proof, the ballot can still expire and need the vote again.
+            let is_open = self.state.ballot(&ballot).is_some_and(|it| !it.is_proven());
+            let is_recent = now.wall_ms.abs_diff(vote.body.time_ms) < UNDER_WAY_MS;
+            *under_way += usize::from(is_open && is_recent);
+            self.approvals.funding.remove(&ballot);
+            return is_open;
+        }
+        match self.owed_vote(tx_id) {
+            None => return false,
+            Some((_, Some(holding))) => self.approvals.awaits_heads |= holding == Holding::Unheld,
+            Some(_) if self.signing_stopped(now).is_some() || self.own_ban().is_some() => {}
+            Some(_) => {
+                *under_way += 1;
+                self.local(now, &ballot).is_requested = true;
+                self.touch(&ballot);
+            }
+        }
+        true
+    }
+
+    /// Votes in a try, once the journal has said whether this trustee has voted there before.
+    pub(crate) fn vote_for_request(&mut self, now: Now, ballot: &TxId) {
+        let Some(local) = self.locals.get_mut(ballot) else {
+            return;
+        };
+        if local.journal != Journal::Known {
+            return;
+        }
+        local.is_requested = false;
+        let (is_voting, tx_id) = (local.is_voting(), ballot.user_id());
+        let choice = match self.owed_vote(&tx_id) {
+            Some((release, None)) if release.ballot == *ballot => {
+                Choice::from(release.value.clone())
+            }
+            _ => return,
+        };
+        if self
+            .first_choice(ballot)
+            .is_some_and(|first| first != choice)
+        {
+            let requested = self.state.requested(&tx_id).cloned().unwrap_or_default();
+            let request = requested.approved_by(&self.config.node_id);
+            if let Some(request) = request.filter(|it| !it.needs_fresh_id)
+                && !self.is_answering(&tx_id)
+            {
+                self.answer_by_itself(now, &tx_id, request, RequestAct::Approve);
+            }
+        } else if !is_voting && self.still_grants(now, &tx_id) {
+            // If the node cannot vote now, the timer brings it here again.
+            let _ = self.begin_vote(now, ballot, choice, None);
+        }
+    }
+}

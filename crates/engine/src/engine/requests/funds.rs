@@ -1,0 +1,234 @@
+//! Holds the vote for a released request back until the account can pay it.
+//!
+//! The driver takes the [`Claims`], then reads the balances, and passes the result of
+//! [`Claims::allot`] back. In that order, a payment that is made meanwhile counts twice for a moment,
+//! but is never left out. A node counts everything that it has voted for, so if 2t > N, two
+//! payments that do not fit together cannot both get t votes from nodes that can read the balance.
+//!
+//! The driver also simulates each batch of calls. This is the one place that every vote passes,
+//! including those for requests that a policy has approved by itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::payment::{Action, Asset, Kind, Token};
+use quorate_protocol::request::Release;
+use quorate_protocol::wire::{Attachment, BallotState};
+use quorate_protocol::{TxId, Value};
+
+use crate::api::{Funding, Now};
+use crate::engine::{Engine, Holding, Timer};
+
+type Sums = BTreeMap<Token, u128>;
+
+/// Adds what an action takes from the account: the native asset of any call, and payments of tokens.
+fn add_spending(sums: &mut Sums, action: &Action) {
+    for part in action.parts().iter().filter(|it| it.units > 0) {
+        if let (Some(Asset::Money(token @ None)), _) | (Some(Asset::Money(token)), Kind::Payment) =
+            (&part.asset, part.kind)
+        {
+            let sum = sums.entry(token.clone()).or_default();
+            *sum = sum.saturating_add(part.units);
+        }
+    }
+}
+
+/// What one released request needs.
+#[derive(Clone, Debug, PartialEq)]
+struct Claim {
+    ballot: TxId,
+    needs: Sums,
+    /// The value and the calls of a batch.
+    batch: Option<(Value, Arc<Attachment>)>,
+    /// Whether a call of the batch may bring in the money that a later call spends.
+    may_earn: bool,
+    /// Whether this node would vote if the money were there.
+    is_due: bool,
+    /// Whether this node may already be signing its vote.
+    is_promised: bool,
+    has_votes: bool,
+}
+
+/// The payments that compete for the account's money.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Claims {
+    /// The sums that this node can no longer hold back.
+    committed: Sums,
+    /// The others, in the order in which they get money.
+    released: Vec<Claim>,
+}
+
+impl Claims {
+    /// The assets whose balances are needed.
+    pub fn tokens(&self) -> BTreeSet<Token> {
+        let all = self.released.iter();
+        all.flat_map(|it| it.needs.keys().cloned()).collect()
+    }
+
+    /// The batches that must be simulated, each with its ballot.
+    pub fn batches(&self) -> impl Iterator<Item = (&TxId, &(Value, Arc<Attachment>))> {
+        let open = self.released.iter().filter(|it| !it.is_promised);
+        open.filter_map(|it| Some((&it.ballot, it.batch.as_ref()?)))
+    }
+
+    /// Shares the balances out. A request that does not fit takes nothing, so later ones can pass
+    /// it. An asset that has no entry in `balances` is not checked. `doubts` has an entry for each
+    /// batch that has not passed its simulation.
+    pub fn allot(
+        &self,
+        balances: &BTreeMap<Token, Result<u128, String>>,
+        doubts: &BTreeMap<TxId, Funding>,
+    ) -> BTreeMap<TxId, Funding> {
+        let (mut taken, mut all) = (self.committed.clone(), BTreeMap::new());
+        for claim in &self.released {
+            let lack = |(token, &units): (&Token, &u128)| {
+                let taken = taken.get(token).copied().unwrap_or(0);
+                match balances.get(token)? {
+                    // Only the simulation can tell whether such a batch works.
+                    &Ok(balance) if claim.may_earn && units > balance => None,
+                    &Ok(balance) => {
+                        (taken.saturating_add(units) > balance).then(|| Funding::Short {
+                            token: token.clone(),
+                            units,
+                            balance,
+                            taken,
+                        })
+                    }
+                    Err(why) => Some(Funding::Unknown(why.clone())),
+                }
+            };
+            let lacks = claim.needs.iter().filter_map(lack);
+            // One approver's broken endpoint must not stop what another approver has checked.
+            let found = lacks
+                .chain(doubts.get(&claim.ballot).cloned())
+                .find(|it| !(claim.has_votes && matches!(it, Funding::Unknown(_))));
+            let funding = found.filter(|_| !claim.is_promised).unwrap_or_else(|| {
+                for (token, units) in &claim.needs {
+                    let taken = taken.entry(token.clone()).or_default();
+                    *taken = taken.saturating_add(*units);
+                }
+                Funding::Covered {
+                    is_due: claim.is_due,
+                }
+            });
+            all.insert(claim.ballot.clone(), funding);
+        }
+        all
+    }
+}
+
+const PROMISED: Funding = Funding::Covered { is_due: true };
+
+impl Engine {
+    /// Makes votes for requests wait for [`crate::Event::Funding`].
+    #[must_use]
+    pub fn checking_funds(mut self) -> Self {
+        self.approvals.checks_funds = true;
+        self
+    }
+
+    /// Whether the account can pay a try, as far as that is known and still matters.
+    pub fn funding(&self, ballot: &TxId) -> Option<&Funding> {
+        self.approvals
+            .funding
+            .get(ballot)
+            .filter(|_| self.can_hold_back(ballot))
+    }
+
+    pub(crate) fn set_funding(&mut self, now: Now, funding: BTreeMap<TxId, Funding>) {
+        self.approvals.funding = funding;
+        self.timers.wake_by(Timer::Requests, now.mono_ms);
+    }
+
+    pub(crate) fn awaits_funds(&self, release: &Release) -> bool {
+        self.approvals.checks_funds
+            && self.approvals.funding.get(&release.ballot) != Some(&PROMISED)
+            && self.can_hold_back(&release.ballot)
+            && self.needs(release).is_some()
+    }
+
+    fn can_hold_back(&self, ballot: &TxId) -> bool {
+        let is_collecting = |it: &Ballot| it.state == BallotState::Collecting;
+        self.state.ballot(ballot).is_none_or(is_collecting) && self.own_recorded(ballot).is_none()
+    }
+
+    /// What a release does and takes from the account, unless there is nothing to check.
+    fn needs(&self, release: &Release) -> Option<(Action, Sums)> {
+        let (action, mut sums) = (
+            self.state.action(&release.ballot, &release.value),
+            Sums::new(),
+        );
+        add_spending(&mut sums, &action);
+        (!sums.is_empty() || action.batch.is_some()).then_some((action, sums))
+    }
+
+    /// The claims on the account, or `None` if no request needs a look at the balances. The chain
+    /// has already executed the nonces below `next_nonce`.
+    pub fn claims(&self, next_nonce: u64) -> Option<Claims> {
+        let (mut released, mut is_needed) = (Vec::new(), false);
+        for (tx_id, requested) in self.state.requests() {
+            if let Some(release) = &requested.release
+                && self.can_hold_back(&release.ballot)
+                && let Some((action, needs)) = self.needs(release)
+            {
+                let is_due = matches!(
+                    self.owed_vote(tx_id),
+                    Some((_, None | Some(Holding::Funds | Holding::Unheld)))
+                );
+                let ballot = release.ballot.clone();
+                let is_covered = self.funding(&ballot) == Some(&Funding::Covered { is_due });
+                is_needed |= !is_covered;
+                let has_votes = self
+                    .state
+                    .ballot(&ballot)
+                    .is_some_and(|it| it.leading().is_some());
+                let is_promised = is_due && is_covered;
+                let calls = action
+                    .batch
+                    .as_ref()
+                    .and_then(|_| self.state.attachment(tx_id, &release.value));
+                released.push((
+                    release.segment,
+                    Claim {
+                        ballot,
+                        needs,
+                        batch: calls.map(|it| (release.value.clone(), it.clone())),
+                        may_earn: calls.is_some() && action.transfers().is_none(),
+                        is_due,
+                        is_promised,
+                        has_votes,
+                    },
+                ));
+            }
+        }
+        if !is_needed || !self.is_in_service() {
+            return None;
+        }
+        released.sort_by_key(|(segment, it)| (!it.is_promised, *segment));
+        let mut committed = Sums::new();
+        for ballot in self.state.unfinished().filter(|it| !it.tx_id.is_rules()) {
+            let is_executed = ballot
+                .reservation
+                .as_ref()
+                .is_some_and(|it| it.nonce < next_nonce);
+            let value = match ballot.state {
+                BallotState::Collecting => self
+                    .own_recorded(&ballot.tx_id)
+                    .and_then(|it| it.body.choice.value()),
+                BallotState::ThresholdReached | BallotState::Submitted if !is_executed => {
+                    ballot.value.as_ref()
+                }
+                _ => None,
+            };
+            if let Some(value) = value {
+                add_spending(&mut committed, &self.state.action(&ballot.tx_id, value));
+            }
+        }
+        let released = released.into_iter().map(|(_, claim)| claim).collect();
+        Some(Claims {
+            committed,
+            released,
+        })
+    }
+}

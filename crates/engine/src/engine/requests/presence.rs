@@ -1,0 +1,76 @@
+//! Finds out which members are at work from the heads that they sign, also if this node has no
+//! stream to them.
+
+use quorate_protocol::NodeId;
+use quorate_protocol::wire::{Batch, frame};
+
+use crate::api::Now;
+use crate::engine::Engine;
+
+/// A member counts as present for so long after a new head. It signs one every 10 s, and a peer
+/// may take 20 s to pass that head on.
+const PRESENT_MS: u64 = 35_000;
+
+/// How a member's latest head arrived.
+pub(crate) struct Heard {
+    mono_ms: u64,
+    is_relayed: bool,
+}
+
+impl Engine {
+    pub(crate) fn heard_head(&mut self, now: Now, author: &NodeId) {
+        let (mono_ms, is_relayed) = (now.mono_ms, self.peers.stream_to(author).is_none());
+        self.presence.insert(
+            author.clone(),
+            Heard {
+                mono_ms,
+                is_relayed,
+            },
+        );
+    }
+
+    pub(crate) fn forget_absent(&mut self, now: Now) {
+        self.presence
+            .retain(|_, it| now.mono_ms < it.mono_ms + PRESENT_MS);
+    }
+
+    /// Whether this node has a stream to a member, or hears it through a peer.
+    pub fn reaches(&self, member: &NodeId) -> bool {
+        self.is_own(member)
+            || self.peers.stream_to(member).is_some()
+            || self.presence.get(member).is_some_and(|it| it.is_relayed)
+    }
+
+    /// The members that are not banned, but are unreachable or sign nothing, as in a quarantine.
+    pub fn absent(&self, now: Now) -> Vec<NodeId> {
+        let signs = |member: &NodeId| match self.is_own(member) {
+            true => self.signing_stopped(now).is_none(),
+            false => self
+                .presence
+                .get(member)
+                .is_some_and(|it| now.mono_ms < it.mono_ms + PRESENT_MS),
+        };
+        let members = self.state.rules().members().map(|it| &it.node_id);
+        let free = members.filter(|it| !self.state.is_banned(it));
+        free.filter(|it| !(self.reaches(it) && signs(it)))
+            .cloned()
+            .collect()
+    }
+
+    /// Sends this node's regular head. While a request is released, a cluster without a mesh adds
+    /// the peers' heads, because two approvers may lack a stream to each other.
+    pub(crate) fn spread_head(&mut self, now: Now, own: Batch) {
+        if self.mesh.is_some() || self.state.requests().all(|(_, it)| it.release.is_none()) {
+            return self.spread(now, own);
+        }
+        for stream in self.peers.established() {
+            let peer = self.peers.stream(stream).map(|it| &it.peer);
+            let mut batch = own.clone();
+            let others = self.peers.connected().filter(|it| Some(*it) != peer);
+            batch.heads.extend(others.filter_map(|it| self.head_of(it)));
+            if self.peers.has_room(stream) {
+                self.send(stream, frame::Body::Batch(batch));
+            }
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Guards the replacement of a FAILED payment on a chain with attempts.
+//!
+//! Such a chain has no payment marker, and a provider that the trustees share can fake a failure. A
+//! replacement can therefore pay twice, so a person must approve it. The guards depend on the id
+//! alone, because a requester can type that id and a lying trustee can write it to the log.
+
+use quorate_protocol::state::LogState;
+use quorate_protocol::wire::FailureEvidence;
+use quorate_protocol::{Rules, TxId, Value};
+
+use crate::api::Reject;
+use crate::engine::Engine;
+
+/// The one id under which a payment can be replaced.
+pub fn successor(failed: &TxId) -> String {
+    format!("{}{}", TxId::REPLACES, failed.user_id())
+}
+
+/// The payments that an id replaces, latest first. There are several if a replacement has failed too.
+pub fn predecessors(rules: &Rules, tx_id: &TxId) -> impl Iterator<Item = TxId> + use<> {
+    let before = |it: &TxId| TxId::new(it.as_str().strip_prefix(TxId::REPLACES)?).ok();
+    let latest = rules
+        .settlement()
+        .attempts()
+        .and_then(|_| before(&tx_id.user_id()));
+    std::iter::successors(latest, before)
+}
+
+/// The value of a payment whose failure t trustees have seen on the chain.
+pub fn failed_value(state: &LogState, tx_id: &TxId) -> Option<Value> {
+    // The id of a try would give its request a second successor.
+    let is_own_id = !tx_id.is_rules() && tx_id.tried_for().is_none();
+    let last = state.view_of_any_age(&state.ballots_of(tx_id).pop()?)?;
+    (is_own_id && last.failure() == FailureEvidence::Observed).then_some(())?;
+    Value::try_from(&last.value?).ok()
+}
+
+impl Engine {
+    pub(crate) fn is_replacement(&self, tx_id: &TxId) -> bool {
+        predecessors(self.state.rules(), tx_id).next().is_some()
+    }
+
+    /// Checks that every payment which an id replaces has this value, and is still FAILED.
+    ///
+    /// # Errors
+    /// [`Reject::Policy`] with the reason `NOT_FAILED`.
+    pub fn check_replacement(&self, tx_id: &TxId, value: &Value) -> Result<(), Reject> {
+        let mut earlier = predecessors(self.state.rules(), tx_id);
+        match earlier.find(|it| failed_value(&self.state, it).as_ref() != Some(value)) {
+            None => Ok(()),
+            Some(id) => Err(Reject::Policy {
+                reason: "NOT_FAILED",
+                why: format!(
+                    "{tx_id} would replace {id}, which is not a FAILED payment with the same payee \
+                     and amount: see `quorate status {id}`"
+                ),
+            }),
+        }
+    }
+
+    /// Refuses a client's vote for a replacement, unless this trustee has approved its request.
+    pub(crate) fn check_replacing_vote(&self, ballot: &TxId) -> Result<(), Reject> {
+        let Some(failed) = predecessors(self.state.rules(), ballot).next() else {
+            return Ok(());
+        };
+        match self.owed_vote(&ballot.user_id()) {
+            Some((release, _)) if release.ballot == *ballot => Ok(()),
+            _ => Err(Reject::Policy {
+                reason: "POLICY_REFUSED",
+                why: format!(
+                    "a replacement can pay twice, so it takes no direct votes: run `quorate \
+                     request --replace {failed}`, and approve that request"
+                ),
+            }),
+        }
+    }
+}

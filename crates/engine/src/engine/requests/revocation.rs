@@ -1,0 +1,82 @@
+//! Drops the approvals of clients whose TLS certificates have been revoked or whose passkeys have
+//! been removed, with or without a policy. An expired certificate keeps its approvals, because nobody
+//! has lost control of it.
+
+use std::collections::BTreeSet;
+
+use quorate_protocol::TxId;
+
+use super::consent::is_program;
+use crate::api::{Approver, Now, Trust};
+use crate::engine::Engine;
+
+/// How long a revocation list may take from its CA to the node.
+const DELIVERY_MS: u64 = 3_600_000;
+
+impl Trust {
+    fn rejects(&self, approver: &Approver) -> bool {
+        let is_revoked = match approver.serial.is_empty() {
+            // Without a serial number, any revocation since the approval may be of its certificate.
+            true => self
+                .revoked
+                .values()
+                .any(|at_ms| at_ms.saturating_add(DELIVERY_MS) >= approver.time_ms),
+            false => self.revoked.contains_key(&approver.serial),
+        };
+        let has_lost_its_ca = approver
+            .authorities
+            .iter()
+            .any(|it| !self.authorities.contains(it));
+        !is_program(&approver.name) && (is_revoked || has_lost_its_ca)
+    }
+}
+
+impl Engine {
+    /// Sets the CAs, the revocations and the active passkeys that the engine starts with.
+    #[must_use]
+    pub fn trusting(mut self, trust: Trust, passkeys: BTreeSet<u64>) -> Self {
+        (self.gate.trust, self.gate.passkeys) = (trust, passkeys);
+        self
+    }
+
+    pub(crate) fn set_passkeys(&mut self, now: Now, active: BTreeSet<u64>) {
+        self.gate.passkeys = active;
+        self.revisit_requests(now);
+    }
+
+    pub(crate) fn set_trust(&mut self, now: Now, trust: Trust) {
+        if self.gate.trust != trust {
+            self.gate.trust = trust;
+            self.revisit_requests(now);
+        }
+    }
+
+    /// Drops the revoked approvals for an id, unless its payment is decided. Returns whether there
+    /// were any. The policy then judges the approvals that remain.
+    pub(crate) fn drop_revoked(&mut self, tx_id: &TxId) -> bool {
+        let is_revoked = |it: &Approver| {
+            self.gate.trust.rejects(it)
+                || it.passkey != 0 && !self.gate.passkeys.contains(&it.passkey)
+        };
+        let kept = self.gate.kept.consents.get(tx_id);
+        let kept = kept.filter(|it| it.each.iter().flat_map(|it| &it.approvers).any(is_revoked));
+        let Some(mut consents) = kept.filter(|_| !self.state.is_used(tx_id)).cloned() else {
+            return false;
+        };
+        let mut has_lost_all = false;
+        for consent in consents
+            .each
+            .iter_mut()
+            .filter(|it| !it.approvers.is_empty())
+        {
+            let revoked = consent.approvers.extract_if(.., |it| is_revoked(it));
+            consent.revoked.extend(revoked.map(|it| it.name));
+            has_lost_all |= consent.approvers.is_empty() || consent.needs_person();
+        }
+        if has_lost_all {
+            self.keep_approval(tx_id, None);
+        }
+        self.keep_consents(tx_id, Some(consents));
+        true
+    }
+}

@@ -1,0 +1,137 @@
+//! Keeps this trustee from voting for a new account, or moving money to it, before its own node has
+//! verified that account on the chain.
+//!
+//! The address follows from the rules, but only the chain knows what is at that address. The driver
+//! asks its own endpoints, and reports the result with [`crate::Event::Destination`].
+
+use std::collections::BTreeMap;
+
+use quorate_protocol::TxId;
+use quorate_protocol::attempt::{Cause, Exclusion, Waiting};
+use quorate_protocol::ballot::{Ballot, is_final};
+use quorate_protocol::wire::BallotState;
+
+use crate::api::{Destination, Now, Reject, Verification};
+use crate::engine::Engine;
+use crate::engine::votes::clients::unavailable;
+
+/// For so long, a successful check allows a signature.
+const FRESH_MS: u64 = 60_000;
+
+/// The last check for each proposal, with its time on the monotonic clock.
+pub(crate) type Checks = BTreeMap<TxId, (Destination, Verification, u64)>;
+
+impl Engine {
+    /// Makes votes for a new starting point, and handovers, wait for [`crate::Event::Destination`].
+    #[must_use]
+    pub fn verifying_destinations(mut self) -> Self {
+        self.gate.destinations = Some(Checks::new());
+        self
+    }
+
+    /// The proposals for which this node may still have to sign a vote or a handover.
+    pub fn destinations(&self) -> Vec<Destination> {
+        let is_over = |it: &Ballot| {
+            is_final(it.state) || it.given_up || it.is_decided() && it.reservation.is_none()
+        };
+        let ids = self.state.proposals().map(|(_, it)| &it.tx_id);
+        ids.filter(|it| self.state.collected(it).is_none())
+            .filter(|it| !self.state.ballot(it).is_some_and(is_over))
+            .filter_map(|it| self.destination(it))
+            .collect()
+    }
+
+    /// The destination of a ballot, if it decides on a new starting point.
+    pub fn destination(&self, tx_id: &TxId) -> Option<Destination> {
+        self.gate.destinations.as_ref()?;
+        let rules = &self.state.proposal(tx_id)?.rules;
+        rules.starts_afresh().then(|| Destination {
+            tx_id: tx_id.clone(),
+            rules: rules.clone(),
+            state: self
+                .state
+                .ballot(tx_id)
+                .map(|it| it.state)
+                .unwrap_or_default(),
+        })
+    }
+
+    /// The result of the last check for a ballot.
+    pub fn verification(&self, tx_id: &TxId) -> Option<&Verification> {
+        Some(&self.gate.destinations.as_ref()?.get(tx_id)?.1)
+    }
+
+    pub(crate) fn set_verification(&mut self, now: Now, of: Destination, found: Verification) {
+        self.touch(&of.tx_id);
+        if let Some(checks) = &mut self.gate.destinations {
+            checks.retain(|it, _| {
+                self.state.proposal(it).is_some() || self.state.ballot(it).is_some()
+            });
+            checks.insert(of.tx_id.clone(), (of, found, now.mono_ms));
+        }
+    }
+
+    fn fresh_verification(&self, now: Now, tx_id: &TxId) -> Option<&Verification> {
+        let (checked, found, at_ms) = self.gate.destinations.as_ref()?.get(tx_id)?;
+        let wanted = self.destination(tx_id)?;
+        let is_for_stage = wanted.state != BallotState::Submitted || checked.state == wanted.state;
+        (checked.rules == wanted.rules && is_for_stage && now.mono_ms < at_ms + FRESH_MS)
+            .then_some(found)
+    }
+
+    /// Refuses a vote for an unverified destination. A vote after the decision changes nothing.
+    pub(crate) fn check_destination(&self, now: Now, tx_id: &TxId) -> Result<(), Reject> {
+        if self.destination(tx_id).is_none()
+            || self.state.ballot(tx_id).is_some_and(Ballot::is_decided)
+        {
+            return Ok(());
+        }
+        let unchecked = Verification::Unknown("the check has not ended yet".into());
+        let found = self.fresh_verification(now, tx_id).unwrap_or(&unchecked);
+        let Some(problem) = found.problem() else {
+            return Ok(());
+        };
+        let why = format!("{problem}. Nothing was signed");
+        Err(match found {
+            Verification::Wrong(_) => Reject::Policy {
+                reason: "BAD_ROOT",
+                why,
+            },
+            _ => unavailable("DESTINATION_UNVERIFIED", &why),
+        })
+    }
+
+    /// Why this node takes no part in the handover with this nonce, if it does not.
+    pub(crate) fn handover_objection(&self, now: Now, nonce: u64) -> Option<Waiting> {
+        self.gate.destinations.as_ref()?;
+        // An anchor moves to a script whose address is the hash of the new keys.
+        self.state
+            .rules()
+            .exclusion()
+            .filter(|it| *it != Exclusion::Anchor)?;
+        let tx_id = self.state.reserved_for(nonce).filter(|it| it.is_rules())?;
+        let (cause, detail) = match self.fresh_verification(now, tx_id) {
+            None => (Cause::Turn, "this node is verifying the new account".into()),
+            Some(found @ Verification::Wrong(_)) => (
+                Cause::Failure,
+                format!(
+                    "{}. This node does not sign the handover, so cancel it with `quorate give-up {tx_id}`",
+                    found.problem()?
+                ),
+            ),
+            Some(found) => (Cause::Unavailable, found.problem()?),
+        };
+        Some(Waiting {
+            nonces: nonce..nonce + 1,
+            cause,
+            detail,
+        })
+    }
+
+    /// What the decided change of the rules waits for, if its destination is not verified.
+    pub(crate) fn handover_wait(&self, now: Now) -> Option<Waiting> {
+        let ballot = self.state.ballot(&self.state.changing()?.tx_id)?;
+        let reserved = ballot.reservation.as_ref().filter(|_| !ballot.given_up)?;
+        self.handover_objection(now, reserved.nonce)
+    }
+}

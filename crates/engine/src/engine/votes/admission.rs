@@ -1,0 +1,260 @@
+//! Admission control. It lets open ballots finish first when clients offer more than the cluster
+//! can do.
+//!
+//! A vote that would open a ballot waits while too many ballots are in progress, and its client is
+//! told to retry if that lasts. A vote on a ballot that exists never waits.
+//!
+//! The nodes do not agree on which ballots they admit, so a node may turn away the vote for a
+//! ballot that other nodes open a moment later. The node therefore keeps that vote for a while, and
+//! casts it if the ballot appears. Otherwise the ballot would depend on the client's retry, and the
+//! trustee could be marked silent. The same holds for a vote whose client stops waiting, because a
+//! client that retries has replaced the vote that was kept for it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quorate_protocol::TxId;
+use quorate_protocol::ballot::is_final;
+use quorate_protocol::wire::BallotState;
+
+use super::clients::{Call, unavailable};
+use crate::api::{CallId, Handed, Now, Submit};
+use crate::engine::local::Journal;
+use crate::engine::{Engine, Timer};
+
+/// So many ballots may always be in progress.
+const LEAST_WINDOW: usize = 256;
+
+/// The delay that a larger window may add to a ballot. It must exceed the writer's pauses on a
+/// ballot's way, or the window could never grow.
+const TARGET_MS: u64 = 1_000;
+
+/// A ballot passes through so many segments, each of which takes as long as a vote.
+const SEGMENTS: u64 = 4;
+
+/// With at most so many ballots in progress, the time of a vote contains no queueing delay.
+const CALM: usize = 16;
+
+/// A step that takes longer is blocked by something other than load, such as a pause or an
+/// unavailable chain. It must not keep new ballots from opening.
+const STUCK_MS: u64 = 5_000;
+
+/// A longer settle window is a deliberate wait, and does not count as progress.
+const SHORT_SETTLE_MS: u64 = 1_000;
+
+/// How long a vote waits for its turn, and how many may wait.
+const WAIT_MS: u64 = 2_000;
+const MOST_WAITING: usize = 4_096;
+
+/// How long a vote is kept after its client was told to retry, and how many bytes may be kept.
+const KEEP_MS: u64 = 30_000;
+const MOST_KEPT_BYTES: usize = 16 << 20;
+
+/// The ballots in progress, and the votes that wait for them.
+#[derive(Default)]
+pub(crate) struct Admission {
+    /// Since when each of this trustee's votes is on its way to the log, unless its ballot is in
+    /// `deciding`.
+    voting: BTreeMap<TxId, u64>,
+    /// Since when the nodes work on each ballot that has reached its threshold.
+    deciding: BTreeMap<TxId, u64>,
+    /// When stuck steps are next dropped.
+    sweep_mono: u64,
+    /// When the recent ballots have left `deciding`.
+    finished: VecDeque<u64>,
+    /// How long a vote takes to reach the log without load.
+    calm_ms: u64,
+    /// The calls that wait, in order. Their votes are in [`crate::engine::Local::parked`].
+    waiting: VecDeque<(u64, TxId, CallId)>,
+    /// The votes that were turned away, with the call that brought each.
+    kept: BTreeMap<TxId, (CallId, Submit)>,
+    /// The same in order, with their times and sizes.
+    kept_order: VecDeque<(u64, TxId, CallId, usize)>,
+    kept_bytes: usize,
+    /// When a client was last told to retry.
+    turned_away_mono: Option<u64>,
+}
+
+impl Admission {
+    /// How many ballots wait for the nodes, and not for a trustee or a public chain.
+    pub(crate) fn in_progress(&self) -> usize {
+        self.voting.len() + self.deciding.len()
+    }
+
+    /// The same without this trustee's votes. All nodes count about the same.
+    pub(crate) fn deciding(&self) -> usize {
+        self.deciding.len()
+    }
+
+    pub(crate) fn calm_ms(&self) -> u64 {
+        self.calm_ms
+    }
+
+    pub(crate) fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// Whether a new call may open its ballot at once.
+    pub(crate) fn is_free(&self) -> bool {
+        self.waiting.is_empty() && self.has_room()
+    }
+
+    /// The window is what has recently finished within the target latency, so it grows with the
+    /// speed of the machines and with the distance between them.
+    fn has_room(&self) -> bool {
+        self.in_progress() < LEAST_WINDOW.max(self.finished.len())
+    }
+
+    pub(crate) fn vote_began(&mut self, now: Now, tx_id: &TxId) {
+        if !self.deciding.contains_key(tx_id) {
+            self.voting.insert(tx_id.clone(), now.mono_ms);
+        }
+    }
+
+    pub(crate) fn vote_recorded(&mut self, now: Now, tx_id: &TxId) {
+        if let Some(since) = self.voting.remove(tx_id)
+            && self.in_progress() <= CALM
+        {
+            let took_ms = now.mono_ms.saturating_sub(since);
+            self.calm_ms = (3 * self.calm_ms + took_ms) / 4;
+        }
+    }
+
+    pub(crate) fn vote_failed(&mut self, tx_id: &TxId) {
+        self.voting.remove(tx_id);
+    }
+
+    pub(crate) fn finish(&mut self, now: Now, tx_id: &TxId) {
+        if self.deciding.remove(tx_id).is_some() {
+            self.finished.push_back(now.mono_ms);
+        }
+    }
+
+    /// Takes the vote that was kept for a transaction.
+    pub(crate) fn take_kept(&mut self, tx_id: &TxId) -> Option<Submit> {
+        self.kept.remove(tx_id).map(|(_, submit)| submit)
+    }
+
+    /// Keeps a vote for which no client waits any more.
+    pub(crate) fn keep(&mut self, now: Now, tx_id: TxId, request: CallId, submit: Submit) {
+        const OVERHEAD: usize = 512;
+        let len = OVERHEAD
+            + match &submit.handed {
+                Handed::Statement(signed) => signed.statement.len() + signed.signature.len(),
+                Handed::Choice(choice) => match choice.value() {
+                    Some(quorate_protocol::Value::Data(data)) => data.len(),
+                    _ => 0,
+                },
+            };
+        self.kept_bytes += len;
+        self.kept_order
+            .push_back((now.mono_ms, tx_id.clone(), request, len));
+        self.kept.insert(tx_id, (request, submit));
+    }
+
+    fn forget_old(&mut self, now: Now) {
+        let is_older = |since: u64, ms: u64| now.mono_ms >= since + ms;
+        let latency_ms = TARGET_MS + SEGMENTS * self.calm_ms;
+        while let Some(_old) = self.finished.pop_front_if(|at| is_older(*at, latency_ms)) {}
+        while let Some((_, tx_id, request, len)) = self
+            .kept_order
+            .pop_front_if(|it| self.kept_bytes > MOST_KEPT_BYTES || is_older(it.0, KEEP_MS))
+        {
+            self.kept_bytes -= len;
+            if self.kept.get(&tx_id).is_some_and(|it| it.0 == request) {
+                self.kept.remove(&tx_id);
+            }
+        }
+        if now.mono_ms >= self.sweep_mono {
+            self.sweep_mono = now.mono_ms + STUCK_MS / 10;
+            self.voting.retain(|_, at| !is_older(*at, STUCK_MS));
+            self.deciding.retain(|_, at| !is_older(*at, STUCK_MS));
+        }
+    }
+}
+
+impl Engine {
+    /// How many ballots wait for the nodes, and not for a trustee or a public chain.
+    pub fn in_progress(&self) -> usize {
+        self.admission.in_progress()
+    }
+
+    /// Whether a client was told to retry so recently that its vote may still be kept.
+    pub fn is_overloaded(&self, now: Now) -> bool {
+        let last = self.admission.turned_away_mono;
+        last.is_some_and(|at| now.mono_ms < at + KEEP_MS)
+    }
+
+    /// Counts a ballot as in progress, or no longer, when it enters a state.
+    pub(crate) fn note_progress(&mut self, now: Now, tx_id: &TxId, state: BallotState) {
+        let is_short = self.state.rules().settle_window_ms() <= SHORT_SETTLE_MS;
+        if is_final(state) {
+            self.admission.finish(now, tx_id);
+        } else if state == BallotState::Submitted
+            || state == BallotState::ThresholdReached && is_short
+        {
+            self.admission.voting.remove(tx_id);
+            self.admission.deciding.insert(tx_id.clone(), now.mono_ms);
+        }
+    }
+
+    /// Queues a call whose vote is parked.
+    pub(crate) fn await_turn(&mut self, now: Now, tx_id: TxId, request: CallId) {
+        let waiting = &mut self.admission.waiting;
+        waiting.push_back((now.mono_ms, tx_id, request));
+    }
+
+    /// Lets the waiting votes open their ballots as far as there is room, and turns away those that
+    /// have waited too long.
+    pub(crate) fn admit(&mut self, now: Now) {
+        self.admission.forget_old(now);
+        while let Some((since, tx_id, request)) = self.admission.waiting.pop_front() {
+            let has_room = self.admission.has_room();
+            let may_wait = now.mono_ms < since + WAIT_MS && self.admission.waiting() < MOST_WAITING;
+            let local = self.locals.get_mut(&tx_id);
+            let Some(local) = local.filter(|it| it.parked.contains_key(&request)) else {
+                continue;
+            };
+            if !has_room && may_wait {
+                self.admission.waiting.push_front((since, tx_id, request));
+                let at = self.admission.sweep_mono.min(since + WAIT_MS);
+                return self.timers.wake_by(Timer::Admission, at);
+            }
+            let Some(submit) = local.parked.remove(&request) else {
+                continue;
+            };
+            self.calls.remove(&request);
+            self.touch(&tx_id);
+            if has_room {
+                self.submit(now, Call::Admitted(request), submit);
+                continue;
+            }
+            let why = format!(
+                "the cluster is overloaded. This node keeps the vote on {tx_id} for {} s and may \
+                 still cast it, so do not pay in another way",
+                KEEP_MS / 1_000
+            );
+            self.answer(request, Err(unavailable("OVERLOADED", &why)));
+            self.admission.keep(now, tx_id, request, submit);
+            self.admission.turned_away_mono = Some(now.mono_ms);
+        }
+    }
+
+    /// Casts the votes that wait or were kept for a ballot that another trustee has opened.
+    pub(crate) fn follow_opened(&mut self, now: Now, tx_id: &TxId) {
+        let is_awaited = !self.admission.waiting.is_empty() || !self.admission.kept.is_empty();
+        if !is_awaited || self.state.ballot(tx_id).is_none() {
+            return;
+        }
+        let local = self.locals.get_mut(tx_id);
+        let Some(local) = local.filter(|it| it.journal == Journal::Known) else {
+            return;
+        };
+        for (request, submit) in std::mem::take(&mut local.parked) {
+            self.calls.remove(&request);
+            self.submit(now, Call::Admitted(request), submit);
+        }
+        if let Some(submit) = self.admission.take_kept(tx_id) {
+            self.submit(now, Call::Kept, submit);
+        }
+    }
+}

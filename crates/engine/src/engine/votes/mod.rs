@@ -1,0 +1,11 @@
+//! Takes this trustee's votes from its clients into the replicated log, and signs how each ballot
+//! ends.
+
+pub(super) mod admission;
+pub(super) mod clients;
+pub(super) mod evaluate;
+pub(super) mod gate;
+pub(super) mod outcomes;
+pub(super) mod own_vote;
+pub(super) mod spreading;
+pub(super) mod views;

@@ -1,0 +1,569 @@
+//! Signs this node's decisions, aborts and observations, and collects those of other members until
+//! t matching statements form a proof.
+
+use std::collections::BTreeMap;
+
+use quorate_protocol::ballot::{Ballot, is_aborted, is_final};
+use quorate_protocol::statement::{
+    self, Abort, AbortBody, Body, Decision, DecisionBody, Observation, ObservationBody,
+};
+use quorate_protocol::wire::{self, SignedStatement};
+use quorate_protocol::{Domain, NodeId, TxId};
+
+use crate::api::{Now, Record, Ticket};
+use crate::engine::local::{Journal, Local, OwnObservation};
+use crate::engine::peers::mesh::Worth;
+use crate::engine::{Engine, Pending};
+
+/// How long to wait after signing failed, in milliseconds.
+pub(crate) const RETRY_MS: u64 = 1_000;
+
+/// BLAKE3-256 of a signed statement: statement, signature, and the approval beside it.
+pub(crate) fn digest_of(signed: &SignedStatement) -> [u8; 32] {
+    let len = |bytes: &[u8]| (bytes.len() as u64).to_be_bytes();
+    let mut bytes = [
+        &len(&signed.statement)[..],
+        &signed.statement,
+        &signed.signature,
+    ]
+    .concat();
+    if !signed.approval.is_empty() {
+        bytes.extend(len(&signed.signature));
+        bytes.extend(&signed.approval);
+    }
+    *blake3::hash(&bytes).as_bytes()
+}
+
+impl Local {
+    /// The journal was read, and no signed outcome is being signed.
+    fn is_ready_to_say(&self) -> bool {
+        self.journal == Journal::Known && !self.signing_outcome
+    }
+
+    /// Whether the reserved nonce is permanently used, as far as this node knows. A decision then
+    /// cannot cause a payment, and only completes the certificate.
+    fn is_spent(&self, ballot: &Ballot) -> bool {
+        let own = self.own_observation.as_ref().map(|own| &own.body);
+        is_final(ballot.state)
+            || own.is_some_and(|seen| {
+                seen.outcome == wire::ChainOutcome::Confirmed && ballot.is_in_round(seen)
+            })
+    }
+
+    /// Puts this node's own statements into a batch.
+    pub(crate) fn add_own_statements(&self, batch: &mut wire::Batch) {
+        match &self.own_outcome {
+            Some((Domain::Decision, signed)) => batch.decisions.push(signed.clone()),
+            Some((_, signed)) => batch.aborts.push(signed.clone()),
+            None => {}
+        }
+        let observation = self.own_observation.as_ref();
+        batch
+            .observations
+            .extend(observation.and_then(|own| own.signed.clone()));
+    }
+}
+
+impl Engine {
+    /// Signs the one outcome that the state justifies: a decision from
+    /// SUBMITTED on, an abort once aborted, and never both for one transaction.
+    pub(crate) fn give_outcome(&mut self, now: Now, ballot: &Ballot) {
+        let tx_id = &ballot.tx_id;
+        // A ballot with a proof needs no more statements. This check is cheaper than building one.
+        if ballot.is_open() || ballot.is_proven() || !self.is_in_service() {
+            return;
+        }
+        let Some(local) = self.locals.get(tx_id) else {
+            return;
+        };
+        // Check what was already signed first, because building the statement costs more.
+        if !local.is_ready_to_say()
+            || self.signing_stopped(now).is_some()
+            || self.has_said(local, ballot)
+            || ballot.given_up && !local.is_spent(ballot)
+        {
+            return;
+        }
+        if self.paused().is_some() && ballot.is_decided() && !local.is_spent(ballot) {
+            return;
+        }
+        if self.awaits_start(ballot) && !local.is_spent(ballot) {
+            return;
+        }
+        // In a fork of the log the next members may be deciding this transaction by now.
+        if ballot.abort_reason().is_some() && self.state.changing().is_some() {
+            return;
+        }
+        if !self.is_held(tx_id, self.state.rules().threshold()) {
+            return;
+        }
+        let Some((domain, statement, approves)) = outcome_for(ballot, &self.config.node_id) else {
+            return;
+        };
+        let Some(local) = self.locals.get(tx_id) else {
+            return;
+        };
+        let said = local.own_outcome.as_ref();
+        if said.is_some_and(|(_, signed)| signed.statement == statement) {
+            return;
+        }
+        let nonce = ballot.reservation.as_ref().map(|it| it.nonce);
+        let breaks_promise = local
+            .last_nonce
+            .zip(nonce)
+            .is_some_and(|(last, new)| last != new);
+        // A superseded ballot's abort is signed again under each new document.
+        let may_replace = |said| ballot.closers.is_some() || self.is_of_this_log(tx_id, said);
+        let contradicts = local.outcome.as_ref().is_some_and(|(kind, said)| {
+            *said != statement && !(*kind == domain && may_replace(said))
+        });
+        if contradicts || breaks_promise {
+            // The earlier outcome was right for the log that this node followed then. This log is a
+            // fork, and a second outcome could lead to a second certificate.
+            self.stop_for_rollback(format!(
+                "this node has already signed an outcome for {tx_id} that differs from the \
+                 outcome in this replicated log"
+            ));
+            return;
+        }
+        let Some(local) = self.locals.get_mut(tx_id) else {
+            return;
+        };
+        if local
+            .outcome
+            .as_ref()
+            .is_none_or(|(_, bytes)| *bytes != statement)
+        {
+            local.outcome = Some((domain, statement.clone()));
+            self.persist(Record::Outcome {
+                tx_id: tx_id.clone(),
+                domain,
+                statement: statement.clone(),
+            });
+        }
+        if let Some(local) = self.locals.get_mut(tx_id) {
+            local.signing_outcome = true;
+        }
+        let pending = Pending::SignOutcome(tx_id.clone(), statement.clone());
+        self.sign_bytes(
+            now,
+            pending,
+            (DecisionBody::KEY, domain),
+            statement,
+            approves,
+        );
+    }
+
+    /// Whether this node's earlier decision was for a reservation that this log has, or had until
+    /// an unexpected transaction took its nonce. Only then may the node sign a new decision.
+    pub(crate) fn is_of_this_log(&self, tx_id: &TxId, decision: &[u8]) -> bool {
+        let Ok((_, body)) = statement::parse::<DecisionBody>(decision) else {
+            return false;
+        };
+        let value = self.state.ballot(tx_id).and_then(|b| b.value.as_ref());
+        let nonce = body.reservation.map(|reservation| reservation.nonce);
+        value == Some(&body.value)
+            && nonce.and_then(|nonce| self.state.reserved_for(nonce)) == Some(tx_id)
+    }
+
+    /// The signed outcome that this node has signed is the one that the ballot justifies.
+    fn has_said(&self, local: &Local, ballot: &Ballot) -> bool {
+        let own = &self.config.node_id;
+        match &local.own_outcome {
+            None => false,
+            Some((Domain::Decision, said)) => local.decisions.get(own).is_some_and(|decision| {
+                !is_aborted(ballot.state)
+                    && decision.signed == *said
+                    && is_decision_for(ballot, &decision.body)
+            }),
+            Some((_, said)) => local.aborts.get(own).is_some_and(|abort| {
+                abort.signed == *said && Some(abort.body.reason) == ballot.abort_reason()
+            }),
+        }
+    }
+
+    fn outcome_signed(
+        &mut self,
+        now: Now,
+        tx_id: &TxId,
+        statement: Vec<u8>,
+        result: Result<SignedStatement, String>,
+    ) {
+        let rules = self
+            .state
+            .ballot(tx_id)
+            .map_or(self.state.rules(), Ballot::signers)
+            .clone();
+        let verifier = self.verifier.clone();
+        let Some(local) = self.locals.get_mut(tx_id) else {
+            return;
+        };
+        local.signing_outcome = false;
+        if self.state.ballot(tx_id).is_none() {
+            // It was forgotten meanwhile.
+            self.touched.insert(tx_id.clone());
+        }
+        let domain = match &local.outcome {
+            Some((domain, current)) if *current == statement => *domain,
+            _ => return,
+        };
+        // Verify the signature before sending it, because peers accuse the sender of an invalid
+        // signature.
+        let mut batch = wire::Batch::default();
+        let taken = result.ok().and_then(|signed| {
+            match domain {
+                Domain::Decision => {
+                    let own = statement::open::<DecisionBody>(&signed, &rules, verifier.as_ref());
+                    self.take_decision(now, own.ok()?);
+                    batch.decisions.push(signed.clone());
+                }
+                _ => {
+                    let own = statement::open::<AbortBody>(&signed, &rules, verifier.as_ref());
+                    self.take_abort(now, own.ok()?);
+                    batch.aborts.push(signed.clone());
+                }
+            }
+            Some(signed)
+        });
+        let Some(signed) = taken else {
+            // The key was unavailable. Try again later.
+            let again = now.mono_ms + RETRY_MS;
+            let alarm = self.locals.get(tx_id).and_then(|local| local.alarm);
+            if alarm.is_none_or(|at| at > again) {
+                self.nap(now, tx_id, Some(again));
+            }
+            return;
+        };
+        if let Some(local) = self.locals.get_mut(tx_id) {
+            local.own_outcome = Some((domain, signed));
+            local.resend_mono = None;
+        }
+        self.tell_writer(now, batch);
+    }
+
+    pub(crate) fn take_decision(&mut self, now: Now, decision: Decision) -> Worth {
+        let tx_id = decision.body.tx_id.clone();
+        match self.state.ballot(&tx_id) {
+            None => return self.worth_without_ballot(&tx_id),
+            Some(ballot) if ballot.certificate.is_some() => return Worth::Spent,
+            Some(_) => {}
+        }
+        // An earlier decision that somebody repeats, for a reservation that was
+        // replaced, must not push out the one that counts.
+        let held = self.locals.get(&tx_id);
+        let known = held.and_then(|local| local.decisions.get(&decision.node_id));
+        if known.is_some_and(|known| self.is_for_ballot(known)) {
+            return Worth::Spent;
+        }
+        // A decision that does not match the ballot yet is relayed once for each member.
+        let worth = match known.is_none() || self.is_for_ballot(&decision) {
+            true => Worth::New,
+            false => Worth::Unclear,
+        };
+        let local = self.local(now, &tx_id);
+        local.decisions.insert(decision.node_id.clone(), decision);
+        self.touch(&tx_id);
+        worth
+    }
+
+    /// A ballot that the log does not show: it may come, or it is over.
+    fn worth_without_ballot(&self, tx_id: &TxId) -> Worth {
+        match self.state.collected(tx_id) {
+            Some(_) => Worth::Spent,
+            None => Worth::Unclear,
+        }
+    }
+
+    pub(crate) fn take_abort(&mut self, now: Now, abort: Abort) -> Worth {
+        let tx_id = abort.body.tx_id.clone();
+        let reason = match self.state.ballot(&tx_id) {
+            None => return self.worth_without_ballot(&tx_id),
+            Some(ballot) if !ballot.aborts.is_empty() => return Worth::Spent,
+            Some(ballot) => ballot.abort_reason(),
+        };
+        let local = self.local(now, &tx_id);
+        let counts = Some(abort.body.reason) == reason;
+        let known = local.aborts.insert(abort.node_id.clone(), abort);
+        self.touch(&tx_id);
+        match known {
+            None => Worth::New,
+            Some(known) if Some(known.body.reason) == reason => Worth::Spent,
+            Some(_) if counts => Worth::New,
+            Some(_) => Worth::Unclear,
+        }
+    }
+
+    pub(crate) fn take_observation(&mut self, now: Now, observation: Observation) -> Worth {
+        let tx_id = observation.body.tx_id.clone();
+        let Some(ballot) = self.state.observable(&tx_id) else {
+            return self.worth_without_ballot(&tx_id);
+        };
+        if ballot.reservation.is_none() {
+            return Worth::Unclear;
+        }
+        // An observation of the current reservation must not be replaced by a replayed one from an
+        // earlier round, a replaced nonce or an abandoned fork.
+        let local = self.locals.get(&tx_id);
+        let known = local.and_then(|local| local.observations.get(&observation.node_id));
+        let stale = known.is_some_and(|known| {
+            let (said, before) = (&observation.body, &known.body);
+            !ballot.is_in_round(said) && (ballot.is_in_round(before) || said.round < before.round)
+        });
+        // This node knows its own latest observation. If a replay replaced it, nobody would correct
+        // that.
+        let own = local.and_then(|local| local.own_observation.as_ref()?.signed.as_ref());
+        let unsaid = self.is_own(&observation.node_id)
+            && own.is_some_and(|said| *said != observation.signed);
+        if stale || unsaid {
+            return Worth::Spent;
+        }
+        let worth = match known {
+            Some(known) if known.body == observation.body => Worth::Spent,
+            _ => Worth::New,
+        };
+        let local = self.local(now, &tx_id);
+        // The chain may have news. Each member's first observation triggers one lookup.
+        if local.own_observation.is_none() && !local.observations.contains_key(&observation.node_id)
+        {
+            local.look_mono = None;
+        }
+        local
+            .observations
+            .insert(observation.node_id.clone(), observation);
+        self.touch(&tx_id);
+        worth
+    }
+
+    /// Whether a decision is for its ballot's value and reservation in force.
+    fn is_for_ballot(&self, decision: &Decision) -> bool {
+        let body = &decision.body;
+        let ballot = self.state.ballot(&body.tx_id);
+        ballot.is_some_and(|ballot| is_decision_for(ballot, body))
+    }
+
+    /// The decisions in hand for the ballot's value and reservation.
+    fn agreeing_decisions<'a>(
+        &'a self,
+        ballot: &'a Ballot,
+    ) -> impl Iterator<Item = &'a SignedStatement> {
+        let local = self.locals.get(&ballot.tx_id);
+        let decisions = local.into_iter().flat_map(|l| l.decisions.values());
+        let agreeing = decisions.filter(|decision| is_decision_for(ballot, &decision.body));
+        agreeing.map(|decision| &decision.signed)
+    }
+
+    /// Whether t decisions for the ballot's value and reservation are in hand.
+    pub(crate) fn has_certificate(&self, ballot: &Ballot) -> bool {
+        self.agreeing_decisions(ballot).count() >= ballot.rules.threshold()
+    }
+
+    /// t decisions for the ballot's value and reservation, if they are in hand.
+    pub(crate) fn certificate_in_hand(&self, ballot: &Ballot) -> Option<Vec<SignedStatement>> {
+        let t = ballot.rules.threshold();
+        first_t(t, self.agreeing_decisions(ballot))
+    }
+
+    /// The abort statements in hand for the ballot's end.
+    fn agreeing_aborts<'a>(
+        &'a self,
+        ballot: &'a Ballot,
+    ) -> impl Iterator<Item = &'a SignedStatement> {
+        let reason = ballot.abort_reason();
+        let local = self.locals.get(&ballot.tx_id);
+        let aborts = local.into_iter().flat_map(|l| l.aborts.values());
+        let agreeing = aborts.filter(move |abort| Some(abort.body.reason) == reason);
+        agreeing.map(|abort| &abort.signed)
+    }
+
+    /// t abort statements for the ballot's end, if they are in hand.
+    pub(crate) fn abort_proof_in_hand(&self, ballot: &Ballot) -> Option<Vec<SignedStatement>> {
+        first_t(ballot.signers().threshold(), self.agreeing_aborts(ballot))
+    }
+
+    /// t equal observations of the reservation in force, if they are in hand.
+    pub(crate) fn observations_in_hand(
+        &self,
+        ballot: &Ballot,
+    ) -> Option<(&ObservationBody, Vec<&SignedStatement>)> {
+        let local = self.locals.get(&ballot.tx_id)?;
+        let t = self.state.observers(ballot).threshold();
+        if local.observations.len() < t {
+            return None;
+        }
+        let mut groups: BTreeMap<&ObservationBody, Vec<&SignedStatement>> = BTreeMap::new();
+        for observation in local.observations.values() {
+            let body = &observation.body;
+            if ballot.is_in_round(body) {
+                groups.entry(body).or_default().push(&observation.signed);
+            }
+        }
+        let (body, mut signed) = groups.into_iter().find(|(_, signed)| signed.len() >= t)?;
+        signed.truncate(t);
+        Some((body, signed))
+    }
+
+    /// Signs what this node saw on the chain, unless it said so already.
+    pub(crate) fn observe(&mut self, now: Now, tx_id: &TxId, body: ObservationBody) {
+        let rules = self.observers_of(tx_id);
+        let ballot = self.state.ballot(tx_id);
+        let reported = ballot.is_some_and(|ballot| self.state.takes_reports(ballot));
+        let Some(local) = self.locals.get_mut(tx_id) else {
+            return;
+        };
+        let own = local.own_observation.as_ref();
+        if !reported && own.is_some_and(|own| own.body == body && !own.reported) {
+            return;
+        }
+        local.own_observation = Some(OwnObservation {
+            body: body.clone(),
+            reported,
+            signed: None,
+        });
+        if reported {
+            return self.report(now, body);
+        }
+        let pending = |statement| Pending::SignObservation(tx_id.clone(), statement);
+        self.sign(now, pending, &rules, &body);
+    }
+
+    fn observation_signed(
+        &mut self,
+        now: Now,
+        tx_id: &TxId,
+        statement: Vec<u8>,
+        result: Result<SignedStatement, String>,
+    ) {
+        let rules = self.observers_of(tx_id);
+        let Some(local) = self.locals.get_mut(tx_id) else {
+            return;
+        };
+        let Some(own) = &mut local.own_observation else {
+            return;
+        };
+        // The observation has changed in the meantime, and its signature is still to come.
+        if statement::bytes_to_sign(&rules, &self.config.node_id, &own.body) != statement {
+            return;
+        }
+        let opened = result.ok().and_then(|signed| {
+            statement::open::<ObservationBody>(&signed, &rules, self.verifier.as_ref()).ok()
+        });
+        let Some(observation) = opened else {
+            // The next look says it again.
+            local.own_observation = None;
+            return;
+        };
+        own.signed = Some(observation.signed.clone());
+        local.resend_mono = None;
+        self.broadcast(
+            now,
+            wire::Batch {
+                observations: vec![observation.signed.clone()],
+                ..wire::Batch::default()
+            },
+        );
+        self.take_observation(now, observation);
+    }
+
+    /// A signature came, or did not.
+    pub(crate) fn signed(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        result: Result<SignedStatement, String>,
+    ) {
+        let Some(asked) = self.tickets.redeem(ticket) else {
+            return;
+        };
+        match asked.what {
+            Pending::SignVote(tx_id, statement) => {
+                self.vote_signed(now, &tx_id, statement, result);
+            }
+            Pending::SignOutcome(tx_id, statement) => {
+                self.outcome_signed(now, &tx_id, statement, result);
+            }
+            Pending::SignObservation(tx_id, statement) => {
+                self.observation_signed(now, &tx_id, statement, result);
+            }
+            Pending::SignAccusation(accused, statement) => {
+                self.accusation_signed(now, &accused, statement, result);
+            }
+            Pending::SignReport => {
+                if let Ok(report) = result {
+                    self.report_signed(now, report);
+                }
+            }
+            Pending::SignRequest(tx_id, attachment) => {
+                self.request_signed(now, tx_id, attachment.as_deref(), result);
+            }
+            Pending::Attempt(step) => {
+                if let Ok(signed) = result {
+                    self.attempt_signed(now, step, signed);
+                }
+            }
+            Pending::SignAct => {
+                if let Ok(act) = result {
+                    self.act_signed(now, act);
+                }
+            }
+            Pending::SignMove => {
+                if let Ok(act) = result {
+                    self.writer
+                        .backlog
+                        .put(now, wire::log_message::Said::Move(act));
+                }
+            }
+            Pending::SignProposal(document) => {
+                if let Ok(act) = result {
+                    self.proposal_signed(now, document, act);
+                }
+            }
+            Pending::SignBoot => {
+                if let Ok(boot) = result {
+                    self.boot_signed(now, boot);
+                }
+            }
+            Pending::SignHello(stream) => {
+                if let Ok(hello) = result {
+                    self.hello_signed(now, stream, hello);
+                }
+            }
+            Pending::SignAddress => self.address_signed(now, result),
+            Pending::SignHead => self.head_signed(now, result),
+            Pending::SignBatch(head, time_ms, messages) => {
+                self.batch_signed(now, (head, time_ms, messages), result);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The signed outcome that a ballot's state in the log justifies, and what is approved beside it.
+fn outcome_for(ballot: &Ballot, node_id: &NodeId) -> Option<(Domain, Vec<u8>, Option<Vec<u8>>)> {
+    let tx_id = ballot.tx_id.clone();
+    if let Some(reason) = ballot.abort_reason() {
+        let body = AbortBody { tx_id, reason };
+        let bytes = statement::bytes_to_sign(ballot.signers(), node_id, &body);
+        return Some((Domain::Abort, bytes, None));
+    }
+    let body = DecisionBody {
+        tx_id,
+        value: ballot.value.clone().filter(|_| ballot.is_decided())?,
+        reservation: ballot.reservation.clone(),
+    };
+    let bytes = statement::bytes_to_sign(&ballot.rules, node_id, &body);
+    Some((Domain::Decision, bytes, body.approves(&ballot.rules).ok()?))
+}
+
+/// Whether a decision on a ballot is for its value and reservation in force.
+fn is_decision_for(ballot: &Ballot, body: &DecisionBody) -> bool {
+    Some(&body.value) == ballot.value.as_ref() && body.reservation == ballot.reservation
+}
+
+/// The first t of statements that ascend by node_id, if there are so many.
+fn first_t<'a>(
+    t: usize,
+    signed: impl Iterator<Item = &'a SignedStatement>,
+) -> Option<Vec<SignedStatement>> {
+    let first: Vec<_> = signed.take(t).cloned().collect();
+    (first.len() == t).then_some(first)
+}
