@@ -16,22 +16,26 @@ export CARGO_INCREMENTAL ?= 0
 # Slow tests that `make quick` skips. `make test` runs them.
 SLOW := gossip_network:: two_hundred_members
 
-# `make help` prints these groups, and fails if a documented target is in none of them.
-#: To try Quorate: build demo dev docs bridge sim cluster cluster-down help
-#: For every contributor: quick test test-all test-outside verify fix
+# `make help` prints the first two groups, and `make help-all` prints all of them. It fails if a
+# documented target is in none.
+#: To try Quorate: demo dev build docs
+#: For every contributor: quick test test-all verify fix bench nightly help-all
+#: To try more: bridge sim cluster cluster-down
 #: For changes to the protocol: hunt soak fuzz limits mutants spec spec-full spec-mutants load-test
 #: For changes to payments: invoices spreadsheet libreoffice bridge-load solana-validator
 #: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate vectors descriptor
 #: For changes to pages, monitoring and packaging: browser trace scrape deploy-test
-#: For maintainers who make a release: nightly test-full upgrade-test deny sbom release
-#: To measure performance: bench bench-against bench-sizes bench-peers bench-keys bench-chain bench-bitcoin bench-chains bench-provider bench-history bench-accounts bench-idle bench-requests bench-policy bench-signals bench-sdk
-.PHONY: help
-help: ## List all targets
+#: For maintainers who make a release: test-outside test-full upgrade-test deny sbom release
+.PHONY: help help-all
+help:
+	@$(MAKE) help-all | awk '/^$$/ { gaps++ } gaps < 2'
+
+help-all: ## List all targets
 	@awk -F ':.*## |: ' ' \
 		NR == FNR { if (/^[a-z-]+:.*## /) text[$$1] = substr($$0, index($$0, "## ") + 3); next } \
 		/^#: / { \
 			print gap $$2 ":"; gap = "\n"; count = split($$3, names, " "); \
-			for (i = 1; i <= count; i++) { printf "  make %-15s %s\n", names[i], text[names[i]]; delete text[names[i]] } \
+			for (i = 1; i <= count; i++) { printf "  make %-16s %s\n", names[i], text[names[i]]; delete text[names[i]] } \
 		} \
 		END { for (name in text) { print "Add " name " to a group at the top of the Makefile." > "/dev/stderr"; exit 1 } }' Makefile Makefile
 
@@ -42,7 +46,7 @@ build: ## Build the binary target/debug/quorate
 	cargo build $(WORKSPACE) --bin quorate --example seeds
 
 .PHONY: demo
-demo: build ## Build, then run nine scenarios on five trustees; fails if any outcome is not the expected one
+demo: build ## Build, then run and check nine scenarios on five trustees
 	$(QUORATE) demo
 
 .PHONY: dev
@@ -160,7 +164,7 @@ spec-mutants: build-traces ## Check that the TLA+ specification refuses the runs
 	tools/spec --mutants
 
 .PHONY: verify
-verify: ## Check formatting, lints, docs, proto files, alerts, crate dependencies, mutant patches, and that every command and setting has a test; changes no source file
+verify: ## Run every check that needs no test: formatting, lints, docs and dependencies
 	@tools/setup verify
 	rustfmt --edition 2024 --check $$(git ls-files "*.rs")
 	$(MAKE) help >/dev/null
@@ -169,6 +173,7 @@ verify: ## Check formatting, lints, docs, proto files, alerts, crate dependencie
 	tools/check-protos
 	tools/check-alerts
 	tools/check-links
+	$(MAKE) docs
 	tools/check-scripts
 	sdk/typescript/node_modules/.bin/tsc --project tools/solana
 	tools/mutants --check-patches
@@ -264,11 +269,6 @@ sdk-generate: ## Regenerate the committed code of the SDKs, and format them
 vectors: build-vectors ## Rewrite the conformance vectors of proofs and calls
 	$(VECTORS) proto/vectors
 
-.PHONY: bench-sdk
-bench-sdk: sdk-build ## Measure how many votes a second each SDK submits to one node
-	cargo build --locked --profile measure -p quorate-cli
-	QUORATE_BIN=$(TARGET)/measure/quorate tools/sdk bench $(SDKS)
-
 .PHONY: browser
 browser: build ## Test the web pages and the HTTP API in Chromium, and save screenshots in target/pictures
 	@tools/setup browser
@@ -302,57 +302,16 @@ scrape: build ## Scrape a dev cluster with a real Prometheus, and run the querie
 	python3 tools/scrape/run.py $(QUORATE) $(TOOLS)
 
 .PHONY: bench
-bench: ## Measure ballots a second on five nodes with etcd and PostgreSQL, and two baselines (5 minutes)
-	@tools/setup cluster
-	cargo build --locked --profile measure -p quorate-cli --bins --example baselines
-	tools/bench $(TARGET)/measure $(TARGET)/bench
+bench: ## Measure ballots a second, or run other benchmarks (ONLY=list names them)
+	@$(MAKE) --jobs 1 $(addprefix bench-,$(or $(ONLY),ballots))
 
-.PHONY: bench-peers
-bench-peers: ## Compare the throughput and latency of PBFT with CometBFT (10 minutes)
-	@tools/setup peers
-	cargo build --locked --profile measure -p quorate-cli --bins --example baselines
-	tools/bench-peers $(TARGET)/measure/quorate $(TOOLS)/bin/cometbft
-
-.PHONY: bench-chain
-bench-chain: ## Measure payments a minute from one Ethereum account, in bundles and one at a time (6 minutes)
-	@tools/setup chain
-	cargo run --locked --release -p quorate-node --example payments
-
-.PHONY: bench-bitcoin
-bench-bitcoin: ## Measure the size of 500 payments in bitcoin, and a node's memory while it scans full blocks
-	@tools/setup bitcoin
-	cargo test --workspace --locked --test cli -- --ignored --nocapture bitcoin::bench
+include tools/benchmarks.mk
 
 .PHONY: solana-validator
 solana-validator: ## Run Solana's tests on the `solana-test-validator` in PATH instead of LiteSVM
 	@tools/setup test
 	cargo test $(WORKSPACE) --test cli --no-run
 	$(MORE_FILES) tools/solana/on-validator cargo test $(WORKSPACE) --test cli -- --ignored --skip at_full_size --skip bench --test-threads 1 on_solana multisig::solana::
-
-.PHONY: bench-chains
-bench-chains: ## Measure the payments a minute, the memory and the idle requests on Cosmos and Solana (10 minutes)
-	@tools/setup cosmos solana
-	cargo test --workspace --locked --test cli -- --ignored --nocapture --test-threads 1 multisig::bench
-
-.PHONY: bench-history
-bench-history: ## Compare an idle node's CPU time before and after 10,000 payments on Solana (8 minutes)
-	@tools/setup solana
-	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture multisig::history
-
-.PHONY: bench-provider
-bench-provider: ## Pay 120 invoices on each chain under the limits of providers' free plans (8 minutes)
-	@tools/setup chain bitcoin cosmos solana
-	$(MORE_FILES) cargo test $(WORKSPACE) --test cli -- --ignored --nocapture --test-threads 6 providers::bench
-
-.PHONY: bench-accounts
-bench-accounts: ## Measure the inbox of four accounts with 10,000 open requests, and the memory of an idle account
-	@tools/setup chain bitcoin cosmos solana
-	cargo test --workspace --locked --test cli -- --ignored --nocapture accounts::bench
-
-.PHONY: bench-idle
-bench-idle: ## Count the requests of an idle node on each network profile, in real time (20 minutes)
-	@tools/setup chain
-	cargo test $(WORKSPACE) --lib -- --ignored --nocapture idle_requests_of_every_profile
 
 .PHONY: invoices
 invoices: ## Pay 200 invoices on geth with the Amsterdam fork, while nodes of the five trustees are killed (5 minutes)
@@ -374,24 +333,6 @@ bridge-load: ## Let a watcher catch up on 100,000 blocks, and on 1,000 events in
 	@tools/setup test
 	cargo test --workspace --locked --test cli -- --ignored --nocapture a_watcher_catches_up
 
-.PHONY: bench-requests
-bench-requests: ## Measure the import of 10,000 rows, the inbox, and the memory of an export
-	@tools/setup chain
-	cargo build --locked --profile measure -p quorate-cli
-	tools/bench-requests $(TARGET)/measure/quorate
-
-.PHONY: bench-policy
-bench-policy: ## Measure what a policy with 10,000 payees and 100 rules adds to a vote
-	@tools/setup build
-	cargo build $(WORKSPACE) --example policy
-	$(TARGET)/debug/examples/policy
-
-.PHONY: bench-signals
-bench-signals: ## Tune and measure the anomaly signals on simulated ballots, and compare them with an isolation forest
-	@tools/setup build
-	cargo build $(WORKSPACE) --example signals
-	$(TARGET)/debug/examples/signals
-
 .PHONY: load-test
 load-test: ## Run 1,000 ballots on ten nodes with t = 7 and three liars, and check that each liar is banned and nothing is paid twice
 	@tools/setup build
@@ -411,37 +352,6 @@ $(TARGET)/%/target/debug/quorate:
 upgrade-test: $(OLD_QUORATE) $(LAST_QUORATE) $(E47E296_QUORATE) ## Build earlier versions from git, and upgrade clusters of them, one node at a time under load and all at once
 	@tools/setup test
 	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture after_the_upgrade
-
-AGAINST ?= e773596
-BOTH = $(TARGET)/$(AGAINST)/target/measure/quorate $(TARGET)/measure/quorate
-
-.PHONY: bench-against
-bench-against: ## Compare with the last release (AGAINST) at fixed rates, at the peak and over long links (1 hour)
-	@tools/setup cluster
-	mkdir -p $(TARGET)/$(AGAINST)
-	git archive $(AGAINST) | tar -x -C $(TARGET)/$(AGAINST)
-	cd $(TARGET)/$(AGAINST) && cargo build --locked --profile measure --target-dir target -p quorate-cli
-	cargo build --locked --profile measure -p quorate-cli
-	tools/bench-against $(BOTH)
-	tools/bench-against $(BOTH) --pbft
-	tools/bench-against $(BOTH) --pbft --scenario distance
-	tools/bench-against $(TARGET)/measure/quorate --scenario rates
-	tools/bench-against $(TARGET)/measure/quorate --scenario rates --pbft
-	tools/bench-against $(TARGET)/measure/quorate --scenario ten
-	tools/bench-against $(TARGET)/measure/quorate --scenario ten --pbft
-
-.PHONY: bench-keys
-bench-keys: ## Compare keys in SoftHSM with keys in files on the cluster of `make bench`, in alternating runs
-	@tools/setup cluster signers
-	cargo build --locked --profile measure -p quorate-cli
-	tools/bench-against $(TARGET)/measure/quorate $(TARGET)/measure/quorate --softhsm vote
-	tools/bench-against $(TARGET)/measure/quorate $(TARGET)/measure/quorate --softhsm vote,node
-
-.PHONY: bench-sizes
-bench-sizes: ## Measure the CPU time that one node needs for a ballot in clusters of 5, 10 and 20 nodes
-	@tools/setup build
-	cargo build --locked --profile measure -p quorate-cli
-	tools/bench-sizes $(TARGET)/measure/quorate
 
 .PHONY: descriptor
 descriptor: ## Write the protobuf descriptor set of the API to target/quorate.binpb
