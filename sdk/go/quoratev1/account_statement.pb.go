@@ -148,8 +148,9 @@ func (x *GetAccountStatementResponse) GetSummary() *AccountSummary {
 // One line of an account statement.
 type AccountLine struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of opening, payment, deposit, fee, unexplained and closing, which have an amount, or of
-	// call, pending, undone and missing, which have none.
+	// One of opening, payment, deposit, fee, outflow, unexplained and closing, which have an amount,
+	// or of call, pending, undone and missing, which have none. An outflow is money that has left
+	// outside any approved transaction.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The time of the block, in milliseconds since the Unix epoch, or 0. If no endpoint shows the
 	// block of a payment, this is when the payment was confirmed.
@@ -162,7 +163,7 @@ type AccountLine struct {
 	Amount string `protobuf:"bytes,5,opt,name=amount,proto3" json:"amount,omitempty"`
 	// The transaction id of a payment.
 	TxId string `protobuf:"bytes,6,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
-	// The address of the payee, or of a deposit's sender if the chain names one.
+	// The address of the recipient, or of a deposit's sender, if the chain names one.
 	Counterparty string `protobuf:"bytes,7,opt,name=counterparty,proto3" json:"counterparty,omitempty"`
 	// The name of that address in the address book.
 	CounterpartyName string `protobuf:"bytes,8,opt,name=counterparty_name,json=counterpartyName,proto3" json:"counterparty_name,omitempty"`
@@ -407,15 +408,19 @@ type AssetSummary struct {
 	Payments string `protobuf:"bytes,5,opt,name=payments,proto3" json:"payments,omitempty"`
 	// The sum of the fee lines, without a sign.
 	Fees string `protobuf:"bytes,6,opt,name=fees,proto3" json:"fees,omitempty"`
-	// What the other figures do not explain, with its sign. It is empty if a balance is not known.
+	// The sum of the outflow and unexplained lines, with its sign. It is empty if a balance is not known.
 	Unexplained string `protobuf:"bytes,7,opt,name=unexplained,proto3" json:"unexplained,omitempty"`
 	// The chain's balance at the end of the period. It is empty if it is not known.
 	Closing string `protobuf:"bytes,8,opt,name=closing,proto3" json:"closing,omitempty"`
-	// True if both balances are known, no line is missing, and nothing is unexplained.
+	// True if both balances are known, no line is missing, and no line is an outflow or unexplained.
 	Reconciled bool `protobuf:"varint,9,opt,name=reconciled,proto3" json:"reconciled,omitempty"`
 	// True if missing lines or pending payments could explain `unexplained`. That amount then does not
 	// show a difference from the chain.
-	Incomplete    bool `protobuf:"varint,10,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete bool `protobuf:"varint,10,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// The sum of the outflow lines, without a sign. It is a part of `unexplained`.
+	Outflows string `protobuf:"bytes,11,opt,name=outflows,proto3" json:"outflows,omitempty"`
+	// Those of "deposits", "fees" and "outflows" that may be too low, because lines are not known.
+	PartialSums   []string `protobuf:"bytes,12,rep,name=partial_sums,json=partialSums,proto3" json:"partial_sums,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -520,6 +525,20 @@ func (x *AssetSummary) GetIncomplete() bool {
 	return false
 }
 
+func (x *AssetSummary) GetOutflows() string {
+	if x != nil {
+		return x.Outflows
+	}
+	return ""
+}
+
+func (x *AssetSummary) GetPartialSums() []string {
+	if x != nil {
+		return x.PartialSums
+	}
+	return nil
+}
+
 var File_quorate_v1_account_statement_proto protoreflect.FileDescriptor
 
 const file_quorate_v1_account_statement_proto_rawDesc = "" +
@@ -555,7 +574,7 @@ const file_quorate_v1_account_statement_proto_rawDesc = "" +
 	"\ropening_block\x18\x02 \x01(\x04R\fopeningBlock\x12#\n" +
 	"\rclosing_block\x18\x03 \x01(\x04R\fclosingBlock\x120\n" +
 	"\x06assets\x18\x04 \x03(\v2\x18.quorate.v1.AssetSummaryR\x06assets\x12\x14\n" +
-	"\x05notes\x18\x05 \x03(\tR\x05notes\"\x9c\x02\n" +
+	"\x05notes\x18\x05 \x03(\tR\x05notes\"\xdb\x02\n" +
 	"\fAssetSummary\x12\x14\n" +
 	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x18\n" +
@@ -571,7 +590,9 @@ const file_quorate_v1_account_statement_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\n" +
 	" \x01(\bR\n" +
-	"incompleteB\x9d\x01\n" +
+	"incomplete\x12\x1a\n" +
+	"\boutflows\x18\v \x01(\tR\boutflows\x12!\n" +
+	"\fpartial_sums\x18\f \x03(\tR\vpartialSumsB\x9d\x01\n" +
 	"\x0ecom.quorate.v1B\x15AccountStatementProtoP\x01Z+github.com/quorate/quorate/sdk/go/quoratev1\xa2\x02\x03QXX\xaa\x02\n" +
 	"Quorate.V1\xca\x02\n" +
 	"Quorate\\V1\xe2\x02\x16Quorate\\V1\\GPBMetadata\xea\x02\vQuorate::V1b\x06proto3"

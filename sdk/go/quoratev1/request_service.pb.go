@@ -24,6 +24,63 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Who has named a function and its arguments.
+type NameSource int32
+
+const (
+	// Not used. Treat it as unverified.
+	NameSource_NAME_SOURCE_UNSPECIFIED NameSource = 0
+	// Quorate itself, or this trustee's address book.
+	NameSource_NAME_SOURCE_BOOK NameSource = 1
+	// The Transaction Builder file that the caller has given for this review.
+	NameSource_NAME_SOURCE_FILE NameSource = 2
+	// The requester. Show the line as unverified.
+	NameSource_NAME_SOURCE_REQUESTER NameSource = 3
+)
+
+// Enum value maps for NameSource.
+var (
+	NameSource_name = map[int32]string{
+		0: "NAME_SOURCE_UNSPECIFIED",
+		1: "NAME_SOURCE_BOOK",
+		2: "NAME_SOURCE_FILE",
+		3: "NAME_SOURCE_REQUESTER",
+	}
+	NameSource_value = map[string]int32{
+		"NAME_SOURCE_UNSPECIFIED": 0,
+		"NAME_SOURCE_BOOK":        1,
+		"NAME_SOURCE_FILE":        2,
+		"NAME_SOURCE_REQUESTER":   3,
+	}
+)
+
+func (x NameSource) Enum() *NameSource {
+	p := new(NameSource)
+	*p = x
+	return p
+}
+
+func (x NameSource) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (NameSource) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_v1_request_service_proto_enumTypes[0].Descriptor()
+}
+
+func (NameSource) Type() protoreflect.EnumType {
+	return &file_quorate_v1_request_service_proto_enumTypes[0]
+}
+
+func (x NameSource) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use NameSource.Descriptor instead.
+func (NameSource) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{0}
+}
+
 // Which payments to list.
 type PaymentScope int32
 
@@ -68,11 +125,11 @@ func (x PaymentScope) String() string {
 }
 
 func (PaymentScope) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_request_service_proto_enumTypes[0].Descriptor()
+	return file_quorate_v1_request_service_proto_enumTypes[1].Descriptor()
 }
 
 func (PaymentScope) Type() protoreflect.EnumType {
-	return &file_quorate_v1_request_service_proto_enumTypes[0]
+	return &file_quorate_v1_request_service_proto_enumTypes[1]
 }
 
 func (x PaymentScope) Number() protoreflect.EnumNumber {
@@ -81,7 +138,7 @@ func (x PaymentScope) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PaymentScope.Descriptor instead.
 func (PaymentScope) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{0}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{1}
 }
 
 // The order of a list. The history is always paged by time, so other orders apply within each
@@ -130,11 +187,11 @@ func (x PaymentSort) String() string {
 }
 
 func (PaymentSort) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_request_service_proto_enumTypes[1].Descriptor()
+	return file_quorate_v1_request_service_proto_enumTypes[2].Descriptor()
 }
 
 func (PaymentSort) Type() protoreflect.EnumType {
-	return &file_quorate_v1_request_service_proto_enumTypes[1]
+	return &file_quorate_v1_request_service_proto_enumTypes[2]
 }
 
 func (x PaymentSort) Number() protoreflect.EnumNumber {
@@ -143,7 +200,7 @@ func (x PaymentSort) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PaymentSort.Descriptor instead.
 func (PaymentSort) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{1}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{2}
 }
 
 // A value that somebody wants to request or to review.
@@ -696,10 +753,15 @@ type Payment struct {
 	AwaitedTrustees []string `protobuf:"bytes,41,rep,name=awaited_trustees,json=awaitedTrustees,proto3" json:"awaited_trustees,omitempty"`
 	// What the value takes from the account, as far as its bytes show: payments, ether that is sent
 	// with a call, and transferFrom out of the account. Lists of open requests leave them out.
+	// A history with chain details has what the chain has logged instead, which includes tokens that
+	// a called contract has taken. Its filters also select among the movements.
 	Movements []*Movement `protobuf:"bytes,42,rep,name=movements,proto3" json:"movements,omitempty"`
 	// In the inbox and the open requests, true until the node has compared this payment with the
 	// chain. Its warnings may be incomplete until then. The node goes on checking after the call.
-	Unchecked     bool `protobuf:"varint,43,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
+	Unchecked bool `protobuf:"varint,43,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
+	// In the review of a Transaction Builder file, a human-readable sentence with the name and the
+	// description that the caller's own file has. Nobody has verified them.
+	OwnFile       string `protobuf:"bytes,44,opt,name=own_file,json=ownFile,proto3" json:"own_file,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1035,10 +1097,18 @@ func (x *Payment) GetUnchecked() bool {
 	return false
 }
 
+func (x *Payment) GetOwnFile() string {
+	if x != nil {
+		return x.OwnFile
+	}
+	return ""
+}
+
 // Money that leaves the account. All fields but call are as in Payment.
 type Movement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The position of its call in a batch, from 1 on. It is 0 outside a batch.
+	// The position of its call in a batch, from 1 on. It is 0 outside a batch, and if only the
+	// chain's log shows the movement.
 	Call uint32 `protobuf:"varint,1,opt,name=call,proto3" json:"call,omitempty"`
 	// The address that receives it.
 	Payee string `protobuf:"bytes,2,opt,name=payee,proto3" json:"payee,omitempty"`
@@ -1135,7 +1205,7 @@ func (x *Movement) GetChainMemo() string {
 	return ""
 }
 
-// One call, decoded from the bytes that are signed. All fields but claim are verified.
+// One call, decoded from the bytes that are signed. All fields but claim and lines are verified.
 type CallReview struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its position, from 1 on.
@@ -1157,7 +1227,10 @@ type CallReview struct {
 	// As in Payment.
 	Token string `protobuf:"bytes,8,opt,name=token,proto3" json:"token,omitempty"`
 	// As in Payment.
-	Amount        string `protobuf:"bytes,9,opt,name=amount,proto3" json:"amount,omitempty"`
+	Amount string `protobuf:"bytes,9,opt,name=amount,proto3" json:"amount,omitempty"`
+	// What to show to a person in the place of description and claim. It is empty unless the call has
+	// calls inside it, or the reviewed file adds names.
+	Lines         []*CallLine `protobuf:"bytes,10,rep,name=lines,proto3" json:"lines,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1255,6 +1328,77 @@ func (x *CallReview) GetAmount() string {
 	return ""
 }
 
+func (x *CallReview) GetLines() []*CallLine {
+	if x != nil {
+		return x.Lines
+	}
+	return nil
+}
+
+// One line about a call, or about a call inside its arguments.
+type CallLine struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Inside how many calls its call is, from 0 to 4.
+	Depth uint32 `protobuf:"varint,1,opt,name=depth,proto3" json:"depth,omitempty"`
+	// The human-readable text.
+	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// Where the names of its function and arguments come from.
+	Source        NameSource `protobuf:"varint,3,opt,name=source,proto3,enum=quorate.v1.NameSource" json:"source,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallLine) Reset() {
+	*x = CallLine{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallLine) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallLine) ProtoMessage() {}
+
+func (x *CallLine) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallLine.ProtoReflect.Descriptor instead.
+func (*CallLine) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CallLine) GetDepth() uint32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
+}
+
+func (x *CallLine) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *CallLine) GetSource() NameSource {
+	if x != nil {
+		return x.Source
+	}
+	return NameSource_NAME_SOURCE_UNSPECIFIED
+}
+
 // What calls would change if they were made now.
 type Effects struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1268,7 +1412,7 @@ type Effects struct {
 
 func (x *Effects) Reset() {
 	*x = Effects{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1280,7 +1424,7 @@ func (x *Effects) String() string {
 func (*Effects) ProtoMessage() {}
 
 func (x *Effects) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1293,7 +1437,7 @@ func (x *Effects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Effects.ProtoReflect.Descriptor instead.
 func (*Effects) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Effects) GetChanges() []*AccountChange {
@@ -1331,7 +1475,7 @@ type AccountChange struct {
 
 func (x *AccountChange) Reset() {
 	*x = AccountChange{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1343,7 +1487,7 @@ func (x *AccountChange) String() string {
 func (*AccountChange) ProtoMessage() {}
 
 func (x *AccountChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1356,7 +1500,7 @@ func (x *AccountChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountChange.ProtoReflect.Descriptor instead.
 func (*AccountChange) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AccountChange) GetAsset() string {
@@ -1418,7 +1562,7 @@ type PolicyRuling struct {
 
 func (x *PolicyRuling) Reset() {
 	*x = PolicyRuling{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1430,7 +1574,7 @@ func (x *PolicyRuling) String() string {
 func (*PolicyRuling) ProtoMessage() {}
 
 func (x *PolicyRuling) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1443,7 +1587,7 @@ func (x *PolicyRuling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRuling.ProtoReflect.Descriptor instead.
 func (*PolicyRuling) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PolicyRuling) GetResult() string {
@@ -1487,7 +1631,7 @@ type DueVote struct {
 
 func (x *DueVote) Reset() {
 	*x = DueVote{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1499,7 +1643,7 @@ func (x *DueVote) String() string {
 func (*DueVote) ProtoMessage() {}
 
 func (x *DueVote) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1512,7 +1656,7 @@ func (x *DueVote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueVote.ProtoReflect.Descriptor instead.
 func (*DueVote) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DueVote) GetTxId() string {
@@ -1542,7 +1686,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1698,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1711,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Warning) GetReason() string {
@@ -1599,7 +1743,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1755,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1768,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{13}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ItemError) GetField() string {
@@ -1675,7 +1819,7 @@ type Total struct {
 
 func (x *Total) Reset() {
 	*x = Total{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +1831,7 @@ func (x *Total) String() string {
 func (*Total) ProtoMessage() {}
 
 func (x *Total) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1844,7 @@ func (x *Total) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Total.ProtoReflect.Descriptor instead.
 func (*Total) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{14}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Total) GetAsset() string {
@@ -1774,7 +1918,7 @@ type LimitShare struct {
 
 func (x *LimitShare) Reset() {
 	*x = LimitShare{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1786,7 +1930,7 @@ func (x *LimitShare) String() string {
 func (*LimitShare) ProtoMessage() {}
 
 func (x *LimitShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1799,7 +1943,7 @@ func (x *LimitShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitShare.ProtoReflect.Descriptor instead.
 func (*LimitShare) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{15}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LimitShare) GetName() string {
@@ -1839,7 +1983,7 @@ type ReviewRequest struct {
 
 func (x *ReviewRequest) Reset() {
 	*x = ReviewRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1851,7 +1995,7 @@ func (x *ReviewRequest) String() string {
 func (*ReviewRequest) ProtoMessage() {}
 
 func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1864,7 +2008,7 @@ func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRequest.ProtoReflect.Descriptor instead.
 func (*ReviewRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{16}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReviewRequest) GetItems() []*RequestItem {
@@ -1905,7 +2049,7 @@ type ReviewResponse struct {
 
 func (x *ReviewResponse) Reset() {
 	*x = ReviewResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1917,7 +2061,7 @@ func (x *ReviewResponse) String() string {
 func (*ReviewResponse) ProtoMessage() {}
 
 func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1930,7 +2074,7 @@ func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewResponse.ProtoReflect.Descriptor instead.
 func (*ReviewResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{17}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReviewResponse) GetReviews() []*ItemReview {
@@ -1980,7 +2124,7 @@ type ItemReview struct {
 
 func (x *ItemReview) Reset() {
 	*x = ItemReview{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1992,7 +2136,7 @@ func (x *ItemReview) String() string {
 func (*ItemReview) ProtoMessage() {}
 
 func (x *ItemReview) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2005,7 +2149,7 @@ func (x *ItemReview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemReview.ProtoReflect.Descriptor instead.
 func (*ItemReview) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ItemReview) GetPayment() *Payment {
@@ -2036,6 +2180,173 @@ func (x *ItemReview) GetEarlierTxId() string {
 	return ""
 }
 
+// A file without ids of its own.
+type MatchRowsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The prefix from which the ids are derived.
+	IdPrefix string `protobuf:"bytes,1,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
+	// All rows in their order, each with its derived id and an order. There may be 20,000.
+	Items         []*RequestItem `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MatchRowsRequest) Reset() {
+	*x = MatchRowsRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MatchRowsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MatchRowsRequest) ProtoMessage() {}
+
+func (x *MatchRowsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MatchRowsRequest.ProtoReflect.Descriptor instead.
+func (*MatchRowsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *MatchRowsRequest) GetIdPrefix() string {
+	if x != nil {
+		return x.IdPrefix
+	}
+	return ""
+}
+
+func (x *MatchRowsRequest) GetItems() []*RequestItem {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+// The ids for the rows of a file.
+type MatchRowsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One match for each item, in the same order.
+	Matches       []*RowMatch `protobuf:"bytes,1,rep,name=matches,proto3" json:"matches,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MatchRowsResponse) Reset() {
+	*x = MatchRowsResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MatchRowsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MatchRowsResponse) ProtoMessage() {}
+
+func (x *MatchRowsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MatchRowsResponse.ProtoReflect.Descriptor instead.
+func (*MatchRowsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *MatchRowsResponse) GetMatches() []*RowMatch {
+	if x != nil {
+		return x.Matches
+	}
+	return nil
+}
+
+// The id for one row.
+type RowMatch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the row's earlier request, or else its derived id. If another row has taken that, it
+	// ends in the next free number.
+	TxId string `protobuf:"bytes,1,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
+	// Whether a request with that id is open or decided.
+	Requested bool `protobuf:"varint,2,opt,name=requested,proto3" json:"requested,omitempty"`
+	// A payment to the same payee whose id may have the same prefix or a longer one. A person must
+	// decide whether the row repeats it.
+	SimilarTxId   string `protobuf:"bytes,3,opt,name=similar_tx_id,json=similarTxId,proto3" json:"similar_tx_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RowMatch) Reset() {
+	*x = RowMatch{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RowMatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RowMatch) ProtoMessage() {}
+
+func (x *RowMatch) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RowMatch.ProtoReflect.Descriptor instead.
+func (*RowMatch) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *RowMatch) GetTxId() string {
+	if x != nil {
+		return x.TxId
+	}
+	return ""
+}
+
+func (x *RowMatch) GetRequested() bool {
+	if x != nil {
+		return x.Requested
+	}
+	return false
+}
+
+func (x *RowMatch) GetSimilarTxId() string {
+	if x != nil {
+		return x.SimilarTxId
+	}
+	return ""
+}
+
 // The values to request.
 type CreateRequestsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2049,7 +2360,7 @@ type CreateRequestsRequest struct {
 
 func (x *CreateRequestsRequest) Reset() {
 	*x = CreateRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2061,7 +2372,7 @@ func (x *CreateRequestsRequest) String() string {
 func (*CreateRequestsRequest) ProtoMessage() {}
 
 func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2074,7 +2385,7 @@ func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CreateRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreateRequestsRequest) GetItems() []*RequestItem {
@@ -2104,7 +2415,7 @@ type CreateRequestsResponse struct {
 
 func (x *CreateRequestsResponse) Reset() {
 	*x = CreateRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2116,7 +2427,7 @@ func (x *CreateRequestsResponse) String() string {
 func (*CreateRequestsResponse) ProtoMessage() {}
 
 func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2129,7 +2440,7 @@ func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CreateRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CreateRequestsResponse) GetPayments() []*Payment {
@@ -2163,7 +2474,7 @@ type RequestName struct {
 
 func (x *RequestName) Reset() {
 	*x = RequestName{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2175,7 +2486,7 @@ func (x *RequestName) String() string {
 func (*RequestName) ProtoMessage() {}
 
 func (x *RequestName) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2188,7 +2499,7 @@ func (x *RequestName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestName.ProtoReflect.Descriptor instead.
 func (*RequestName) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RequestName) GetTxId() string {
@@ -2224,7 +2535,7 @@ type ShownWarnings struct {
 
 func (x *ShownWarnings) Reset() {
 	*x = ShownWarnings{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2547,7 @@ func (x *ShownWarnings) String() string {
 func (*ShownWarnings) ProtoMessage() {}
 
 func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2560,7 @@ func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShownWarnings.ProtoReflect.Descriptor instead.
 func (*ShownWarnings) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ShownWarnings) GetReasons() []string {
@@ -2274,7 +2585,7 @@ type AnswerRequestsRequest struct {
 
 func (x *AnswerRequestsRequest) Reset() {
 	*x = AnswerRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2286,7 +2597,7 @@ func (x *AnswerRequestsRequest) String() string {
 func (*AnswerRequestsRequest) ProtoMessage() {}
 
 func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2299,7 +2610,7 @@ func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsRequest.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AnswerRequestsRequest) GetAct() RequestAct {
@@ -2335,7 +2646,7 @@ type AnswerRequestsResponse struct {
 
 func (x *AnswerRequestsResponse) Reset() {
 	*x = AnswerRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2658,7 @@ func (x *AnswerRequestsResponse) String() string {
 func (*AnswerRequestsResponse) ProtoMessage() {}
 
 func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2671,7 @@ func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsResponse.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AnswerRequestsResponse) GetResults() []*AnswerResult {
@@ -2381,7 +2692,7 @@ type ApproveUnlessDeclinedRequest struct {
 
 func (x *ApproveUnlessDeclinedRequest) Reset() {
 	*x = ApproveUnlessDeclinedRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2393,7 +2704,7 @@ func (x *ApproveUnlessDeclinedRequest) String() string {
 func (*ApproveUnlessDeclinedRequest) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2406,7 +2717,7 @@ func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedRequest.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ApproveUnlessDeclinedRequest) GetRequests() []*RequestName {
@@ -2427,7 +2738,7 @@ type ApproveUnlessDeclinedResponse struct {
 
 func (x *ApproveUnlessDeclinedResponse) Reset() {
 	*x = ApproveUnlessDeclinedResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2750,7 @@ func (x *ApproveUnlessDeclinedResponse) String() string {
 func (*ApproveUnlessDeclinedResponse) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2763,7 @@ func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedResponse.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ApproveUnlessDeclinedResponse) GetResults() []*AnswerResult {
@@ -2473,7 +2784,7 @@ type CancelRequestsRequest struct {
 
 func (x *CancelRequestsRequest) Reset() {
 	*x = CancelRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2485,7 +2796,7 @@ func (x *CancelRequestsRequest) String() string {
 func (*CancelRequestsRequest) ProtoMessage() {}
 
 func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2498,7 +2809,7 @@ func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CancelRequestsRequest) GetRequests() []*RequestName {
@@ -2519,7 +2830,7 @@ type CancelRequestsResponse struct {
 
 func (x *CancelRequestsResponse) Reset() {
 	*x = CancelRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2842,7 @@ func (x *CancelRequestsResponse) String() string {
 func (*CancelRequestsResponse) ProtoMessage() {}
 
 func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2855,7 @@ func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CancelRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CancelRequestsResponse) GetResults() []*AnswerResult {
@@ -2571,7 +2882,7 @@ type AnswerResult struct {
 
 func (x *AnswerResult) Reset() {
 	*x = AnswerResult{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2583,7 +2894,7 @@ func (x *AnswerResult) String() string {
 func (*AnswerResult) ProtoMessage() {}
 
 func (x *AnswerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2596,7 +2907,7 @@ func (x *AnswerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerResult.ProtoReflect.Descriptor instead.
 func (*AnswerResult) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AnswerResult) GetPayment() *Payment {
@@ -2630,16 +2941,18 @@ type ListPaymentsRequest struct {
 	FromMs uint64 `protobuf:"varint,2,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`
 	// The time at which the range ends, which is itself left out. 0 means no end.
 	UntilMs uint64 `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
-	// A part of the payee's name or address, in any letter case.
+	// A part of the payee's name or address, in any letter case. A whole name from the address book
+	// selects only that payee.
 	Payee string `protobuf:"bytes,4,opt,name=payee,proto3" json:"payee,omitempty"`
-	// The asset's symbol or address, in any letter case.
+	// The asset's symbol or address, in any letter case. With confirmed_only, the history refuses a
+	// symbol that the address book lacks, with UNKNOWN_ASSET.
 	Asset string `protobuf:"bytes,5,opt,name=asset,proto3" json:"asset,omitempty"`
 	// A part of the tx_id or the memo, in any letter case.
 	Text string `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
 	// If true, only CONFIRMED ballots are listed. Changes of the rules are left out.
 	ConfirmedOnly bool `protobuf:"varint,7,opt,name=confirmed_only,json=confirmedOnly,proto3" json:"confirmed_only,omitempty"`
-	// If true, the node reads transaction hashes and block times from the chain. The call fails
-	// with UNAVAILABLE if it cannot.
+	// If true, the node reads transaction hashes, block times and movements from the chain. The call
+	// fails with UNAVAILABLE if it cannot.
 	ChainDetails bool `protobuf:"varint,8,opt,name=chain_details,json=chainDetails,proto3" json:"chain_details,omitempty"`
 	// The order.
 	Sort PaymentSort `protobuf:"varint,9,opt,name=sort,proto3,enum=quorate.v1.PaymentSort" json:"sort,omitempty"`
@@ -2655,7 +2968,7 @@ type ListPaymentsRequest struct {
 
 func (x *ListPaymentsRequest) Reset() {
 	*x = ListPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +2980,7 @@ func (x *ListPaymentsRequest) String() string {
 func (*ListPaymentsRequest) ProtoMessage() {}
 
 func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +2993,7 @@ func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListPaymentsRequest) GetScope() PaymentScope {
@@ -2787,7 +3100,7 @@ type ListPaymentsResponse struct {
 
 func (x *ListPaymentsResponse) Reset() {
 	*x = ListPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2799,7 +3112,7 @@ func (x *ListPaymentsResponse) String() string {
 func (*ListPaymentsResponse) ProtoMessage() {}
 
 func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2812,7 +3125,7 @@ func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListPaymentsResponse) GetPayments() []*Payment {
@@ -2856,7 +3169,7 @@ type GetPaymentRequest struct {
 
 func (x *GetPaymentRequest) Reset() {
 	*x = GetPaymentRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2868,7 +3181,7 @@ func (x *GetPaymentRequest) String() string {
 func (*GetPaymentRequest) ProtoMessage() {}
 
 func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2881,7 +3194,7 @@ func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentRequest.ProtoReflect.Descriptor instead.
 func (*GetPaymentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GetPaymentRequest) GetTxId() string {
@@ -2912,7 +3225,7 @@ type GetPaymentResponse struct {
 
 func (x *GetPaymentResponse) Reset() {
 	*x = GetPaymentResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2924,7 +3237,7 @@ func (x *GetPaymentResponse) String() string {
 func (*GetPaymentResponse) ProtoMessage() {}
 
 func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2937,7 +3250,7 @@ func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentResponse.ProtoReflect.Descriptor instead.
 func (*GetPaymentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GetPaymentResponse) GetPayments() []*Payment {
@@ -2965,7 +3278,7 @@ type GetAddressBookRequest struct {
 
 func (x *GetAddressBookRequest) Reset() {
 	*x = GetAddressBookRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2977,7 +3290,7 @@ func (x *GetAddressBookRequest) String() string {
 func (*GetAddressBookRequest) ProtoMessage() {}
 
 func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2990,7 +3303,7 @@ func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressBookRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GetAddressBookRequest) GetBalances() bool {
@@ -3010,14 +3323,16 @@ type GetAddressBookResponse struct {
 	// The path of the file on the node's machine.
 	Path string `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
 	// Where the trustee's policy and this book do not fit together, as human-readable sentences.
-	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// If the trustee's nodes serve several accounts, their names. The first is this node's account.
+	AccountNames  []string `protobuf:"bytes,5,rep,name=account_names,json=accountNames,proto3" json:"account_names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetAddressBookResponse) Reset() {
 	*x = GetAddressBookResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3029,7 +3344,7 @@ func (x *GetAddressBookResponse) String() string {
 func (*GetAddressBookResponse) ProtoMessage() {}
 
 func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3042,7 +3357,7 @@ func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookResponse.ProtoReflect.Descriptor instead.
 func (*GetAddressBookResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GetAddressBookResponse) GetPayees() []*Payee {
@@ -3073,6 +3388,13 @@ func (x *GetAddressBookResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *GetAddressBookResponse) GetAccountNames() []string {
+	if x != nil {
+		return x.AccountNames
+	}
+	return nil
+}
+
 // A payee in the address book.
 type Payee struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3088,7 +3410,7 @@ type Payee struct {
 
 func (x *Payee) Reset() {
 	*x = Payee{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3100,7 +3422,7 @@ func (x *Payee) String() string {
 func (*Payee) ProtoMessage() {}
 
 func (x *Payee) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3113,7 +3435,7 @@ func (x *Payee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payee.ProtoReflect.Descriptor instead.
 func (*Payee) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Payee) GetName() string {
@@ -3156,7 +3478,7 @@ type Asset struct {
 
 func (x *Asset) Reset() {
 	*x = Asset{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3168,7 +3490,7 @@ func (x *Asset) String() string {
 func (*Asset) ProtoMessage() {}
 
 func (x *Asset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3181,7 +3503,7 @@ func (x *Asset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asset.ProtoReflect.Descriptor instead.
 func (*Asset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Asset) GetSymbol() string {
@@ -3255,7 +3577,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x14\n" +
 	"\x05asset\x18\x03 \x01(\tR\x05asset\x12\x1d\n" +
 	"\n" +
-	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xbe\f\n" +
+	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xd9\f\n" +
 	"\aPayment\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12(\n" +
@@ -3306,7 +3628,8 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x0eneeds_passkeys\x18( \x01(\bR\rneedsPasskeys\x12)\n" +
 	"\x10awaited_trustees\x18) \x03(\tR\x0fawaitedTrustees\x122\n" +
 	"\tmovements\x18* \x03(\v2\x14.quorate.v1.MovementR\tmovements\x12\x1c\n" +
-	"\tunchecked\x18+ \x01(\bR\tunchecked\"\xb6\x01\n" +
+	"\tunchecked\x18+ \x01(\bR\tunchecked\x12\x19\n" +
+	"\bown_file\x18, \x01(\tR\aownFile\"\xb6\x01\n" +
 	"\bMovement\x12\x12\n" +
 	"\x04call\x18\x01 \x01(\rR\x04call\x12\x14\n" +
 	"\x05payee\x18\x02 \x01(\tR\x05payee\x12\x1d\n" +
@@ -3316,7 +3639,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x05token\x18\x05 \x01(\tR\x05token\x12\x16\n" +
 	"\x06amount\x18\x06 \x01(\tR\x06amount\x12\x1d\n" +
 	"\n" +
-	"chain_memo\x18\a \x01(\tR\tchainMemo\"\xe5\x01\n" +
+	"chain_memo\x18\a \x01(\tR\tchainMemo\"\x91\x02\n" +
 	"\n" +
 	"CallReview\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12 \n" +
@@ -3328,7 +3651,13 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"payee_name\x18\x06 \x01(\tR\tpayeeName\x12\x14\n" +
 	"\x05asset\x18\a \x01(\tR\x05asset\x12\x14\n" +
 	"\x05token\x18\b \x01(\tR\x05token\x12\x16\n" +
-	"\x06amount\x18\t \x01(\tR\x06amount\"T\n" +
+	"\x06amount\x18\t \x01(\tR\x06amount\x12*\n" +
+	"\x05lines\x18\n" +
+	" \x03(\v2\x14.quorate.v1.CallLineR\x05lines\"d\n" +
+	"\bCallLine\x12\x14\n" +
+	"\x05depth\x18\x01 \x01(\rR\x05depth\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12.\n" +
+	"\x06source\x18\x03 \x01(\x0e2\x16.quorate.v1.NameSourceR\x06source\"T\n" +
 	"\aEffects\x123\n" +
 	"\achanges\x18\x01 \x03(\v2\x19.quorate.v1.AccountChangeR\achanges\x12\x14\n" +
 	"\x05scope\x18\x02 \x01(\tR\x05scope\"\xa5\x01\n" +
@@ -3382,7 +3711,16 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\apayment\x18\x01 \x01(\v2\x13.quorate.v1.PaymentR\apayment\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.quorate.v1.ItemErrorR\x05error\x12+\n" +
 	"\x06others\x18\x03 \x03(\v2\x13.quorate.v1.PaymentR\x06others\x12\"\n" +
-	"\rearlier_tx_id\x18\x04 \x01(\tR\vearlierTxId\"g\n" +
+	"\rearlier_tx_id\x18\x04 \x01(\tR\vearlierTxId\"^\n" +
+	"\x10MatchRowsRequest\x12\x1b\n" +
+	"\tid_prefix\x18\x01 \x01(\tR\bidPrefix\x12-\n" +
+	"\x05items\x18\x02 \x03(\v2\x17.quorate.v1.RequestItemR\x05items\"C\n" +
+	"\x11MatchRowsResponse\x12.\n" +
+	"\amatches\x18\x01 \x03(\v2\x14.quorate.v1.RowMatchR\amatches\"a\n" +
+	"\bRowMatch\x12\x13\n" +
+	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x1c\n" +
+	"\trequested\x18\x02 \x01(\bR\trequested\x12\"\n" +
+	"\rsimilar_tx_id\x18\x03 \x01(\tR\vsimilarTxId\"g\n" +
 	"\x15CreateRequestsRequest\x12-\n" +
 	"\x05items\x18\x01 \x03(\v2\x17.quorate.v1.RequestItemR\x05items\x12\x1f\n" +
 	"\vlifetime_ms\x18\x02 \x01(\x04R\n" +
@@ -3443,12 +3781,13 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\bpayments\x18\x01 \x03(\v2\x13.quorate.v1.PaymentR\bpayments\x12,\n" +
 	"\aballots\x18\x02 \x03(\v2\x12.quorate.v1.BallotR\aballots\"3\n" +
 	"\x15GetAddressBookRequest\x12\x1a\n" +
-	"\bbalances\x18\x01 \x01(\bR\bbalances\"\x9e\x01\n" +
+	"\bbalances\x18\x01 \x01(\bR\bbalances\"\xc3\x01\n" +
 	"\x16GetAddressBookResponse\x12)\n" +
 	"\x06payees\x18\x01 \x03(\v2\x11.quorate.v1.PayeeR\x06payees\x12)\n" +
 	"\x06assets\x18\x02 \x03(\v2\x11.quorate.v1.AssetR\x06assets\x12\x12\n" +
 	"\x04path\x18\x03 \x01(\tR\x04path\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"`\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x12#\n" +
+	"\raccount_names\x18\x05 \x03(\tR\faccountNames\"`\n" +
 	"\x05Payee\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12)\n" +
@@ -3458,7 +3797,13 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x1a\n" +
 	"\bdecimals\x18\x03 \x01(\rR\bdecimals\x12\x18\n" +
 	"\abalance\x18\x04 \x01(\tR\abalance\x12#\n" +
-	"\rbalance_error\x18\x05 \x01(\tR\fbalanceError*y\n" +
+	"\rbalance_error\x18\x05 \x01(\tR\fbalanceError*p\n" +
+	"\n" +
+	"NameSource\x12\x1b\n" +
+	"\x17NAME_SOURCE_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10NAME_SOURCE_BOOK\x10\x01\x12\x14\n" +
+	"\x10NAME_SOURCE_FILE\x10\x02\x12\x19\n" +
+	"\x15NAME_SOURCE_REQUESTER\x10\x03*y\n" +
 	"\fPaymentScope\x12\x1d\n" +
 	"\x19PAYMENT_SCOPE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13PAYMENT_SCOPE_INBOX\x10\x01\x12\x16\n" +
@@ -3469,9 +3814,10 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x11PAYMENT_SORT_TIME\x10\x01\x12\x13\n" +
 	"\x0fPAYMENT_SORT_ID\x10\x02\x12\x17\n" +
 	"\x13PAYMENT_SORT_AMOUNT\x10\x03\x12\x16\n" +
-	"\x12PAYMENT_SORT_PAYEE\x10\x042\xad\x06\n" +
+	"\x12PAYMENT_SORT_PAYEE\x10\x042\xf7\x06\n" +
 	"\x0eRequestService\x12?\n" +
-	"\x06Review\x12\x19.quorate.v1.ReviewRequest\x1a\x1a.quorate.v1.ReviewResponse\x12W\n" +
+	"\x06Review\x12\x19.quorate.v1.ReviewRequest\x1a\x1a.quorate.v1.ReviewResponse\x12H\n" +
+	"\tMatchRows\x12\x1c.quorate.v1.MatchRowsRequest\x1a\x1d.quorate.v1.MatchRowsResponse\x12W\n" +
 	"\x0eCreateRequests\x12!.quorate.v1.CreateRequestsRequest\x1a\".quorate.v1.CreateRequestsResponse\x12W\n" +
 	"\x0eAnswerRequests\x12!.quorate.v1.AnswerRequestsRequest\x1a\".quorate.v1.AnswerRequestsResponse\x12l\n" +
 	"\x15ApproveUnlessDeclined\x12(.quorate.v1.ApproveUnlessDeclinedRequest\x1a).quorate.v1.ApproveUnlessDeclinedResponse\x12W\n" +
@@ -3497,134 +3843,145 @@ func file_quorate_v1_request_service_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_request_service_proto_rawDescData
 }
 
-var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_quorate_v1_request_service_proto_goTypes = []any{
-	(PaymentScope)(0),                     // 0: quorate.v1.PaymentScope
-	(PaymentSort)(0),                      // 1: quorate.v1.PaymentSort
-	(*RequestItem)(nil),                   // 2: quorate.v1.RequestItem
-	(*CallsOrder)(nil),                    // 3: quorate.v1.CallsOrder
-	(*CallOrder)(nil),                     // 4: quorate.v1.CallOrder
-	(*AttachedValue)(nil),                 // 5: quorate.v1.AttachedValue
-	(*PaymentOrder)(nil),                  // 6: quorate.v1.PaymentOrder
-	(*Payment)(nil),                       // 7: quorate.v1.Payment
-	(*Movement)(nil),                      // 8: quorate.v1.Movement
-	(*CallReview)(nil),                    // 9: quorate.v1.CallReview
-	(*Effects)(nil),                       // 10: quorate.v1.Effects
-	(*AccountChange)(nil),                 // 11: quorate.v1.AccountChange
-	(*PolicyRuling)(nil),                  // 12: quorate.v1.PolicyRuling
-	(*DueVote)(nil),                       // 13: quorate.v1.DueVote
-	(*Warning)(nil),                       // 14: quorate.v1.Warning
-	(*ItemError)(nil),                     // 15: quorate.v1.ItemError
-	(*Total)(nil),                         // 16: quorate.v1.Total
-	(*LimitShare)(nil),                    // 17: quorate.v1.LimitShare
-	(*ReviewRequest)(nil),                 // 18: quorate.v1.ReviewRequest
-	(*ReviewResponse)(nil),                // 19: quorate.v1.ReviewResponse
-	(*ItemReview)(nil),                    // 20: quorate.v1.ItemReview
-	(*CreateRequestsRequest)(nil),         // 21: quorate.v1.CreateRequestsRequest
-	(*CreateRequestsResponse)(nil),        // 22: quorate.v1.CreateRequestsResponse
-	(*RequestName)(nil),                   // 23: quorate.v1.RequestName
-	(*ShownWarnings)(nil),                 // 24: quorate.v1.ShownWarnings
-	(*AnswerRequestsRequest)(nil),         // 25: quorate.v1.AnswerRequestsRequest
-	(*AnswerRequestsResponse)(nil),        // 26: quorate.v1.AnswerRequestsResponse
-	(*ApproveUnlessDeclinedRequest)(nil),  // 27: quorate.v1.ApproveUnlessDeclinedRequest
-	(*ApproveUnlessDeclinedResponse)(nil), // 28: quorate.v1.ApproveUnlessDeclinedResponse
-	(*CancelRequestsRequest)(nil),         // 29: quorate.v1.CancelRequestsRequest
-	(*CancelRequestsResponse)(nil),        // 30: quorate.v1.CancelRequestsResponse
-	(*AnswerResult)(nil),                  // 31: quorate.v1.AnswerResult
-	(*ListPaymentsRequest)(nil),           // 32: quorate.v1.ListPaymentsRequest
-	(*ListPaymentsResponse)(nil),          // 33: quorate.v1.ListPaymentsResponse
-	(*GetPaymentRequest)(nil),             // 34: quorate.v1.GetPaymentRequest
-	(*GetPaymentResponse)(nil),            // 35: quorate.v1.GetPaymentResponse
-	(*GetAddressBookRequest)(nil),         // 36: quorate.v1.GetAddressBookRequest
-	(*GetAddressBookResponse)(nil),        // 37: quorate.v1.GetAddressBookResponse
-	(*Payee)(nil),                         // 38: quorate.v1.Payee
-	(*Asset)(nil),                         // 39: quorate.v1.Asset
-	(*Choice)(nil),                        // 40: quorate.v1.Choice
-	(*Attachment)(nil),                    // 41: quorate.v1.Attachment
-	(*Request)(nil),                       // 42: quorate.v1.Request
-	(BallotState)(0),                      // 43: quorate.v1.BallotState
-	(RequestAct)(0),                       // 44: quorate.v1.RequestAct
-	(FailureEvidence)(0),                  // 45: quorate.v1.FailureEvidence
-	(*Ballot)(nil),                        // 46: quorate.v1.Ballot
-	(*GetAccountStatementRequest)(nil),    // 47: quorate.v1.GetAccountStatementRequest
-	(*GetAccountStatementResponse)(nil),   // 48: quorate.v1.GetAccountStatementResponse
+	(NameSource)(0),                       // 0: quorate.v1.NameSource
+	(PaymentScope)(0),                     // 1: quorate.v1.PaymentScope
+	(PaymentSort)(0),                      // 2: quorate.v1.PaymentSort
+	(*RequestItem)(nil),                   // 3: quorate.v1.RequestItem
+	(*CallsOrder)(nil),                    // 4: quorate.v1.CallsOrder
+	(*CallOrder)(nil),                     // 5: quorate.v1.CallOrder
+	(*AttachedValue)(nil),                 // 6: quorate.v1.AttachedValue
+	(*PaymentOrder)(nil),                  // 7: quorate.v1.PaymentOrder
+	(*Payment)(nil),                       // 8: quorate.v1.Payment
+	(*Movement)(nil),                      // 9: quorate.v1.Movement
+	(*CallReview)(nil),                    // 10: quorate.v1.CallReview
+	(*CallLine)(nil),                      // 11: quorate.v1.CallLine
+	(*Effects)(nil),                       // 12: quorate.v1.Effects
+	(*AccountChange)(nil),                 // 13: quorate.v1.AccountChange
+	(*PolicyRuling)(nil),                  // 14: quorate.v1.PolicyRuling
+	(*DueVote)(nil),                       // 15: quorate.v1.DueVote
+	(*Warning)(nil),                       // 16: quorate.v1.Warning
+	(*ItemError)(nil),                     // 17: quorate.v1.ItemError
+	(*Total)(nil),                         // 18: quorate.v1.Total
+	(*LimitShare)(nil),                    // 19: quorate.v1.LimitShare
+	(*ReviewRequest)(nil),                 // 20: quorate.v1.ReviewRequest
+	(*ReviewResponse)(nil),                // 21: quorate.v1.ReviewResponse
+	(*ItemReview)(nil),                    // 22: quorate.v1.ItemReview
+	(*MatchRowsRequest)(nil),              // 23: quorate.v1.MatchRowsRequest
+	(*MatchRowsResponse)(nil),             // 24: quorate.v1.MatchRowsResponse
+	(*RowMatch)(nil),                      // 25: quorate.v1.RowMatch
+	(*CreateRequestsRequest)(nil),         // 26: quorate.v1.CreateRequestsRequest
+	(*CreateRequestsResponse)(nil),        // 27: quorate.v1.CreateRequestsResponse
+	(*RequestName)(nil),                   // 28: quorate.v1.RequestName
+	(*ShownWarnings)(nil),                 // 29: quorate.v1.ShownWarnings
+	(*AnswerRequestsRequest)(nil),         // 30: quorate.v1.AnswerRequestsRequest
+	(*AnswerRequestsResponse)(nil),        // 31: quorate.v1.AnswerRequestsResponse
+	(*ApproveUnlessDeclinedRequest)(nil),  // 32: quorate.v1.ApproveUnlessDeclinedRequest
+	(*ApproveUnlessDeclinedResponse)(nil), // 33: quorate.v1.ApproveUnlessDeclinedResponse
+	(*CancelRequestsRequest)(nil),         // 34: quorate.v1.CancelRequestsRequest
+	(*CancelRequestsResponse)(nil),        // 35: quorate.v1.CancelRequestsResponse
+	(*AnswerResult)(nil),                  // 36: quorate.v1.AnswerResult
+	(*ListPaymentsRequest)(nil),           // 37: quorate.v1.ListPaymentsRequest
+	(*ListPaymentsResponse)(nil),          // 38: quorate.v1.ListPaymentsResponse
+	(*GetPaymentRequest)(nil),             // 39: quorate.v1.GetPaymentRequest
+	(*GetPaymentResponse)(nil),            // 40: quorate.v1.GetPaymentResponse
+	(*GetAddressBookRequest)(nil),         // 41: quorate.v1.GetAddressBookRequest
+	(*GetAddressBookResponse)(nil),        // 42: quorate.v1.GetAddressBookResponse
+	(*Payee)(nil),                         // 43: quorate.v1.Payee
+	(*Asset)(nil),                         // 44: quorate.v1.Asset
+	(*Choice)(nil),                        // 45: quorate.v1.Choice
+	(*Attachment)(nil),                    // 46: quorate.v1.Attachment
+	(*Request)(nil),                       // 47: quorate.v1.Request
+	(BallotState)(0),                      // 48: quorate.v1.BallotState
+	(RequestAct)(0),                       // 49: quorate.v1.RequestAct
+	(FailureEvidence)(0),                  // 50: quorate.v1.FailureEvidence
+	(*Ballot)(nil),                        // 51: quorate.v1.Ballot
+	(*GetAccountStatementRequest)(nil),    // 52: quorate.v1.GetAccountStatementRequest
+	(*GetAccountStatementResponse)(nil),   // 53: quorate.v1.GetAccountStatementResponse
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
-	40, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
-	6,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
-	3,  // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
-	5,  // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
-	4,  // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
-	40, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
-	41, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
-	40, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
-	42, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
-	43, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
-	44, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
-	13, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
-	14, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
-	12, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
-	14, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
-	45, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
-	9,  // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
-	41, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
-	10, // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
-	8,  // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
-	11, // 20: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
-	40, // 21: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
-	17, // 22: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
-	2,  // 23: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
-	16, // 24: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
-	20, // 25: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
-	16, // 26: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
-	14, // 27: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
-	7,  // 28: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
-	15, // 29: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
-	7,  // 30: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
-	2,  // 31: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
-	7,  // 32: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
-	24, // 33: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
-	44, // 34: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
-	23, // 35: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	31, // 36: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	23, // 37: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
-	31, // 38: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
-	23, // 39: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	31, // 40: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	7,  // 41: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
-	15, // 42: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
-	0,  // 43: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	1,  // 44: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	7,  // 45: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	7,  // 46: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
-	7,  // 47: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	46, // 48: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	38, // 49: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	39, // 50: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	18, // 51: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	21, // 52: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	25, // 53: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	27, // 54: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	29, // 55: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
-	32, // 56: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	34, // 57: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	36, // 58: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	47, // 59: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
-	19, // 60: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	22, // 61: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	26, // 62: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	28, // 63: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	30, // 64: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
-	33, // 65: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	35, // 66: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	37, // 67: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	48, // 68: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
-	60, // [60:69] is the sub-list for method output_type
-	51, // [51:60] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	45, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
+	7,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
+	4,  // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
+	6,  // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
+	5,  // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
+	45, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
+	46, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
+	45, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
+	47, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
+	48, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
+	49, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
+	15, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
+	16, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
+	14, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
+	16, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
+	50, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
+	10, // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
+	46, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
+	12, // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
+	9,  // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
+	11, // 20: quorate.v1.CallReview.lines:type_name -> quorate.v1.CallLine
+	0,  // 21: quorate.v1.CallLine.source:type_name -> quorate.v1.NameSource
+	13, // 22: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
+	45, // 23: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
+	19, // 24: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
+	3,  // 25: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
+	18, // 26: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
+	22, // 27: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
+	18, // 28: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
+	16, // 29: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
+	8,  // 30: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
+	17, // 31: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
+	8,  // 32: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
+	3,  // 33: quorate.v1.MatchRowsRequest.items:type_name -> quorate.v1.RequestItem
+	25, // 34: quorate.v1.MatchRowsResponse.matches:type_name -> quorate.v1.RowMatch
+	3,  // 35: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
+	8,  // 36: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
+	29, // 37: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
+	49, // 38: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
+	28, // 39: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	36, // 40: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	28, // 41: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
+	36, // 42: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
+	28, // 43: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	36, // 44: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	8,  // 45: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
+	17, // 46: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
+	1,  // 47: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	2,  // 48: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	8,  // 49: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	8,  // 50: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
+	8,  // 51: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	51, // 52: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	43, // 53: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	44, // 54: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	20, // 55: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	23, // 56: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
+	26, // 57: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	30, // 58: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	32, // 59: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	34, // 60: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
+	37, // 61: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	39, // 62: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	41, // 63: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	52, // 64: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
+	21, // 65: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	24, // 66: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
+	27, // 67: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	31, // 68: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	33, // 69: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	35, // 70: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
+	38, // 71: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	40, // 72: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	42, // 73: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	53, // 74: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
+	65, // [65:75] is the sub-list for method output_type
+	55, // [55:65] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }
@@ -3649,8 +4006,8 @@ func file_quorate_v1_request_service_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_service_proto_rawDesc), len(file_quorate_v1_request_service_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   38,
+			NumEnums:      3,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

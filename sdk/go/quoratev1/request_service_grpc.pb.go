@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	RequestService_Review_FullMethodName                = "/quorate.v1.RequestService/Review"
+	RequestService_MatchRows_FullMethodName             = "/quorate.v1.RequestService/MatchRows"
 	RequestService_CreateRequests_FullMethodName        = "/quorate.v1.RequestService/CreateRequests"
 	RequestService_AnswerRequests_FullMethodName        = "/quorate.v1.RequestService/AnswerRequests"
 	RequestService_ApproveUnlessDeclined_FullMethodName = "/quorate.v1.RequestService/ApproveUnlessDeclined"
@@ -42,6 +43,9 @@ const (
 type RequestServiceClient interface {
 	// Says what values would do, and what speaks against them. Nothing is signed.
 	Review(ctx context.Context, in *ReviewRequest, opts ...grpc.CallOption) (*ReviewResponse, error)
+	// Finds the earlier requests for the rows of a file whose ids are derived from a prefix, however
+	// the payees and assets were spelt. Use the returned ids, so that no row is paid twice.
+	MatchRows(ctx context.Context, in *MatchRowsRequest, opts ...grpc.CallOption) (*MatchRowsResponse, error)
 	// Brings requests into the replicated log, and returns when they are there. If one item is
 	// refused, nothing is requested. Repeating the call is safe, because an item that is already
 	// requested or paid changes nothing. A request is not an approval. The caller must be a
@@ -80,6 +84,16 @@ func (c *requestServiceClient) Review(ctx context.Context, in *ReviewRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReviewResponse)
 	err := c.cc.Invoke(ctx, RequestService_Review_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) MatchRows(ctx context.Context, in *MatchRowsRequest, opts ...grpc.CallOption) (*MatchRowsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MatchRowsResponse)
+	err := c.cc.Invoke(ctx, RequestService_MatchRows_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -184,6 +198,9 @@ type RequestService_GetAccountStatementClient = grpc.ServerStreamingClient[GetAc
 type RequestServiceServer interface {
 	// Says what values would do, and what speaks against them. Nothing is signed.
 	Review(context.Context, *ReviewRequest) (*ReviewResponse, error)
+	// Finds the earlier requests for the rows of a file whose ids are derived from a prefix, however
+	// the payees and assets were spelt. Use the returned ids, so that no row is paid twice.
+	MatchRows(context.Context, *MatchRowsRequest) (*MatchRowsResponse, error)
 	// Brings requests into the replicated log, and returns when they are there. If one item is
 	// refused, nothing is requested. Repeating the call is safe, because an item that is already
 	// requested or paid changes nothing. A request is not an approval. The caller must be a
@@ -220,6 +237,9 @@ type UnimplementedRequestServiceServer struct{}
 
 func (UnimplementedRequestServiceServer) Review(context.Context, *ReviewRequest) (*ReviewResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Review not implemented")
+}
+func (UnimplementedRequestServiceServer) MatchRows(context.Context, *MatchRowsRequest) (*MatchRowsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MatchRows not implemented")
 }
 func (UnimplementedRequestServiceServer) CreateRequests(context.Context, *CreateRequestsRequest) (*CreateRequestsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateRequests not implemented")
@@ -280,6 +300,24 @@ func _RequestService_Review_Handler(srv interface{}, ctx context.Context, dec fu
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(RequestServiceServer).Review(ctx, req.(*ReviewRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RequestService_MatchRows_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MatchRowsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).MatchRows(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_MatchRows_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).MatchRows(ctx, req.(*MatchRowsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -431,6 +469,10 @@ var RequestService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Review",
 			Handler:    _RequestService_Review_Handler,
+		},
+		{
+			MethodName: "MatchRows",
+			Handler:    _RequestService_MatchRows_Handler,
 		},
 		{
 			MethodName: "CreateRequests",
