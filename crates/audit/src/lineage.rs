@@ -3,8 +3,9 @@
 //! The store needs the rules to map keys to members, and to build proofs that a third party can
 //! verify.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use quorate_protocol::rules::Member;
 use quorate_protocol::wire::RulesChain;
 use quorate_protocol::{ClusterId, NodeId, PeerId, Rules, RulesDigest};
@@ -15,15 +16,12 @@ pub struct Lineage(Arc<RwLock<Arc<Rules>>>);
 
 impl Lineage {
     fn rules(&self) -> Arc<Rules> {
-        self.0
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.read().clone()
     }
 
     /// Records newer rules. Call this before passing the store any entries that depend on them.
     pub fn learn(&self, rules: &Arc<Rules>) {
-        let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.write();
         if known.find(&rules.digest()).is_none() {
             *known = rules.clone();
         }

@@ -3,8 +3,8 @@
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_protocol::chain_key::ChainAddress;
 use quorate_protocol::{Domain, PublicKey, Verifier};
 
@@ -108,7 +108,7 @@ impl CachedVerifier {
     /// How many signatures are remembered now.
     pub fn len(&self) -> usize {
         let count = |shard: &Mutex<Shard>| {
-            let shard = lock(shard);
+            let shard = shard.lock();
             shard.young.len() + shard.old.len()
         };
         self.shards.iter().map(count).sum()
@@ -120,7 +120,7 @@ impl CachedVerifier {
     }
 
     fn shard(&self, digest: &Digest) -> MutexGuard<'_, Shard> {
-        lock(&self.shards[usize::from(digest[0]) % SHARDS])
+        self.shards[usize::from(digest[0]) % SHARDS].lock()
     }
 
     fn knows(&self, digest: &Digest) -> bool {
@@ -191,12 +191,6 @@ impl std::fmt::Debug for CachedVerifier {
             .field("len", &self.len())
             .finish_non_exhaustive()
     }
-}
-
-/// Ignores lock poisoning. A set of digests has no intermediate state in which an invalid signature
-/// would pass.
-fn lock(shard: &Mutex<Shard>) -> MutexGuard<'_, Shard> {
-    shard.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Each part goes in with its length before it, so that no two different quadruples

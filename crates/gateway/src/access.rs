@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use axum::extract::{Request, State};
@@ -12,6 +12,7 @@ use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use blake3::{Hash, hash};
+use parking_lot::Mutex;
 use quorate_protocol::ids::check_cluster_name;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -81,7 +82,7 @@ impl Access {
     /// Lets `/enter?token=<link>` give one browser `token`: links stay in histories and in the
     /// list of processes.
     pub fn allow_link(&mut self, link: &str, token: &str) {
-        *self.link() = Some((hash(link.as_bytes()), token.to_owned()));
+        *self.link.lock() = Some((hash(link.as_bytes()), token.to_owned()));
     }
 
     /// Lets the trustee's people sign in with passkeys. A reader's certificate is enough for `node`.
@@ -91,16 +92,15 @@ impl Access {
 
     /// Uses a link up, and returns its caller.
     pub(crate) fn by_link(&self, link: &str) -> Option<&Arc<Caller>> {
-        let (_, token) = self.link().take_if(|it| it.0 == hash(link.as_bytes()))?;
+        let (_, token) = self
+            .link
+            .lock()
+            .take_if(|it| it.0 == hash(link.as_bytes()))?;
         self.by_token(&token)
     }
 
     pub(crate) fn has_tokens(&self) -> bool {
         !self.tokens.is_empty()
-    }
-
-    fn link(&self) -> MutexGuard<'_, Option<(Hash, String)>> {
-        self.link.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn by_token(&self, token: &str) -> Option<&Arc<Caller>> {

@@ -2,10 +2,11 @@
 //! their answers, so the node's load does not grow with the number of open pages.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prost::Message;
 use quorate_client::{Client, Error};
 use quorate_protocol::wire::GetCallerResponse;
@@ -179,7 +180,7 @@ impl Node {
     }
 
     fn share(&self, question: Question, fresh: bool, now: Instant) -> Shared {
-        let mut all = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.shared.lock();
         all.retain(|_, shared| now < shared.used + 2 * PATIENCE);
         let lasts = Duration::from_secs(all.len() as u64) / CALLS_PER_SEC;
         let lasts = lasts.max(Duration::from_secs(1));

@@ -4,11 +4,12 @@
 //! started, so they end when it restarts.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use axum::http::{HeaderMap, header};
 use blake3::{Hash, hash};
+use parking_lot::Mutex;
 
 use crate::node::Caller;
 
@@ -37,12 +38,8 @@ impl Sessions {
         }
     }
 
-    fn open(&self) -> MutexGuard<'_, HashMap<Hash, (SystemTime, Arc<Caller>)>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn start(&self, secret: &str, caller: Arc<Caller>) {
-        let mut open = self.open();
+        let mut open = self.open.lock();
         let oldest = open.iter().min_by_key(|(_, it)| it.0).map(|it| *it.0);
         if let Some(oldest) = oldest.filter(|_| open.len() >= MOST) {
             open.remove(&oldest);
@@ -54,12 +51,12 @@ impl Sessions {
     }
 
     pub(crate) fn find(&self, secret: &str, now: SystemTime) -> Option<Arc<Caller>> {
-        let (expires, caller) = self.open().get(&hash(secret.as_bytes()))?.clone();
+        let (expires, caller) = self.open.lock().get(&hash(secret.as_bytes()))?.clone();
         (now < expires).then_some(caller)
     }
 
     pub(crate) fn end(&self, secret: &str) {
-        self.open().remove(&hash(secret.as_bytes()));
+        self.open.lock().remove(&hash(secret.as_bytes()));
     }
 
     /// The values of this gateway's cookie in a request. A browser sends at most a few.

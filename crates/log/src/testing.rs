@@ -1,8 +1,9 @@
 //! Provides a wrapper that lets tests inject faults into any store. It is only for tests.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use quorate_engine::Written;
 use quorate_protocol::wire::BoardEntry;
 use tokio::sync::watch;
@@ -58,37 +59,33 @@ impl<S: LogStore> Faulty<S> {
 
     /// From now on every call fails and has no effect, or no longer.
     pub fn set_away(&self, away: bool) {
-        self.faults().away = away;
+        self.faults.lock().away = away;
     }
 
     /// The next `count` segments get lost on their way: no effect, no answer.
     pub fn lose_requests(&self, count: usize) {
-        self.faults().lost_requests = count;
+        self.faults.lock().lost_requests = count;
     }
 
     /// The next `count` segments that get through are written, but the answers get lost.
     pub fn lose_replies(&self, count: usize) {
-        self.faults().lost_replies = count;
+        self.faults.lock().lost_replies = count;
     }
 
     /// Shows no segment after this one until [`Faulty::release`]: this node's view of the
     /// log stands still. [`LogStore::last`] does not lie.
     pub fn hold_after(&self, last: u64) {
-        self.faults().shown_up_to = Some(last);
+        self.faults.lock().shown_up_to = Some(last);
     }
 
     /// Shows all segments again, and wakes the watchers.
     pub fn release(&self) {
-        self.faults().shown_up_to = None;
+        self.faults.lock().shown_up_to = None;
         self.notice.send_modify(|_| {});
     }
 
-    fn faults(&self) -> MutexGuard<'_, Faults> {
-        self.faults.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn reachable(&self) -> Result<(), StoreError> {
-        if self.faults().away {
+        if self.faults.lock().away {
             return Err(StoreError::Unavailable("a test took it away".into()));
         }
         Ok(())
@@ -105,11 +102,11 @@ fn take_one(count: &mut usize) -> bool {
 impl<S: LogStore> LogStore for Faulty<S> {
     async fn append(&self, number: u64, segment: Vec<u8>) -> Result<Written, StoreError> {
         self.reachable()?;
-        if take_one(&mut self.faults().lost_requests) {
+        if take_one(&mut self.faults.lock().lost_requests) {
             return Err(StoreError::Unavailable("a test lost the request".into()));
         }
         let answer = self.inner.append(number, segment).await;
-        if take_one(&mut self.faults().lost_replies) {
+        if take_one(&mut self.faults.lock().lost_replies) {
             return Err(StoreError::Unavailable("a test lost the reply".into()));
         }
         answer
@@ -128,7 +125,7 @@ impl<S: LogStore> LogStore for Faulty<S> {
     async fn read(&self, from: u64) -> Result<Vec<Vec<u8>>, StoreError> {
         self.reachable()?;
         let mut segments = self.inner.read(from).await?;
-        if let Some(last) = self.faults().shown_up_to {
+        if let Some(last) = self.faults.lock().shown_up_to {
             let shown = usize::try_from((last + 1).saturating_sub(from));
             segments.truncate(shown.unwrap_or(usize::MAX));
         }

@@ -2,8 +2,10 @@
 //! send, what they report about it, and how t operators give up a payment.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::common::scrape::{Samples, get};
 use crate::common::*;
@@ -42,7 +44,7 @@ struct Played {
 #[tonic::async_trait]
 impl Chain for Played {
     async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
-        let mut world = self.world.lock().unwrap();
+        let mut world = self.world.lock();
         match ask {
             ChainAsk::Plan(_) | ChainAsk::Sign(_) => unreachable!("this chain has no attempts"),
             ChainAsk::Look { reservation, .. } => {
@@ -82,7 +84,7 @@ impl Chain for Played {
 #[tonic::async_trait]
 impl ContractAccount for Played {
     async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
-        match &self.world.lock().unwrap().withheld {
+        match &self.world.lock().withheld {
             Some(why) => Err(ChainError::Key(why.clone())),
             None => Ok(self.key.sign(message).to_vec()),
         }
@@ -108,7 +110,7 @@ impl ContractAccount for Played {
 
 impl Monitor for Played {
     fn report(&self) -> Report {
-        self.world.lock().unwrap().report.clone()
+        self.world.lock().report.clone()
     }
 
     fn take_transactions(&self) -> Vec<ChainTransaction> {
@@ -211,11 +213,7 @@ async fn t_operators_give_a_payment_up() {
     // Again is harmless, and the third is not needed.
     let three = give_up(&cluster, 2, "invoice").await.unwrap();
     assert!(three.given_up && three.act.is_none(), "{three:?}");
-    world
-        .lock()
-        .unwrap()
-        .finals
-        .insert(0, ChainOutcome::Cancelled);
+    world.lock().finals.insert(0, ChainOutcome::Cancelled);
     for node in &nodes {
         ballot_in(node, "invoice", &[BallotState::Failed]).await;
     }
@@ -229,7 +227,7 @@ async fn what_the_chain_reports_is_told_where_people_look() {
     let mut cluster = Cluster::paying(3, 2);
     let nodes = start(&mut cluster, &world).await;
     let wallet = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
-    world.lock().unwrap().report = Report {
+    world.lock().report = Report {
         latest_block: 100,
         final_block: 36,
         finality_seconds: 768.0,
@@ -287,11 +285,11 @@ async fn what_the_chain_reports_is_told_where_people_look() {
     assert_eq!((chain.finality_ms, chain.troubles.len()), (768_000, 2));
     assert_eq!(chain.wallet.unwrap().balance_gwei, 2_000_000_000);
 
-    world.lock().unwrap().report.troubles.clear();
+    world.lock().report.troubles.clear();
     let ready = nodes[0].until_found(|found| found.is_ready());
     soon("ready again", ready).await.unwrap();
     // An owner's transaction past the cluster uses the next nonce.
-    world.lock().unwrap().report.next_nonce = 2;
+    world.lock().report.next_nonce = 2;
     soon("the unexpected transaction is told", async {
         let raised = "alerts_total{alert=\"orphan_submission\"}";
         while Samples::of(&nodes[0]).await.value(raised) < 1.0 {}
@@ -302,7 +300,7 @@ async fn what_the_chain_reports_is_told_where_people_look() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chain_key_that_does_not_sign_is_named() {
     let world = Arc::new(Mutex::new(World::default()));
-    world.lock().unwrap().withheld = Some("the signer is away".to_owned());
+    world.lock().withheld = Some("the signer is away".to_owned());
     let mut cluster = Cluster::paying(3, 2);
     let nodes = start(&mut cluster, &world).await;
     pay(&cluster, "invoice").await;
@@ -310,20 +308,16 @@ async fn a_chain_key_that_does_not_sign_is_named() {
     soon("not ready", named).await.unwrap();
     let (_, body) = get(nodes[0].health_addr().unwrap(), "/ready").await;
     assert!(body.contains("the signer is away"), "{body}");
-    assert!(world.lock().unwrap().delivered.is_empty());
-    world.lock().unwrap().withheld = None;
+    assert!(world.lock().delivered.is_empty());
+    world.lock().withheld = None;
     let ready = nodes[0].until_found(|found| found.is_ready());
     soon("ready again", ready).await.unwrap();
     soon("the payment is handed over", async {
-        while world.lock().unwrap().delivered.is_empty() {
+        while world.lock().delivered.is_empty() {
             next_poll().await;
         }
     })
     .await;
-    world
-        .lock()
-        .unwrap()
-        .finals
-        .insert(0, ChainOutcome::Confirmed);
+    world.lock().finals.insert(0, ChainOutcome::Confirmed);
     ballot_in(&nodes[0], "invoice", &[BallotState::Confirmed]).await;
 }

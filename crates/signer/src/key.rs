@@ -1,9 +1,10 @@
 //! Wraps a [`Signer`] so that it can be relied on: every signature is verified, every wait is
 //! bounded, and the latest result is kept for health checks.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_crypto::verify::verifies_strictly;
 use quorate_crypto::{Ed25519Verifier, EthereumKey, SigningKey};
 use quorate_protocol::chain_key::{ChainAddress, ChainKey, keccak};
@@ -90,10 +91,6 @@ impl Key {
         })
     }
 
-    fn lately(&self) -> MutexGuard<'_, Lately> {
-        self.lately.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Where the key is, without any credential.
     pub fn place(&self) -> String {
         self.signer.place()
@@ -101,7 +98,7 @@ impl Key {
 
     /// How the signer has worked lately.
     pub fn condition(&self) -> Condition {
-        let lately = self.lately();
+        let lately = self.lately.lock();
         match (&lately.error, lately.took.into_iter().min()) {
             (Some(error), _) => Condition::Failing(error.clone()),
             (None, Some(least)) if least >= SLOW => Condition::Slow(least),
@@ -125,7 +122,7 @@ impl Key {
         });
         compared
             .await
-            .inspect_err(|error| self.lately().error = Some(error.clone()))?;
+            .inspect_err(|error| self.lately.lock().error = Some(error.clone()))?;
         let message = [Domain::Member.tag(), PROBE].concat();
         let verify = |signature: Vec<u8>| match &self.identity {
             Identity::Key(key) => Ed25519Verifier
@@ -143,7 +140,11 @@ impl Key {
     pub async fn keep_checking(self: Arc<Self>) {
         loop {
             sleep(PROBE_FAILING).await;
-            let is_idle = self.lately().at.is_none_or(|at| at.elapsed() >= PROBE_IDLE);
+            let is_idle = self
+                .lately
+                .lock()
+                .at
+                .is_none_or(|at| at.elapsed() >= PROBE_IDLE);
             if is_idle || matches!(self.condition(), Condition::Failing(_)) {
                 // The check records its own result.
                 let _ = self.check().await;
@@ -184,7 +185,7 @@ impl Key {
             || SignError::WrongKey(format!("its signature is not valid for {}", self.identity));
         let verified = async { verify(self.signer.sign(input).await?).ok_or_else(invalid) };
         let result = answer_of(&*self.signer, verified).await;
-        let mut lately = self.lately();
+        let mut lately = self.lately.lock();
         *lately = Lately {
             at: Some(began),
             took: [began.elapsed(), lately.took[0], lately.took[1]],

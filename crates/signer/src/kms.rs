@@ -8,7 +8,7 @@ mod credentials;
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,6 +16,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{Request, StatusCode};
+use parking_lot::Mutex;
 use quorate_http::{Endpoint, Http};
 use quorate_protocol::PublicKey;
 use quorate_protocol::wire::SignatureScheme;
@@ -111,12 +112,8 @@ impl Kms {
         })
     }
 
-    fn requests(&self) -> MutexGuard<'_, reqsign_core::Signer<Credential>> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn discard_credentials(&self) {
-        let mut requests = self.requests();
+        let mut requests = self.requests.lock();
         *requests = requests.clone().with_credential_provider(Sources::new());
     }
 
@@ -139,7 +136,7 @@ impl Kms {
         let (mut head, body) = request
             .map_err(|e| Unavailable(e.to_string()))?
             .into_parts();
-        let requests = self.requests().clone();
+        let requests = self.requests.lock().clone();
         let signed = requests.sign(&mut head, None).await;
         signed.map_err(|error| Unavailable(self.first_line(&error.to_string())))?;
         let answer = self

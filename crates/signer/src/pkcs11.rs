@@ -10,11 +10,12 @@ mod session;
 mod uri;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, mpsc as blocking};
+use std::sync::{Arc, mpsc as blocking};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use cryptoki::error::Error;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::key::AT_ONCE;
@@ -39,7 +40,7 @@ struct Threads(Mutex<blocking::Receiver<()>>);
 
 impl Drop for Threads {
     fn drop(&mut self) {
-        let ended = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let ended = self.0.get_mut();
         let _ = ended.recv_timeout(Duration::from_secs(2));
     }
 }
@@ -54,7 +55,7 @@ struct Worker {
 
 impl Worker {
     fn run(mut self, jobs: &Mutex<mpsc::Receiver<Job>>) {
-        let next = || jobs.lock().ok()?.blocking_recv();
+        let next = || jobs.lock().blocking_recv();
         while let Some(job) = next() {
             job(&mut self);
         }

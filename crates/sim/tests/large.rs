@@ -9,8 +9,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_engine::{Effect, Event};
 use quorate_protocol::wire::{BallotState, frame};
 use quorate_sim::hunt::Runner;
@@ -109,7 +110,7 @@ impl Invariant for Counts {
         let ballots = world.store().views()[0].state();
         self.0.states = ballots.ballots().map(|ballot| ballot.state).collect();
         let seed = world.plan().seed;
-        SEEN.lock().unwrap().insert(seed, self.0.clone());
+        SEEN.lock().insert(seed, self.0.clone());
         Ok(())
     }
 }
@@ -137,7 +138,7 @@ fn run(seed: u64, nodes: usize, silent: usize, noise: &str, most: u64) {
     let mut runner = Runner::watched_by(|| vec![Box::new(Counts(Seen::default()))]);
     let outcome = runner.run(&plan);
     assert_eq!(outcome.failure, None);
-    let seen = SEEN.lock().unwrap().remove(&seed).unwrap();
+    let seen = SEEN.lock().remove(&seed).unwrap();
     let honest = nodes - silent;
     let votes = honest as u64;
     let honest: BTreeSet<usize> = (0..honest).collect();

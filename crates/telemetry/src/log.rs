@@ -6,8 +6,8 @@
 use std::fmt;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::str::FromStr;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -171,13 +171,13 @@ pub fn init(settings: &LogSettings) -> Result<LogHandle, InitError> {
         .with(lines)
         .try_init();
     started.map_err(|_| InitError::Twice)?;
-    *WRITER.lock().unwrap_or_else(PoisonError::into_inner) = Some((writer, worker));
+    *WRITER.lock() = Some((writer, worker));
     Ok(LogHandle(handle))
 }
 
 /// Returns how many lines were dropped because the reader of standard error did not keep up.
 pub fn lost_lines() -> u64 {
-    let writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
+    let writer = WRITER.lock();
     let lost = writer
         .as_ref()
         .map(|(writer, _)| writer.error_counter().dropped_lines());
@@ -193,7 +193,7 @@ pub fn wants_colours() -> bool {
 /// Writes text to standard error. If the log output has been started, the text is queued after
 /// the pending log lines, and the call does not wait for the reader.
 pub fn write(text: &str) {
-    let mut writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut writer = WRITER.lock();
     // A write error is ignored, because there is nowhere left to report it.
     let _ = match writer.as_mut() {
         Some((writer, _)) => writer.write_all(text.as_bytes()),
@@ -204,7 +204,7 @@ pub fn write(text: &str) {
 /// Flushes the queued lines, waiting at most one second, and ends the log output. A process
 /// calls this just before it exits.
 pub fn end() {
-    let writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let writer = WRITER.lock().take();
     drop(writer);
 }
 

@@ -4,11 +4,12 @@
 //! reports who answered.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use quorate_protocol::NodeId;
 use rustls::AlertDescription;
 use rustls::pki_types::ServerName;
@@ -216,7 +217,7 @@ pub async fn dial(
     let peer = connection.peer().clone();
     let once = Mutex::new(Some(connection));
     let connector = tower::service_fn(move |_: http::Uri| {
-        let connection = once.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let connection = once.lock().take();
         let over = || io::Error::new(io::ErrorKind::NotConnected, "the connection has ended");
         std::future::ready(connection.map(TokioIo::new).ok_or_else(over))
     });

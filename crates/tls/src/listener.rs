@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
 use tokio::sync::mpsc;
 use tokio_rustls::{TlsAcceptor, TlsStream};
@@ -80,15 +81,11 @@ impl Counters {
 
     /// Connections that were refused, by [`Refused::label`].
     pub fn refused(&self) -> BTreeMap<&'static str, u64> {
-        self.lock().clone()
+        self.refused.lock().clone()
     }
 
     fn count(&self, refused: &Refused) {
-        *self.lock().entry(refused.label()).or_default() += 1;
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, u64>> {
-        self.refused.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.refused.lock().entry(refused.label()).or_default() += 1;
     }
 }
 
@@ -117,7 +114,7 @@ impl Told {
     /// Returns whether to log a warning now. One line per connection would let an attacker flood
     /// the log output.
     fn is_due(&self, label: &'static str, now: Instant) -> bool {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         let due = last.get(label).is_none_or(|at| now >= *at + TOLD_EVERY);
         if due {
             last.insert(label, now);

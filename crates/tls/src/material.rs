@@ -2,9 +2,10 @@
 //! while the node runs.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use quorate_crypto::pem;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
@@ -182,7 +183,7 @@ impl TlsMaterial {
 
     /// Returns whether any file has changed since the files were last read.
     pub fn has_changed(&self) -> bool {
-        let read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let read = self.read.lock();
         *read != stamps(self.paths.files())
     }
 
@@ -195,7 +196,7 @@ impl TlsMaterial {
     /// reload finds a certificate that is not revoked.
     pub fn reload(&self) -> Result<(), TlsError> {
         // Held to the end: of two reloads at once, the one that read last must win.
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut read = self.read.lock();
         // Take the stamps before reading, so that a change during the read is noticed later.
         *read = stamps(self.paths.files());
         let (current, client) = load(&self.paths)?;

@@ -4,11 +4,12 @@
 //! host name. If the server requires a client certificate, any certificate that it trusts will do.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::{fmt, io};
 
 use arc_swap::ArcSwap;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use quorate_crypto::pem;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -86,7 +87,7 @@ impl OutwardTls {
 
     /// Returns whether any file has changed since the files were last read.
     pub fn has_changed(&self) -> bool {
-        let read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let read = self.read.lock();
         *read != stamps(self.paths.files())
     }
 
@@ -96,7 +97,7 @@ impl OutwardTls {
     /// [`TlsError`]; then what was in use stays in use.
     pub fn reload(&self) -> Result<(), TlsError> {
         // Held to the end: of two reloads at once, the one that read last must win.
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut read = self.read.lock();
         // Take the stamps before reading, so that a change during the read is noticed later.
         *read = stamps(self.paths.files());
         self.current.store(Arc::new(load(&self.paths)?));

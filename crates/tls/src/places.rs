@@ -9,8 +9,9 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// The handshake slots of one listener. Clones share the slots.
@@ -53,7 +54,7 @@ impl HandshakeSlots {
     /// Takes a slot for a handshake with this address.
     pub(crate) fn take(&self, from: IpAddr) -> HandshakeSlot {
         let from = group(from);
-        let mut taken = lock(&self.taken);
+        let mut taken = self.taken.lock();
         if taken.of(&from) >= self.most_of_one {
             taken.push_out(from);
         } else if taken.handshakes.len() >= self.most
@@ -109,13 +110,8 @@ impl Taken {
 
 impl Drop for HandshakeSlot {
     fn drop(&mut self) {
-        lock(&self.taken).remove(self.id);
+        self.taken.lock().remove(self.id);
     }
-}
-
-/// Each change leaves the two maps in agreement before anything can panic.
-fn lock(taken: &Mutex<Taken>) -> MutexGuard<'_, Taken> {
-    taken.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the key under which an address is counted. IPv6 addresses are counted per /64 network,
@@ -150,7 +146,7 @@ mod tests {
         let lost: Vec<bool> = crowd.iter().map(|p| p.lost.is_cancelled()).collect();
         assert_eq!(lost, [true, false, false]);
         assert!(!honest.lost.is_cancelled() && !newcomer.lost.is_cancelled());
-        assert_eq!(lock(&places.taken).handshakes.len(), 4);
+        assert_eq!(places.taken.lock().handshakes.len(), 4);
     }
 
     #[test]
@@ -164,7 +160,7 @@ mod tests {
         let _fourth = places.take(ip("10.0.0.1"));
         assert!(second.lost.is_cancelled() && !third.lost.is_cancelled());
         drop((second, third, _fourth));
-        let taken = lock(&places.taken);
+        let taken = places.taken.lock();
         assert!(taken.handshakes.is_empty() && taken.by_address.is_empty());
     }
 

@@ -4,8 +4,9 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_protocol::NodeId;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::TlsStream;
@@ -68,13 +69,13 @@ impl Registry {
 
     /// The connections of this moment.
     pub fn connections(&self) -> Vec<PeerInfo> {
-        let live = self.lock();
+        let live = self.0.lock();
         live.connections.values().map(|e| e.info.clone()).collect()
     }
 
     /// How many connections there are.
     pub fn len(&self) -> usize {
-        self.lock().connections.len()
+        self.0.lock().connections.len()
     }
 
     /// Whether there are none.
@@ -84,13 +85,13 @@ impl Registry {
 
     /// A copy, so that nothing is judged or woken under the lock.
     fn entries(&self) -> impl Iterator<Item = Entry> {
-        let entries: Vec<Entry> = self.lock().connections.values().cloned().collect();
+        let entries: Vec<Entry> = self.0.lock().connections.values().cloned().collect();
         entries.into_iter()
     }
 
     /// Enters a connection whose handshake is done.
     pub(crate) fn register(&self, new: NewConnection) -> Registration {
-        self.enter(&mut self.lock(), new)
+        self.enter(&mut self.0.lock(), new)
     }
 
     /// The same, unless its share of incoming connections is used up.
@@ -100,7 +101,7 @@ impl Registry {
         new: NewConnection,
         share: &Share,
     ) -> Result<Registration, Refused> {
-        let mut live = self.lock();
+        let mut live = self.0.lock();
         let from = group(new.info.remote_addr.ip());
         let (mut same, mut people, mut neighbours) = (0, 0, 0);
         for entry in live.connections.values() {
@@ -144,12 +145,6 @@ impl Registry {
             registry: self.clone(),
             info,
         }
-    }
-
-    /// A poisoned lock is taken all the same: each change of the list is one insertion
-    /// or one removal.
-    fn lock(&self) -> MutexGuard<'_, Live> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -221,6 +216,7 @@ impl Registration {
 impl Drop for Registration {
     fn drop(&mut self) {
         self.registry
+            .0
             .lock()
             .connections
             .remove(&self.info.connection_id);

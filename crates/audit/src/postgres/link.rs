@@ -2,13 +2,13 @@
 
 use std::fmt;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use deadpool_postgres::{
     Client, Hook, HookError, Manager, ManagerConfig, Object, Pool, PoolError, RecyclingMethod,
     Runtime, Timeouts,
 };
+use parking_lot::Mutex;
 use quorate_crypto::pem;
 use tokio_postgres::NoTls;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
@@ -196,7 +196,7 @@ impl Link {
     }
 
     fn with_breaker<T>(&self, work: impl FnOnce(&mut Breaker) -> T) -> T {
-        work(&mut self.breaker.lock().unwrap_or_else(PoisonError::into_inner))
+        work(&mut self.breaker.lock())
     }
 }
 

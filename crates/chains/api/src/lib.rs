@@ -28,10 +28,3 @@ pub use api::{
 pub use none::NoChain;
 pub use provider::*;
 pub use remote::{GasWallet, Remote};
-
-/// Locks a mutex, even if a thread has panicked while it held the lock.
-pub fn locked<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex
-        .lock()
-        .unwrap_or_else(std::sync::PoisonError::into_inner)
-}

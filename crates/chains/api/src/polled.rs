@@ -1,11 +1,12 @@
 //! Answers the engine and the node for a chain whose account is read by polling. The chain supplies
 //! a [`Follower`], and nothing is concluded from it unless its last poll has succeeded.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use async_trait::async_trait;
 use futures_util::{Stream, StreamExt as _, stream};
+use parking_lot::Mutex;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
 use quorate_protocol::attempt::{Attempt, Plan, Work};
 use quorate_protocol::payment::{Token, Transfer};
@@ -19,7 +20,6 @@ use crate::api::{
     Block, Books, Chain, ChainError, ChainTransaction, Cost, Doubt, Inspection, Monitor, Ownership,
     Parts, Preview, Report, Trouble, TroubleKind,
 };
-use crate::locked;
 use crate::poller::{Poller, Progress};
 use crate::provider::Setup;
 use crate::rpc::{Pool, RpcError};
@@ -152,9 +152,9 @@ pub struct Polled<F> {
 }
 
 async fn read<F: Follower>(follower: &F, polls: &Mutex<Polls>, work: &Work) -> bool {
-    let Polls { count, unsure, .. } = locked(polls).clone();
+    let Polls { count, unsure, .. } = polls.lock().clone();
     let compares = !work.items.is_empty() || unsure.is_some() || count.is_multiple_of(COMPARED);
-    let (block, polls) = (follower.read(work, compares).await, &mut *locked(polls));
+    let (block, polls) = (follower.read(work, compares).await, &mut *polls.lock());
     polls.count += 1;
     polls.ended = Some(Instant::now());
     polls.unsure = match block {
@@ -206,7 +206,7 @@ impl<F: Follower> Polled<F> {
     /// The latest work, if the follower has read its account and may be relied on.
     async fn settled(&self) -> Result<Arc<Work>, String> {
         let work = self.poller.started().await;
-        match &*locked(&self.polls) {
+        match &*self.polls.lock() {
             Polls {
                 unsure: Some(why), ..
             } => Err(why.detail.clone()),
@@ -273,7 +273,7 @@ impl<F: Follower> Chain for Polled<F> {
     /// The last final block, with nothing but its height.
     async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {
         self.rules().await?;
-        let block = locked(&self.polls).read.map(|(_, (number, _))| Block {
+        let block = self.polls.lock().read.map(|(_, (number, _))| Block {
             number,
             ..Block::default()
         });
@@ -297,7 +297,7 @@ impl<F: Follower> Chain for Polled<F> {
 impl<F: Follower> Monitor for Polled<F> {
     fn report(&self) -> Report {
         let (work, pool) = (self.poller.work(), self.follower.pool());
-        let Polls { read, unsure, .. } = locked(&self.polls).clone();
+        let Polls { read, unsure, .. } = self.polls.lock().clone();
         let mut report = match read {
             Some((rules, _)) if rules == work.rules.digest() => self.follower.report(&work),
             _ => Report::default(),
@@ -372,11 +372,11 @@ impl<F: Follower> Books for Polled<F> {
     }
 
     async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {
-        if let Some((_, time_ms)) = locked(&self.block_time).filter(|it| it.0 == number) {
+        if let Some((_, time_ms)) = self.block_time.lock().filter(|it| it.0 == number) {
             return Ok(Ok(time_ms));
         }
         let found = self.follower.block_time_ms(number).await?;
-        Ok(found.inspect(|time_ms| *locked(&self.block_time) = Some((number, *time_ms))))
+        Ok(found.inspect(|time_ms| *self.block_time.lock() = Some((number, *time_ms))))
     }
 
     async fn history(&self) -> Result<Box<dyn History>, ChainError> {

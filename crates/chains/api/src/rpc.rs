@@ -17,10 +17,10 @@ mod throttle;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use quorate_http::{Endpoint, Http};
 use serde_json::Value;
 use tokio::sync::Semaphore;
@@ -31,7 +31,6 @@ pub use self::server::{REPEATS_MS, Server};
 use self::throttle::Budget;
 use crate::api::history::Kept;
 use crate::api::{ChainError, Trouble, TroubleKind};
-use crate::locked;
 
 /// How long a command waits for an endpoint that answers nothing but a rate limit.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -288,7 +287,7 @@ impl Pool {
             }
         }
         let best = answers.iter().flatten().fold(0, |best, it| it.0.max(best));
-        let mut highest = locked(&self.highest);
+        let mut highest = self.highest.lock();
         *highest = if answers.iter().all(Result::is_ok) {
             best
         } else {
@@ -338,7 +337,7 @@ impl Pool {
         height: u64,
         hashes: impl IntoIterator<Item = (Server<'a>, T)>,
     ) -> Result<(), Trouble> {
-        let (all, mut dispute) = (Vec::from_iter(hashes), locked(&self.dispute));
+        let (all, mut dispute) = (Vec::from_iter(hashes), self.dispute.lock());
         dispute.take_if(|(both, _)| {
             both.iter()
                 .all(|at| all.iter().any(|it| it.0.index() == *at))
@@ -360,7 +359,7 @@ impl Pool {
 
     /// Waits until the budget has room for a request that is less urgent than a payment.
     pub async fn spare_turn(&self) {
-        let wait = || Some(locked(self.budget.as_ref()?).until_spare(Instant::now()));
+        let wait = || Some(self.budget.as_ref()?.lock().until_spare(Instant::now()));
         while let Some(wait) = wait().filter(|it| !it.is_zero()) {
             tokio::time::sleep(wait).await;
         }
@@ -368,7 +367,7 @@ impl Pool {
 
     /// How many requests were sent so far, by method.
     pub fn requests(&self) -> BTreeMap<String, u64> {
-        locked(&self.requests).clone()
+        self.requests.lock().clone()
     }
 
     /// Why [`Self::choose`] has left some endpoints out.
@@ -385,7 +384,7 @@ impl Pool {
                 server.complaint()?
             ))
         });
-        let budget = self.budget.as_ref().map(locked);
+        let budget = self.budget.as_ref().map(Mutex::lock);
         let budget = budget.filter(|it| it.is_used_up(Instant::now())).map(|it| {
             format!(
                 "chain.max_requests_per_day ({}) is used up, so requests wait and payments are \

@@ -1,8 +1,9 @@
 //! The demo scenario in which a node crashes just after it sent a transaction to the chain.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use quorate_engine::{ChainAsk, Effect};
 use quorate_node::{Faults, Stopped};
 use quorate_protocol::{Domain, NodeId};
@@ -51,7 +52,7 @@ fn crash_after_sending(node_id: NodeId, crashed: Crashed) -> Faults {
         if !observes || !has_sent.load(Ordering::Relaxed) {
             return false;
         }
-        let mut first = crashed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut first = crashed.lock();
         let dies = first.is_none();
         first.get_or_insert_with(|| node_id.clone());
         dies
@@ -66,12 +67,7 @@ async fn tell(report: &mut Report, cluster: &mut Cluster, crashed: &Crashed) -> 
     let dead = quorate_console::waiting::until_some(
         "the submitting node to crash",
         PATIENCE,
-        async || {
-            Ok(crashed
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .clone())
-        },
+        async || Ok(crashed.lock().clone()),
     )
     .await?;
     let node_ids = cluster.node_ids();

@@ -70,19 +70,19 @@ impl Playground {
     /// # Errors
     /// As [`Cluster::start`].
     pub(crate) async fn start(plan: &Plan, mode: Mode) -> Outcome<Self> {
-        let made = std::sync::Mutex::new(BTreeMap::new());
+        let made = parking_lot::Mutex::new(BTreeMap::new());
         let faults = |node_id: &NodeId| {
             let faults = Faults {
                 network: Some(Network::default()),
                 freezer: Some(Freezer::default()),
                 ..Faults::default()
             };
-            let mut made = made.lock().unwrap_or_else(|e| e.into_inner());
+            let mut made = made.lock();
             made.insert(node_id.clone(), faults.clone());
             faults
         };
         let cluster = Cluster::start_with(plan, mode, faults).await?;
-        let made = made.into_inner().unwrap_or_else(|e| e.into_inner());
+        let made = made.into_inner();
         let toys = made.into_iter().map(|(node_id, faults)| {
             let toy = Toy {
                 state: State::Running,

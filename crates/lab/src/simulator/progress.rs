@@ -1,10 +1,10 @@
 //! Shows the progress of a long simulation run. A terminal gets one line that is updated in place,
 //! and other outputs get a new line at intervals.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
+use parking_lot::Mutex;
 use quorate_sim::hunt::Tally;
 
 use super::failed::broken;
@@ -52,7 +52,7 @@ impl Progress {
 
     /// So far.
     pub(super) fn show(&self, tally: &Tally, elapsed: Duration) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         for found in tally.failures.iter().skip(state.told) {
             state.told += 1;
             if state.told <= MOST_TOLD {

@@ -1,9 +1,10 @@
 //! Sends requests to a single etcd member, and authenticates this node to it.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use parking_lot::RwLock;
 use tonic::metadata::{AsciiMetadataValue, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -32,10 +33,7 @@ pub(super) struct Caller(Arc<RwLock<Option<AsciiMetadataValue>>>);
 
 impl Caller {
     fn token(&self) -> Option<AsciiMetadataValue> {
-        self.0
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.read().clone()
     }
 }
 
@@ -180,11 +178,7 @@ impl Member {
             }
             Err(status) => return Err(status),
         };
-        *self
-            .caller
-            .0
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = token;
+        *self.caller.0.write() = token;
         *asked = true;
         Ok(())
     }

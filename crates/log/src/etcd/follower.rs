@@ -1,9 +1,10 @@
 //! Follows the end of the log with an etcd watch, and caches the latest segments for readers.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::connection::{Connection, is_too_large};
@@ -74,14 +75,9 @@ impl Told {
 }
 
 impl Recent {
-    fn told(&self) -> MutexGuard<'_, Told> {
-        // A panic leaves a segment out at most: then it is read from etcd.
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Segments from a number on, as far as they were told of.
     pub(super) fn read(&self, from: u64) -> Vec<Vec<u8>> {
-        let told = self.told();
+        let told = self.told.lock();
         let there = told.segments.range(from..).zip(from..);
         let next = there.take_while(|((number, _), next)| *number == next);
         next.map(|((_, segment), _)| segment.clone()).collect()
@@ -97,24 +93,24 @@ impl Recent {
     }
 
     pub(super) fn whole(&self) -> Whole {
-        self.told().whole
+        self.told.lock().whole
     }
 
     /// Counted on from what was `known`, there is no gap up to `last`.
     pub(super) fn is_whole(&self, known: Whole, last: u64) {
-        let whole = &mut self.told().whole;
+        let whole = &mut self.told.lock().whole;
         if whole.round == known.round {
             whole.up_to = last;
         }
     }
 
     pub(super) fn take_doubt(&self) -> Option<u64> {
-        self.told().doubted.take()
+        self.told.lock().doubted.take()
     }
 
     /// Restarts from the current end of the log, because etcd may have been restored from a backup.
     fn begin(&self, there: u64) {
-        self.told().forget();
+        self.told.lock().forget();
         self.expected.send_replace(there);
         self.last.send_replace(there);
     }
@@ -122,7 +118,7 @@ impl Recent {
     /// Takes in what has changed.
     fn take(&self, changes: WatchResponse) {
         let mut greatest = 0;
-        let mut told = self.told();
+        let mut told = self.told.lock();
         for event in changes.events {
             let r#type = event.r#type();
             let Some((number, kv)) = event.kv.and_then(|kv| Some((number_of(&kv.key)?, kv))) else {

@@ -7,11 +7,12 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_pbft::{Config, Digest, Message, Notice, Replica, Role, To};
 use quorate_protocol::NodeId;
 use quorate_protocol::segment::Head;
@@ -20,7 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::links::Links;
 use super::wal::{Reader, Writer};
-use super::{MAX_FRAME, Observer, Signer, lock};
+use super::{MAX_FRAME, Observer, Signer};
 
 /// The most inputs before a step.
 const TOGETHER: usize = 256;
@@ -161,7 +162,7 @@ impl Instance {
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::SeqCst);
         self.tell(Input::Stop);
-        let _ = lock(&self.thread).take().map(JoinHandle::join);
+        let _ = self.thread.lock().take().map(JoinHandle::join);
     }
 }
 

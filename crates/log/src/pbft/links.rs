@@ -4,17 +4,16 @@
 //! sends it again if it is still needed.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prost::Message as _;
 use quorate_pbft::Message;
 use quorate_protocol::NodeId;
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{PbftFrame, PbftMessage};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-
-use super::lock;
 
 /// Bytes that may wait for one stream: of batches, and of all else.
 const ROOM: [usize; 2] = [12 << 20, 2 << 20];
@@ -58,7 +57,7 @@ pub(super) fn frame(base: Head, message: Option<Message>) -> PbftFrame {
 impl Links {
     pub(super) fn add(&self, peer: &NodeId, process: u64) -> Outbox {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let mut links = lock(&self.0);
+        let mut links = self.0.lock();
         let queues = links.entry(peer.clone()).or_default();
         queues.retain(|it| !it.sender.is_closed());
         queues.truncate(3);
@@ -74,7 +73,8 @@ impl Links {
     }
 
     pub(super) fn has(&self, peer: &NodeId) -> bool {
-        lock(&self.0)
+        self.0
+            .lock()
             .get(peer)
             .into_iter()
             .flatten()
@@ -83,7 +83,7 @@ impl Links {
 
     pub(super) fn send(&self, peer: &NodeId, base: Head, message: Message) {
         let kind = usize::from(!matches!(message, Message::Batch(_)));
-        let (frame, links) = (frame(base, Some(message)), lock(&self.0));
+        let (frame, links) = (frame(base, Some(message)), self.0.lock());
         let mut queues = links
             .get(peer)
             .into_iter()

@@ -9,11 +9,12 @@ mod wal;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use prost::Message as _;
 use quorate_engine::Written;
 use quorate_pbft::{Config, MAX_MEMBERS, Message, Notice, fetch_after_the_end};
@@ -69,10 +70,6 @@ pub struct Pbft {
     /// The earlier instance that was last asked for.
     earlier: Mutex<Option<Arc<Reader>>>,
     retired: AtomicBool,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn failed(dir: &Path, error: &io::Error) -> StoreError {
@@ -149,7 +146,7 @@ impl Pbft {
             started_ms: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
         };
         // Hold the lock, so that replies to the replica's first messages find the instance.
-        let mut instance = lock(&self.instance);
+        let mut instance = self.instance.lock();
         if self.retired.load(Ordering::SeqCst) {
             return Ok(());
         }
@@ -169,12 +166,12 @@ impl Pbft {
         if let Ok(instance) = self.instance() {
             instance.stop();
         }
-        let mut instance = lock(&self.instance);
+        let mut instance = self.instance.lock();
         if let Some(instance) = instance.take() {
             instance.stop();
             (self.ports.observer)(&[], &PbftStatus::default());
         }
-        (*lock(&self.base), *lock(&self.earlier)) = (base, None);
+        (*self.base.lock(), *self.earlier.lock()) = (base, None);
     }
 
     /// Takes part in no instance again. Blocks.
@@ -193,7 +190,7 @@ impl Pbft {
                         .to_owned(),
                 })
             };
-        lock(&self.instance).clone().ok_or_else(why)
+        self.instance.lock().clone().ok_or_else(why)
     }
 
     /// The instance, while a quorum votes and it is up to date.
@@ -282,7 +279,8 @@ impl Pbft {
 
     /// Returns a frame without a message, which only announces the current base.
     pub fn heartbeat(&self) -> PbftFrame {
-        lock(&self.base)
+        self.base
+            .lock()
             .map(|base| links::frame(base, None))
             .unwrap_or_default()
     }
@@ -322,7 +320,7 @@ impl Pbft {
 
     fn archive(&self, base: Head) -> Option<Arc<Reader>> {
         let dir = Some(self.dir(base)).filter(|dir| dir.exists())?;
-        let mut earlier = lock(&self.earlier);
+        let mut earlier = self.earlier.lock();
         earlier.take_if(|it| it.dir != dir);
         Some(
             earlier

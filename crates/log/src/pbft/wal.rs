@@ -12,14 +12,14 @@ use std::io::{self, Write as _};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prost::Message as _;
 use quorate_pbft::{Archive, Digest, Record, Replica};
 use quorate_protocol::wire::{PbftRecord, PbftVotes, Segment, SegmentHeader};
 
-use super::lock;
 use crate::packed::{pack, unpack};
 
 const MAGIC: &[u8] = b"quorate.pbft.wal.v1\n";
@@ -251,13 +251,13 @@ impl Reader {
     }
 
     fn with<T: Default>(&self, number: u64, read: impl FnOnce(&Index) -> T) -> io::Result<T> {
-        if let Some(tail) = lock(&self.tail).as_ref().filter(|it| number > it.behind) {
+        if let Some(tail) = self.tail.lock().as_ref().filter(|it| number > it.behind) {
             return Ok(read(tail));
         }
         let Some(behind) = file_for(&self.dir, number)? else {
             return Ok(T::default());
         };
-        let mut older = lock(&self.older);
+        let mut older = self.older.lock();
         let index = older.take().filter(|it| it.behind == behind);
         Ok(read(older.insert(
             index.map_or_else(|| Index::whole(&self.dir, behind), Ok)?,
@@ -290,7 +290,7 @@ impl Reader {
     }
 
     pub(super) fn proven(&self) -> u64 {
-        lock(&self.tail).as_ref().map_or(0, Index::proven)
+        self.tail.lock().as_ref().map_or(0, Index::proven)
     }
 }
 
@@ -378,7 +378,7 @@ impl Writer {
         // it.
         file.sync_all()?;
         let reader = Arc::new(Reader::new(path.to_owned()));
-        *lock(&reader.tail) = Some(index);
+        *reader.tail.lock() = Some(index);
         Ok(Self {
             reader,
             file,
@@ -397,12 +397,12 @@ impl Writer {
         if let Err(error) = written {
             // After a failed fsync, Linux keeps the pages readable and calls them clean. The
             // next start would take this group for durable, so it is cut off.
-            if let Some(tail) = lock(&self.reader.tail).as_ref() {
+            if let Some(tail) = self.reader.tail.lock().as_ref() {
                 let _ = self.file.set_len(tail.len);
             }
             return Err(error);
         }
-        let is_full = lock(&self.reader.tail).as_mut().is_some_and(|tail| {
+        let is_full = self.reader.tail.lock().as_mut().is_some_and(|tail| {
             tail.note(&group);
             // A page of headers never spans two files.
             tail.len > FILE_LEN && tail.head() > tail.behind && tail.proven() == tail.head()
@@ -412,8 +412,8 @@ impl Writer {
             self.dir.sync_all()?;
             let index = Index::whole(&self.reader.dir, replica.head().number)?;
             // Readers are still at its end.
-            let mut older = lock(&self.reader.older);
-            *older = lock(&self.reader.tail).replace(index);
+            let mut older = self.reader.older.lock();
+            *older = self.reader.tail.lock().replace(index);
         }
         Ok(())
     }

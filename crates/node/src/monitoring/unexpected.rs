@@ -268,8 +268,8 @@ async fn after(chain: &dyn Chain, from: u64, head: u64) -> Result<Vec<Block>, Ch
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
 
+    use parking_lot::Mutex;
     use quorate_engine::{ChainAnswer, ChainAsk};
 
     use super::*;
@@ -298,8 +298,8 @@ mod tests {
         }
 
         async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {
-            let mut limits = self.limits.lock().unwrap();
-            let mut head = self.head.lock().unwrap();
+            let mut limits = self.limits.lock();
+            let mut head = self.head.lock();
             *head += self.by.get(limits.len()).unwrap_or(&0);
             limits.push(limit);
             let numbers = (0..=*head).rev().take(limit);
@@ -335,7 +335,7 @@ mod tests {
     async fn no_block_is_skipped_though_more_come_while_they_are_read() {
         let quiet = Growing::new(12, &[]);
         assert_eq!(read(&quiet, 10, 12).await, [11, 12]);
-        assert_eq!(*quiet.limits.lock().unwrap(), [2]);
+        assert_eq!(*quiet.limits.lock(), [2]);
         // Three came after the head was read, and one more while they were read.
         let grows = Growing::new(12, &[3, 1]);
         let all: Vec<_> = (11..=16).collect();
@@ -360,6 +360,6 @@ mod tests {
         let far = Growing::new(most + 9, &[]);
         let newest: Vec<_> = (10..=most + 9).collect();
         assert_eq!(read(&far, 0, most + 9).await, newest);
-        assert_eq!(*far.limits.lock().unwrap(), [MOST_BLOCKS], "asked once");
+        assert_eq!(*far.limits.lock(), [MOST_BLOCKS], "asked once");
     }
 }

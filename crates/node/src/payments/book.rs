@@ -11,8 +11,9 @@ mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_chain::contracts::Signature;
 use quorate_chains::CONTRACTS;
 use quorate_protocol::payment::{Address, Denomination, PaymentFormat};
@@ -328,11 +329,7 @@ impl AddressBook {
 
     /// What the journal must remember.
     pub(crate) fn seen(&self) -> Seen {
-        self.last
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .seen
-            .clone()
+        self.last.lock().seen.clone()
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -357,7 +354,7 @@ impl AddressBook {
             _ => std::fs::read(&self.path),
         };
         let bytes = bytes.map_err(|error| named(error.to_string()))?;
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if last.bytes.as_ref() != Some(&bytes) {
             let text = quorate_crypto::file::text(&bytes)
                 .ok_or_else(|| named("save it as UTF-8".into()))?;

@@ -2,9 +2,10 @@
 //! again. A review or an approval always asks the chain anew.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_protocol::TxId;
 use quorate_protocol::payment::Token;
 use tokio::time::{Instant, sleep, timeout};
@@ -56,7 +57,7 @@ pub(super) struct Answers {
 
 impl Recent {
     pub(super) fn answers(&self) -> MutexGuard<'_, Answers> {
-        let mut all = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.answers.lock();
         if all
             .examined
             .len()

@@ -7,9 +7,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_protocol::NodeId;
 use quorate_tls::{ClientTls, DialOptions, Dialled, ExpectedPeer, Registry, dial};
 use tokio_util::sync::CancellationToken;
@@ -246,13 +247,14 @@ impl PeerClocks {
             ahead_ms,
             base_ms,
         };
-        self.readings().insert(node_id, reading);
+        self.readings.lock().insert(node_id, reading);
         Ok(())
     }
 
     /// The version that a peer has named beside its time; empty if none.
     pub(crate) fn version(&self, node_id: &str) -> String {
-        self.readings()
+        self.readings
+            .lock()
             .get(node_id)
             .map(|reading| reading.version.clone())
             .unwrap_or_default()
@@ -270,7 +272,7 @@ impl PeerClocks {
     /// How far off this clock is, if more than half of the peers' say so.
     pub(crate) fn off(&self) -> Option<ClockOff> {
         let base_ms = self.base_ms();
-        let (rules, mut readings) = (self.rules.get(), self.readings());
+        let (rules, mut readings) = (self.rules.get(), self.readings.lock());
         readings.retain(|node_id, _| rules.is_member(node_id));
         let mut off: Vec<(i64, &NodeId)> = readings
             .iter()
@@ -288,11 +290,6 @@ impl PeerClocks {
             peers,
             allowed_ms: self.allowed_ms,
         })
-    }
-
-    fn readings(&self) -> MutexGuard<'_, BTreeMap<NodeId, Reading>> {
-        // A panic leaves whole readings.
-        self.readings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -390,7 +387,7 @@ mod tests {
         let clocks = clocks(4, &[("node1", 300_000), ("node2", 300_000)]);
         assert!(clocks.off().is_some());
         // As if this clock had been set back by five minutes since.
-        for reading in clocks.readings().values_mut() {
+        for reading in clocks.readings.lock().values_mut() {
             reading.base_ms += 300_000;
         }
         assert!(clocks.off().is_none());

@@ -7,10 +7,11 @@
 mod hello;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt as _};
+use parking_lot::Mutex;
 use quorate_grpc::v1::pbft_service_client::PbftServiceClient;
 use quorate_grpc::v1::pbft_service_server::{PbftService, PbftServiceServer};
 use quorate_log::Pbft;
@@ -119,7 +120,8 @@ impl Streams {
 
     /// Where each peer says that the log last changed hands.
     pub(crate) fn bases(&self) -> Vec<Head> {
-        self.heard()
+        self.heard
+            .lock()
             .iter()
             .filter(|(peer, _)| self.admits(peer))
             .filter_map(|(_, it)| it.base)
@@ -128,14 +130,11 @@ impl Streams {
 
     /// Where the peers say that they are.
     pub(crate) fn own_words(&self) -> Vec<PeerAddress> {
-        self.heard()
+        self.heard
+            .lock()
             .iter()
             .filter_map(|(peer, it)| it.addresses.get(peer).cloned())
             .collect()
-    }
-
-    fn heard(&self) -> MutexGuard<'_, BTreeMap<NodeId, Heartbeat>> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The latest rules that this node or its peers have proven.
@@ -191,7 +190,8 @@ impl Streams {
             calls.retain(|_, call| !call.is_finished());
             if let Some(mut addresses) = (self.node.addresses)() {
                 addresses.extend(
-                    self.heard()
+                    self.heard
+                        .lock()
                         .values()
                         .flat_map(|it| it.addresses.values().cloned()),
                 );
@@ -328,7 +328,7 @@ impl Streams {
             base: base_of(frame),
             addresses: addresses.collect(),
         };
-        self.heard().insert(peer.clone(), heartbeat);
+        self.heard.lock().insert(peer.clone(), heartbeat);
     }
 }
 

@@ -4,8 +4,8 @@
 //! with a key that only this process has, and remembers only those that a passkey has signed.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use quorate_protocol::wire::PasskeyChallenge;
 use serde::{Deserialize, Serialize};
 
@@ -78,12 +78,8 @@ impl Challenges {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn seal(&self, action: Action, text: &str) -> blake3::Hash {
-        blake3::keyed_hash(&self.state().keys[action as usize], text.as_bytes())
+        blake3::keyed_hash(&self.state.lock().keys[action as usize], text.as_bytes())
     }
 
     pub(crate) fn make(
@@ -111,7 +107,7 @@ impl Challenges {
     /// Voids the challenges for approvals, so that a gateway cannot hold an assertion back and use
     /// it after a person has changed their mind.
     pub(crate) fn cancel_approvals(&self) {
-        self.state().keys[Action::Approve as usize] = rand::random();
+        self.state.lock().keys[Action::Approve as usize] = rand::random();
     }
 
     /// Uses up a challenge that a passkey has signed. An error says why it does not count.
@@ -126,7 +122,7 @@ impl Challenges {
         let challenge = challenge.flatten().ok_or(
             "this node did not ask for it, or has seen a restart, a decline, a withdrawal or a pause since",
         )?;
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         let oldest_ms = now_ms.saturating_sub(LIFETIME_MS);
         while let Some((time_ms, _)) = state.used.first().filter(|it| it.0 < oldest_ms) {
             state.oldest_ms = state.oldest_ms.max(time_ms + 1);

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quorate_engine::signals::{PAYMENT_SIGNALS, Patterns};
 use quorate_engine::{Engine, Ruled, Screening};
 use quorate_protocol::wire::board_event::Event;
@@ -71,12 +72,8 @@ pub(crate) struct State {
 }
 
 impl Oversight {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn raise(&self, name: Name, detail: String) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state
             .raised
             .get(&name)
@@ -89,7 +86,7 @@ impl Oversight {
 
     /// The policy file has been read, with or without an error.
     pub(super) fn read(&self, error: Option<&String>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(why) = error.filter(|_| state.error.as_ref() != error) {
             tracing::error!(why, "policy.invalid");
         }
@@ -98,7 +95,7 @@ impl Oversight {
 
     /// A policy is in force. `None` means that any earlier one stays, without automatic approvals.
     pub(super) fn adopted(&self, loaded: Option<&Loaded>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.programs.clear();
         state.doubts.clear();
         let Some(Loaded {
@@ -129,7 +126,7 @@ impl Oversight {
 
     /// What whoever edits the address book must know about the policy.
     pub(crate) fn about_book(&self) -> Vec<String> {
-        let state = self.state();
+        let state = self.state.lock();
         let error = state
             .error
             .iter()
@@ -138,12 +135,12 @@ impl Oversight {
     }
 
     pub(super) fn has_error(&self) -> bool {
-        self.state().error.is_some()
+        self.state.lock().error.is_some()
     }
 
     pub(super) fn program(&self, name: &str, block: u64, trouble: Option<String>) {
         let (name, trouble) = (name.to_owned(), trouble.unwrap_or_default());
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if !trouble.is_empty()
             && state
                 .programs
@@ -165,7 +162,8 @@ impl Oversight {
     /// Replaces the reasons why a watcher that runs may still miss deposits.
     pub(super) fn doubt(&self, watcher: &str, doubts: impl Iterator<Item: std::fmt::Display>) {
         let doubts = doubts.map(|why| format!("{watcher} may miss deposits, because {why}"));
-        self.state()
+        self.state
+            .lock()
             .doubts
             .insert(watcher.to_owned(), doubts.collect());
     }
@@ -256,14 +254,14 @@ impl Oversight {
                 format!("{client} asked for {tx_id}, but {message}"),
             );
         }
-        let fingerprint = self.state().fingerprint.clone();
+        let fingerprint = self.state.lock().fingerprint.clone();
         self.record
             .note_ruling(&self.own, ruled, fingerprint, wall_ms());
     }
 
     /// Follows the replicated log for the anomaly signals.
     pub(crate) fn applied(&self, engine: &Engine, entries: &[BoardEntry]) {
-        let (rules, mut state) = (engine.state().rules(), self.state());
+        let (rules, mut state) = (engine.state().rules(), self.state.lock());
         entries
             .iter()
             .for_each(|entry| state.patterns.note(entry, rules));
@@ -287,7 +285,7 @@ impl Oversight {
 
     /// The part of the policy's state that the engine does not know.
     pub(crate) fn view(&self) -> GetPolicyResponse {
-        let state = self.state();
+        let state = self.state.lock();
         GetPolicyResponse {
             path: self.path.display().to_string(),
             fingerprint: state.fingerprint.clone(),
@@ -308,7 +306,7 @@ impl Oversight {
 
     /// The warnings for `/ready`.
     pub(crate) fn warnings(&self) -> Vec<(&'static str, String)> {
-        let state = self.state();
+        let state = self.state.lock();
         let doubts = state.doubts.values().flatten().cloned();
         let doubts = doubts.reduce(|one, other| format!("{one}. {other}"));
         state
@@ -336,11 +334,11 @@ impl Oversight {
             )
         };
         while let Ok((held, paused, lacks_policy, policy)) = mailbox.look(look).await {
-            let before = std::mem::replace(&mut self.state().held, held.clone());
+            let before = std::mem::replace(&mut self.state.lock().held, held.clone());
             if let Some(held) = held.filter(|it| before.as_ref() != Some(it)) {
                 self.raise(Name::PaymentAnomaly, held);
             }
-            self.state().shortage = policy
+            self.state.lock().shortage = policy
                 .filter(|it| !it.only_reports)
                 .and_then(|it| people.shortage(&it));
             let view = self.view();
@@ -359,7 +357,7 @@ impl Oversight {
                 paused.map(|it| it.to_string()),
                 invalid
                     .into_iter()
-                    .chain(self.state().misfit.clone())
+                    .chain(self.state.lock().misfit.clone())
                     .reduce(|one, other| format!("{one}; {other}")),
                 (!stopped.is_empty()).then(|| stopped.join(". ")),
             ];
@@ -377,7 +375,7 @@ impl Oversight {
                     after,
                 }));
             }
-            self.state().warnings = found
+            self.state.lock().warnings = found
                 .iter()
                 .map(|it| (it.name.word(), it.detail.clone()))
                 .collect();

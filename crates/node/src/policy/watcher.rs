@@ -12,10 +12,10 @@ mod inspect;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use parking_lot::Mutex;
 use quorate_chain::source::{DepositSource, Sight, SourceError, SourceLogs, SourcePlace};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -129,10 +129,6 @@ impl Watcher {
 }
 
 impl Running {
-    fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn follow(&self, mut source: Source) {
         let (mut pulse, mut advanced) = (self.desk.pulse.clone(), Instant::now());
         while pulse.wait_for(|pulse| pulse.in_service).await.is_ok() {
@@ -180,7 +176,7 @@ impl Running {
 
     async fn report(&self, job: Option<Job>, result: Result<(), Failure>) {
         let cursor = self.cursor.read().await.unwrap_or_default();
-        let mut memory = self.memory();
+        let mut memory = self.memory.lock();
         match result {
             Ok(()) => memory.troubles.remove(&job),
             Err(error) => memory.troubles.insert(job, error.to_string()),
@@ -221,10 +217,10 @@ impl Running {
         let read = self.cursor.read().await?.read;
         if read.is_none() {
             // Without the file, nothing remembers which of them were set aside.
-            self.memory().listed.clear();
+            self.memory.lock().listed.clear();
         }
         source.refresh(read).await?;
-        self.memory().absent = inspect::absent(source).collect();
+        self.memory.lock().absent = inspect::absent(source).collect();
         Ok(read.map_or(self.ids.from_block, |it| it.number.saturating_add(1)))
     }
 
@@ -238,7 +234,7 @@ impl Running {
 
     /// Pays each listed transaction that is new, or sets it aside.
     async fn take(&self, source: &Source, mut logs: SourceLogs) -> Result<(), Failure> {
-        logs.retain(|place, _| !self.memory().listed.contains(place));
+        logs.retain(|place, _| !self.memory.lock().listed.contains(place));
         let places: Vec<_> = logs.keys().copied().collect();
         let (mut events, mut unfinished, mut taken) = (Vec::new(), Unfinished::new(), Vec::new());
         for some in places.chunks(RECEIPTS) {
@@ -266,7 +262,7 @@ impl Running {
                 unfinished.extend(self.pay(&std::mem::take(&mut events)).await?);
                 self.set_aside(std::mem::take(&mut unfinished)).await?;
                 let latest = taken.iter().rfind(|it| it.transaction.is_some());
-                let mut memory = self.memory();
+                let mut memory = self.memory.lock();
                 memory.latest = memory.latest.max(latest.map(|it| (*it, Instant::now())));
                 memory
                     .listed
@@ -281,7 +277,8 @@ impl Running {
         self.cursor.set_aside(&unfinished).await?;
         for (place, why) in unfinished {
             tracing::warn!(watcher = self.name, %place, why, "watcher.set_aside");
-            self.memory()
+            self.memory
+                .lock()
                 .retries
                 .insert(place, (why, Instant::now(), self.every));
         }
@@ -294,7 +291,8 @@ impl Running {
             Instant::now(),
         );
         let schedule = |place: &SourcePlace| {
-            self.memory()
+            self.memory
+                .lock()
                 .retries
                 .get(place)
                 .map_or((self.every, began), |(_, at, pause)| (*pause, *at))
@@ -314,14 +312,15 @@ impl Running {
             };
             if let Some(why) = why {
                 let (pause, _) = schedule(&place);
-                self.memory()
+                self.memory
+                    .lock()
                     .retries
                     .insert(place, (why, Instant::now() + pause, LONGEST.min(pause * 2)));
             } else {
                 self.cursor
                     .update(|it| it.aside.retain(|it| *it != place))
                     .await?;
-                self.memory().retries.remove(&place);
+                self.memory.lock().retries.remove(&place);
             }
             if began.elapsed() >= self.every {
                 break;
@@ -336,15 +335,19 @@ impl Running {
             let Some(read) = cursor.read.map(|it| it.number) else {
                 break;
             };
-            let (mark, since) = *self.memory().mark.get_or_insert((read, Instant::now()));
+            let (mark, since) = *self
+                .memory
+                .lock()
+                .mark
+                .get_or_insert((read, Instant::now()));
             let (from, to) = (cursor.relist_from.max(self.ids.from_block), mark.min(read));
             if from > to {
-                self.memory().mark = None;
+                self.memory.lock().mark = None;
             }
             if from > to.min(source.last()) || since.elapsed() < self.every * ROUNDS {
                 break;
             }
-            let latest = self.memory().latest;
+            let latest = self.memory.lock().latest;
             if let Some((place, at)) = latest
                 && at.elapsed() < RECENT
                 && place.block <= source.last()
@@ -359,17 +362,17 @@ impl Running {
             self.take(source, logs).await?;
             let next = block.number.saturating_add(1);
             self.cursor.update(|it| it.relist_from = next).await?;
-            self.memory().listed.retain(|it| it.block >= next);
+            self.memory.lock().listed.retain(|it| it.block >= next);
         }
         Ok(())
     }
 
     async fn examine(&self, source: &Source) -> Result<(), Failure> {
         let payable = self.cursor.read().await?.payable;
-        let is_fresh = matches!(self.memory().sight, Some((_, at, then)) if then == payable && at.elapsed() < self.every * ROUNDS);
+        let is_fresh = matches!(self.memory.lock().sight, Some((_, at, then)) if then == payable && at.elapsed() < self.every * ROUNDS);
         if !is_fresh {
             let sight = source.sight(payable).await?;
-            self.memory().sight = Some((sight, Instant::now(), payable));
+            self.memory.lock().sight = Some((sight, Instant::now(), payable));
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! The configuration names the first store. The log itself says when it moves to another store,
 //! or to PBFT among other members, and this module then opens and seeds the new one.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use quorate_engine::{Engine, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, Pbft, StoreError};
@@ -38,7 +38,7 @@ pub(crate) struct Switch {
     configured: Arc<dyn LogStore>,
     pbft: Arc<Pbft>,
     own: SegmentReader,
-    past: std::sync::Mutex<Past>,
+    past: parking_lot::Mutex<Past>,
     opener: Opener,
     told: watch::Sender<Option<Told>>,
     banned: watch::Sender<Vec<NodeId>>,
@@ -120,7 +120,7 @@ impl Switch {
 
     /// Writes a missing first-start record as soon as the node is in service on PBFT.
     fn past(&self, engine: &Engine) -> Past {
-        let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut past = self.past.lock();
         let store = engine.state().custody().store;
         if store.unwrap_or_else(|| self.kind()) == StoreKind::Pbft
             && engine.is_in_service()

@@ -12,9 +12,9 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_engine::{ClaimedIds, Holder, Record, Reject};
 use quorate_protocol::{TxId, Value};
 use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior, params};
@@ -124,21 +124,17 @@ impl Claims {
         Ok(claims)
     }
 
-    fn dropped(&self) -> MutexGuard<'_, BTreeSet<TxId>> {
-        self.dropped.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn write<T>(&self, patience: Duration, change: impl Fn(&Connection) -> Sql<T>) -> Sql<T> {
         self.file.run(patience, |connection| {
             let db = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
             // Releases come first, so that a late one never removes a newer claim.
-            let dropped = self.dropped().clone();
+            let dropped = self.dropped.lock().clone();
             for tx_id in &dropped {
                 self.remove(&db, Holder::Approval(tx_id))?;
             }
             let result = change(&db)?;
             db.commit()?;
-            self.dropped().retain(|it| !dropped.contains(it));
+            self.dropped.lock().retain(|it| !dropped.contains(it));
             self.is_locked.store(false, Ordering::Relaxed);
             Ok(result)
         })
@@ -253,11 +249,7 @@ impl Claims {
 
     /// What an operator must know about the claims.
     pub(crate) fn trouble(&self) -> Option<String> {
-        let failure = self
-            .failure
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let failure = self.failure.lock().clone();
         failure.or_else(|| self.awaited())
     }
 
@@ -285,7 +277,7 @@ impl Claims {
         if dropped.is_empty() {
             return;
         }
-        self.dropped().extend(dropped.into_keys().cloned());
+        self.dropped.lock().extend(dropped.into_keys().cloned());
         // The caller holds the journal, for which the node's other tasks may wait.
         let result = self.write(Duration::ZERO, |_| Ok(()));
         if let Err(error) = &result {

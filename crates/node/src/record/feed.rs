@@ -4,8 +4,9 @@
 //! checked against the digest that was computed when they were applied.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_audit::mark::{self, Mark};
 use quorate_log::StoreError;
 use quorate_protocol::wire::board_event::Event;
@@ -84,18 +85,12 @@ impl Feed {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        // Every change is a push, so a panic leaves no partial state that a reader could take
-        // for an applied entry.
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Appends entries that the engine has applied, in order.
     pub(crate) fn push(&self, entries: Vec<BoardEntry>) {
         let reserves = |it: &&BoardEvent| matches!(it.event, Some(Event::Reserved(_)));
         let mut events = entries.iter().flat_map(|entry| &entry.events);
         let reserved = events.rfind(reserves).map(|event| event.revision);
-        let mut known = self.known();
+        let mut known = self.known.lock();
         for entry in entries {
             if entry.revision != known.last() + 1 {
                 tracing::error!(
@@ -144,7 +139,7 @@ impl Feed {
         let Some(before) = revision.checked_sub(1) else {
             return Some(self.first);
         };
-        if let Some(mut recent) = self.known().after(before) {
+        if let Some(mut recent) = self.known.lock().after(before) {
             return recent.next().map(|(_, digest)| *digest);
         }
         self.kept.digest(revision)
@@ -162,7 +157,7 @@ impl Feed {
 
     /// The first applied entries that are not in `log.db` yet.
     pub(crate) fn unkept(&self, limit: usize) -> Vec<Marked> {
-        let known = self.known();
+        let known = self.known.lock();
         let unkept = known.after(self.kept.whole()).into_iter().flatten();
         unkept.take(limit).cloned().collect()
     }
@@ -174,7 +169,7 @@ impl Feed {
         limit: usize,
     ) -> Result<Vec<Arc<BoardEntry>>, FeedError> {
         let older = {
-            let known = self.known();
+            let known = self.known.lock();
             if let Some(recent) = known.after(after) {
                 return Ok(recent.take(limit).map(|(entry, _)| entry.clone()).collect());
             }
@@ -248,7 +243,7 @@ mod tests {
         assert!(revisions(&feed, 10, 100).await.is_empty());
         assert!(revisions(&feed, u64::MAX, 100).await.is_empty());
         // What the file is not known to have stays in memory.
-        assert_eq!(feed.known().before, 6);
+        assert_eq!(feed.known.lock().before, 6);
         assert_eq!(feed.unkept(9).len(), 4);
         let mark = (1..=2).fold([7; 32], |before, at| mark::next(&before, &entry(at)));
         assert_eq!(feed.mark(2), Some(Mark::of(2, mark)));

@@ -16,8 +16,9 @@ mod snapshots;
 use std::collections::BTreeSet;
 use std::error::Error as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use prost::Message as _;
 use quorate_protocol::payment::PaymentFormat;
 use quorate_protocol::wire::{BoardEntry, BoardOp};
@@ -159,7 +160,7 @@ impl Replica {
         params: impl Params,
         read: impl FnMut(&Row<'_>) -> rusqlite::Result<T>,
     ) -> Vec<T> {
-        let reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        let reader = self.reader.lock();
         let select = reader.prepare_cached(sql);
         let rows = select.and_then(|mut select| select.query_map(params, read)?.collect());
         rows.unwrap_or_else(|error| {
@@ -180,7 +181,7 @@ impl Replica {
 
     /// The digest of the log up to an entry that is kept.
     pub(crate) fn digest(&self, revision: u64) -> Option<[u8; 32]> {
-        let reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        let reader = self.reader.lock();
         pages::digest(&reader, revision).unwrap_or_else(|error| {
             self.failure.get_or_init(|| error.to_string());
             None
@@ -208,13 +209,6 @@ impl Replica {
         ReplicaCopy(self.path.clone())
     }
 
-    fn connection(&self) -> MutexGuard<'_, Connection> {
-        // A panic leaves at most a transaction that was not committed.
-        self.connection
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Up to this revision there is every entry, with its events.
     pub(crate) fn whole(&self) -> u64 {
         *self.whole.borrow()
@@ -232,7 +226,7 @@ impl Replica {
 
     /// Keeps entries that follow, with their events and digests.
     pub(crate) fn keep(&self, entries: &[Marked]) -> Result<(), JournalError> {
-        let mut connection = self.connection();
+        let mut connection = self.connection.lock();
         let whole = self.whole();
         let transaction = connection.transaction()?;
         {
@@ -275,12 +269,12 @@ impl Replica {
 
     /// After which entry the segments go on; none while that was never settled.
     pub(crate) fn begins(&self) -> Result<Option<u64>, JournalError> {
-        begins(&self.connection())
+        begins(&self.connection.lock())
     }
 
     /// From now on the segments go on after this entry.
     pub(crate) fn begin_after(&self, revision: u64) -> Result<(), JournalError> {
-        let connection = self.connection();
+        let connection = self.connection.lock();
         let sql = "INSERT OR REPLACE INTO begins VALUES (1, ?1)";
         connection.execute(sql, [to_sql(revision)?])?;
         Ok(())
@@ -288,13 +282,13 @@ impl Replica {
 
     /// The entries from before segments after a revision, without their events, at most `limit`.
     pub(crate) fn read(&self, after: u64, limit: usize) -> Result<Vec<BoardEntry>, JournalError> {
-        read(&self.connection(), after, limit)
+        read(&self.connection.lock(), after, limit)
     }
 
     /// Removes the entries after a revision, because the log has taken another branch. They are
     /// kept in the table `given_up` for operators.
     pub(crate) fn give_up_after(&self, revision: u64, at_ms: u64) -> Result<(), JournalError> {
-        let mut connection = self.connection();
+        let mut connection = self.connection.lock();
         let transaction = connection.transaction()?;
         let after = to_sql(revision)?;
         transaction.execute(
@@ -458,7 +452,8 @@ mod tests {
             kept.select("SELECT count(*) FROM given_up", [], count),
             [700]
         );
-        kept.connection()
+        kept.connection
+            .lock()
             .execute("UPDATE pages SET page = substr(page, 1, 40)", [])
             .unwrap();
         assert!(kept.digest(1).is_none() && kept.failure().is_some());
@@ -544,7 +539,8 @@ mod tests {
         kept.keep(&[entry(4, "other")]).unwrap();
         assert_eq!(kept.read(3, 9).unwrap(), [(*entry(4, "other").0).clone()]);
         let quarantined: i64 = kept
-            .connection()
+            .connection
+            .lock()
             .query_row("SELECT count(*) FROM given_up WHERE at_ms = 99", [], |r| {
                 r.get(0)
             })

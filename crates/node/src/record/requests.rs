@@ -6,9 +6,9 @@
 //! gone by the time of the answer. The audit tables follow within a second.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_audit::rows::{PasskeyApproval, PolicyResult, VoteRequest};
 use quorate_audit::{AuditError, AuditStore};
 use quorate_engine::{Handed, Ruled};
@@ -41,12 +41,8 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    fn lock(&self) -> MutexGuard<'_, (VecDeque<T>, Option<String>)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn push(&self, row: T) {
-        let (rows, _) = &mut *self.lock();
+        let (rows, _) = &mut *self.0.lock();
         if rows.len() >= KEPT {
             rows.pop_front();
         }
@@ -55,7 +51,7 @@ impl<T> Queue<T> {
 
     /// Adds the waiting rows to those that could not be written. Returns whether there are any.
     fn fill(&self, rows: &mut Vec<T>) -> bool {
-        rows.extend(self.lock().0.drain(..));
+        rows.extend(self.0.lock().0.drain(..));
         rows.drain(..rows.len().saturating_sub(KEPT));
         !rows.is_empty()
     }
@@ -64,7 +60,7 @@ impl<T> Queue<T> {
         let failure = result
             .err()
             .map(|error| format!("{what} are not written to the audit record: {error}"));
-        let (_, before) = &mut *self.lock();
+        let (_, before) = &mut *self.0.lock();
         match (&failure, &before) {
             (None, _) => rows.clear(),
             (Some(why), None) => tracing::warn!(why, "audit.vote_requests_unrecorded"),
@@ -171,11 +167,11 @@ impl VoteRequests {
 
     /// The warning for `/ready` while rows cannot be written.
     pub(crate) fn warning(&self) -> Option<(&'static str, String)> {
-        let failure = self.requests.lock().1.clone();
-        let failure = failure.or_else(|| self.assertions.lock().1.clone());
+        let failure = self.requests.0.lock().1.clone();
+        let failure = failure.or_else(|| self.assertions.0.lock().1.clone());
         Some((
             "vote_requests_unrecorded",
-            failure.or_else(|| self.results.lock().1.clone())?,
+            failure.or_else(|| self.results.0.lock().1.clone())?,
         ))
     }
 

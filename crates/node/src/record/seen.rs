@@ -4,9 +4,10 @@
 //! reported as `STORE_ROLLBACK`. Projection brings its rows back, because the replicated
 //! log has them all.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quorate_audit::{AuditError, AuditStore, Mark};
 
 use crate::monitoring::alerts::{Alerts, Name};
@@ -87,7 +88,7 @@ impl SeenAudit {
 
     /// The highest revision that the store was seen to have reached.
     pub(crate) fn known(&self) -> Reached {
-        self.lock().reached
+        self.seen.lock().reached
     }
 
     /// Records the store's current position, and raises an alert if it has gone backwards. The
@@ -95,7 +96,7 @@ impl SeenAudit {
     /// other tasks may have seen it advance since. After the store has lost a fork, positions
     /// on that fork no longer count.
     pub(crate) fn note(&self, at: Reached, known: Reached) {
-        let mut seen = self.lock();
+        let mut seen = self.seen.lock();
         let before = seen.stands;
         let cursor = at.revision;
         if at.fork < seen.reached.fork && at.fork == known.fork {
@@ -149,7 +150,7 @@ impl SeenAudit {
     /// after a restart.
     pub(crate) async fn keep(&self) {
         let reached = {
-            let mut seen = self.lock();
+            let mut seen = self.seen.lock();
             let due = seen.kept_at.is_none_or(|at| at.elapsed() >= KEEP_EVERY);
             if !due || seen.kept == seen.reached {
                 return;
@@ -193,10 +194,6 @@ impl SeenAudit {
         Err(format!(
             "the payment waits for its row in the audit store (chain.audit_first): {why}"
         ))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -243,7 +240,7 @@ mod tests {
         let alerts = Alerts::new(meter.clone(), own, cluster.rules(), None);
         let audit = SeenAudit::new(Arc::new(store), journal.clone(), Arc::new(alerts)).unwrap();
 
-        let is_behind = || audit.lock().stands == Stands::Behind;
+        let is_behind = || audit.seen.lock().stands == Stands::Behind;
         for _ in 0..2 {
             assert_eq!(audit.cursor().await.unwrap(), 0);
             assert!(is_behind());

@@ -1,8 +1,8 @@
 //! Uses a SQLite file that other processes lock, without holding up the node's thread.
 
-use std::sync::{Mutex, TryLockError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quorate_engine::Reject;
 use rusqlite::{Error, ErrorCode, ffi};
 use tokio::sync::Semaphore;
@@ -42,10 +42,8 @@ impl<C> SharedFile<C> {
         work: impl Fn(&mut C) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let once = || match self.connection.try_lock() {
-            Ok(mut connection) => work(&mut connection),
-            // A panic leaves at most a transaction that was not committed.
-            Err(TryLockError::Poisoned(it)) => work(&mut it.into_inner()),
-            Err(TryLockError::WouldBlock) => Err(Error::SqliteFailure(
+            Some(mut connection) => work(&mut connection),
+            None => Err(Error::SqliteFailure(
                 ffi::Error::new(ffi::SQLITE_BUSY),
                 None,
             )),

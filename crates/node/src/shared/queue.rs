@@ -1,8 +1,9 @@
 //! Implements the bounded outgoing queue of one peer stream. The driver never waits for a
 //! peer, so frames are dropped when the task that writes to the stream falls behind.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quorate_protocol::wire::{Frame, Goodbye, frame};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -28,12 +29,6 @@ pub(crate) enum Enqueued {
 /// drained.
 #[derive(Clone, Debug, Default)]
 struct Full(Arc<Mutex<bool>>);
-
-impl Full {
-    fn lock(&self) -> MutexGuard<'_, bool> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// The driver's end.
 #[derive(Clone, Debug)]
@@ -76,7 +71,7 @@ impl Queue {
     /// Queues a frame or drops it. After [`Enqueued::NowFull`], all frames are dropped until
     /// [`Waiting::has_drained`] returns true, so that the peer misses one contiguous range.
     pub(crate) fn offer(&self, frame: Frame) -> Enqueued {
-        let mut full = self.full.lock();
+        let mut full = self.full.0.lock();
         if *full {
             return Enqueued::Dropped;
         }
@@ -108,7 +103,7 @@ impl Waiting {
     /// Returns true if the queue was full and has room again, and then accepts frames again.
     /// Call it after taking frames out.
     pub(crate) fn has_drained(&self) -> bool {
-        let mut full = self.full.lock();
+        let mut full = self.full.0.lock();
         let drained = *full && self.frames.len() * 2 <= self.frames.max_capacity();
         *full &= !drained;
         drained

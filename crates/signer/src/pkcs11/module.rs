@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 /// A process never unloads a module.
 static MODULES: Mutex<BTreeMap<PathBuf, Arc<Module>>> = Mutex::new(BTreeMap::new());
@@ -38,7 +39,7 @@ fn initialise(library: &Pkcs11) -> Result<(), Error> {
 impl Module {
     pub(super) fn load(path: &Path) -> Result<Arc<Self>, Error> {
         let file = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        let mut modules = MODULES.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut modules = MODULES.lock();
         if let Some(module) = modules.get(&file) {
             return Ok(module.clone());
         }
@@ -59,15 +60,13 @@ impl Module {
 
     /// Keeps the module initialised for as long as the result is held.
     pub(super) fn enter(&self) -> RwLockReadGuard<'_, Generation> {
-        self.generation
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.generation.read()
     }
 
     /// Makes the module look for tokens again, unless it has just done so or a call is running.
     /// Waiting for that call could block every key, and the next failure comes here again.
     pub(super) fn restart(&self) -> Result<(), Error> {
-        let Ok(mut generation) = self.generation.try_write() else {
+        let Some(mut generation) = self.generation.try_write() else {
             return Ok(());
         };
         let pause = match Arc::strong_count(&*generation) {

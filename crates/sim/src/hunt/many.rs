@@ -1,8 +1,10 @@
 //! Runs many schedules in parallel. The result of a schedule depends only on its seed, so the
 //! number of threads affects only the speed.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::plan::draw::{self, Family};
 use crate::plan::{ChainKind, Plan};
@@ -72,7 +74,7 @@ fn many_by<R: FnMut(&Arc<Plan>) -> Outcome>(
             scope.spawn(|| shared.work(runner()));
         }
     });
-    let mut tally = std::mem::take(&mut *shared.tally());
+    let mut tally = std::mem::take(&mut *shared.tally.lock());
     tally.failures.sort_by_key(|found| found.after);
     if !hunt.keep_going {
         // Seeds are handed out in order, and every seed before a failing one is run. The first
@@ -108,7 +110,7 @@ impl Shared<'_> {
             let plan = Arc::new(draw::of_family(seed, family));
             let outcome = run(&plan);
             let failed = outcome.failure.is_some();
-            let mut tally = self.tally();
+            let mut tally = self.tally.lock();
             tally.add(number.saturating_add(1), family, &plan, outcome);
             if failed && !self.hunt.keep_going {
                 // Earlier ones are still run: one of them may be the first to fail.
@@ -122,7 +124,7 @@ impl Shared<'_> {
 
     /// The number and the seed of the next schedule, unless there is none.
     fn next(&self) -> Option<(u64, u64)> {
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = self.next.lock();
         let number = next.number;
         if number >= self.end.load(Ordering::Relaxed) {
             return None;
@@ -134,11 +136,6 @@ impl Shared<'_> {
         next.number += 1;
         next.seed = seed.wrapping_add(1);
         Some((number, seed))
-    }
-
-    /// Locks the tally. Only `going` can panic while the lock is held, and the tally stays valid.
-    fn tally(&self) -> MutexGuard<'_, Tally> {
-        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -253,12 +250,12 @@ mod tests {
                 let runner = || {
                     |plan: &Arc<Plan>| {
                         assert_eq!(plan.shape.nodes, nodes);
-                        seen.lock().expect("whole").push(plan.seed);
+                        seen.lock().push(plan.seed);
                         Outcome::default()
                     }
                 };
                 assert_eq!(many_by(&hunt, &|_| true, &runner).schedules, 20);
-                let mut seen = seen.into_inner().expect("whole");
+                let mut seen = seen.into_inner();
                 seen.sort_unstable();
                 let all = (1..).filter(|seed| draw::plan(*seed).shape.nodes == nodes);
                 assert_eq!(seen, all.take(20).collect::<Vec<_>>());

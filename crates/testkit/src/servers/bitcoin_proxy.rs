@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bitcoin::consensus::encode::deserialize_hex;
 use bitcoin::{OutPoint, Transaction, TxOut};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::{NamedTempFile, TempDir};
 use tokio::sync::oneshot;
@@ -77,14 +78,14 @@ impl BitcoinProxy {
     /// eight decimals.
     pub fn core(chain: &Bitcoin) -> Self {
         let proxy = Self::plain(chain);
-        lock(&proxy.state).is_core = true;
+        proxy.state.lock().is_core = true;
         proxy.renew_cookie();
         proxy
     }
 
     /// Its URL, which has credentials unless the proxy wants a cookie.
     pub fn endpoint(&self) -> String {
-        match lock(&self.state).is_core {
+        match self.state.lock().is_core {
             true => format!("http://127.0.0.1:{}", self.port),
             false => Regtest(self.port).url(),
         }
@@ -97,7 +98,7 @@ impl BitcoinProxy {
 
     /// Replaces the cookie, as Core does at each start.
     pub fn renew_cookie(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let cookie = format!(
             "__cookie__:{}",
             blake3::hash(state.authorization.as_bytes())
@@ -110,37 +111,33 @@ impl BitcoinProxy {
 
     /// Answers everything with HTTP status 503.
     pub fn set_down(&self, is_down: bool) {
-        lock(&self.state).is_down = is_down;
+        self.state.lock().is_down = is_down;
     }
 
     /// Answers everything with error −28, as Core does while it starts.
     pub fn set_warming_up(&self, is_warming_up: bool) {
-        lock(&self.state).is_warming_up = is_warming_up;
+        self.state.lock().is_warming_up = is_warming_up;
     }
 
     /// Sets the answer of `estimatesmartfee`, in sat/vB.
     pub fn set_estimate(&self, rate: Option<u64>) {
-        lock(&self.state).estimate = rate;
+        self.state.lock().estimate = rate;
     }
 
     /// Serves only the headers of the blocks below this height.
     pub fn prune_below(&self, height: u64) {
-        lock(&self.state).pruned_below = height;
+        self.state.lock().pruned_below = height;
     }
 
     /// Searches the unspent coins and the mempool, as an own node does and a provider does not.
     pub fn set_scanning(&self, scans: bool) {
-        lock(&self.state).scans = scans;
+        self.state.lock().scans = scans;
     }
 
     /// How often a method was called, including the calls that were refused.
     pub fn calls(&self, method: &str) -> usize {
-        lock(&self.state).calls.get(method).copied().unwrap_or(0)
+        self.state.lock().calls.get(method).copied().unwrap_or(0)
     }
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn refuse(code: i64, message: &str) -> Answer {
@@ -150,8 +147,8 @@ fn refuse(code: i64, message: &str) -> Answer {
 fn respond(state: &Mutex<State>, headers: &HeaderMap, body: &str) -> (StatusCode, String) {
     let request: Value = serde_json::from_str(body).unwrap_or_default();
     let method = request["method"].as_str().unwrap_or_default();
-    *lock(state).calls.entry(method.into()).or_default() += 1;
-    let state = lock(state).clone();
+    *state.lock().calls.entry(method.into()).or_default() += 1;
+    let state = state.lock().clone();
     if state.is_down {
         return (
             StatusCode::SERVICE_UNAVAILABLE,

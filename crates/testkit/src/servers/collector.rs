@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
@@ -15,6 +15,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
+use parking_lot::{Condvar, Mutex};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -113,12 +114,6 @@ struct Kept {
     more: Condvar,
 }
 
-impl Kept {
-    fn lock(&self) -> MutexGuard<'_, Vec<Received>> {
-        self.spans.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 struct Service(Arc<Kept>);
 
 #[tonic::async_trait]
@@ -130,7 +125,7 @@ impl TraceService for Service {
         if !self.0.keeps {
             return Ok(Response::new(ExportTraceServiceResponse::default()));
         }
-        let mut spans = self.0.lock();
+        let mut spans = self.0.spans.lock();
         for group in request.into_inner().resource_spans {
             let resource = words(group.resource.unwrap_or_default().attributes);
             let found = group.scope_spans.into_iter().flat_map(|scope| scope.spans);
@@ -205,7 +200,7 @@ impl Collector {
 
     /// All spans so far.
     pub fn spans(&self) -> Vec<Received> {
-        self.kept.lock().clone()
+        self.kept.spans.lock().clone()
     }
 
     /// Waits, on this thread, until `look` finds something in all spans so far.
@@ -214,7 +209,7 @@ impl Collector {
     /// When it does not find anything in two minutes; the message shows the spans.
     pub fn until<T>(&self, what: &str, look: impl Fn(&[Received]) -> Option<T>) -> T {
         let end = Instant::now() + PATIENCE;
-        let mut spans = self.kept.lock();
+        let mut spans = self.kept.spans.lock();
         loop {
             if let Some(found) = look(&spans) {
                 return found;
@@ -224,8 +219,7 @@ impl Collector {
                 !left.is_zero(),
                 "timed out waiting for {what}; the spans are {spans:#?}"
             );
-            let waited = self.kept.more.wait_timeout(spans, left);
-            spans = waited.unwrap_or_else(PoisonError::into_inner).0;
+            self.kept.more.wait_for(&mut spans, left);
         }
     }
 }

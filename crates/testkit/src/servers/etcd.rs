@@ -6,11 +6,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::certificates::Certificates;
@@ -144,7 +145,7 @@ impl Etcd {
         }
         eprintln!("etcd {} at {:?}", cluster.version, cluster.endpoints());
         for member in 0..cluster.options.members {
-            cluster.launch(&mut cluster.processes(), member);
+            cluster.launch(&mut cluster.processes.lock(), member);
         }
         cluster.wait_healthy();
         if cluster.options.auth {
@@ -203,7 +204,7 @@ impl Etcd {
         let peer = format!("http://127.0.0.1:{}", self.ports[learner].peer);
         let body = json!({"peerURLs": [peer], "isLearner": true});
         self.ask(self.leader(), "/v3/cluster/member/add", body);
-        let mut processes = self.processes();
+        let mut processes = self.processes.lock();
         processes.push(Process::Gone);
         self.launch(&mut processes, learner);
         drop(processes);
@@ -217,12 +218,12 @@ impl Etcd {
     /// Kills a member with SIGKILL, as a machine that loses its power does. Returns
     /// when it is gone.
     pub fn kill(&self, member: usize) {
-        Self::end(&mut self.processes()[member]);
+        Self::end(&mut self.processes.lock()[member]);
     }
 
     /// Ends a member as an operator does, who lets it finish. Returns when it is gone.
     pub fn stop(&self, member: usize) {
-        let mut processes = self.processes();
+        let mut processes = self.processes.lock();
         let mut child = match std::mem::replace(&mut processes[member], Process::Gone) {
             Process::Running(child) => child,
             _ => panic!("member {member} does not run"),
@@ -234,7 +235,7 @@ impl Etcd {
     /// Starts a member that was killed or stopped, with its data and ports. Returns
     /// when all members that run answer; at once, if they are too few to answer.
     pub fn restart(&self, member: usize) {
-        let mut processes = self.processes();
+        let mut processes = self.processes.lock();
         self.launch(&mut processes, member);
         let running = processes.iter().filter(|p| p.child().is_some()).count();
         drop(processes);
@@ -245,7 +246,7 @@ impl Etcd {
 
     /// Halts a member with SIGSTOP: its connections stay, and it answers nothing.
     pub fn pause(&self, member: usize) {
-        let process = &mut self.processes()[member];
+        let process = &mut self.processes.lock()[member];
         *process = match std::mem::replace(process, Process::Gone) {
             Process::Running(child) => {
                 halt(&[child.id()]);
@@ -257,7 +258,7 @@ impl Etcd {
 
     /// Lets a halted member go on.
     pub fn resume(&self, member: usize) {
-        let process = &mut self.processes()[member];
+        let process = &mut self.processes.lock()[member];
         *process = match std::mem::replace(process, Process::Gone) {
             Process::Paused(child) => {
                 signal("CONT", &[child.id()]);
@@ -269,7 +270,7 @@ impl Etcd {
 
     /// Whether a member's process is there; one that gave up by itself is not.
     pub fn runs(&self, member: usize) -> bool {
-        match &mut self.processes()[member] {
+        match &mut self.processes.lock()[member] {
             Process::Gone => false,
             Process::Running(child) | Process::Paused(child) => {
                 matches!(child.try_wait(), Ok(None))
@@ -303,7 +304,7 @@ impl Etcd {
     pub fn snapshot(&self) -> Snapshot {
         let number = self.snapshots.fetch_add(1, Ordering::Relaxed);
         let to = self.ground.path().join(format!("snapshot{number}"));
-        let processes = self.processes();
+        let processes = self.processes.lock();
         let running: Vec<u32> = processes.iter().filter_map(Process::child).collect();
         halt(&running);
         for member in 0..self.options.members {
@@ -324,7 +325,7 @@ impl Etcd {
         for member in 0..self.options.members {
             self.put_back(snapshot, member);
         }
-        let mut processes = self.processes();
+        let mut processes = self.processes.lock();
         for member in 0..self.options.members {
             self.launch(&mut processes, member);
         }
@@ -336,7 +337,7 @@ impl Etcd {
     /// that it lost acknowledged entries may exit (see [`Self::runs`]) or misbehave.
     pub fn restore_older_member(&self, snapshot: &Snapshot, member: usize) {
         self.put_back(snapshot, member);
-        self.launch(&mut self.processes(), member);
+        self.launch(&mut self.processes.lock(), member);
     }
 
     /// Forgets all revisions before the current one, as an operator's compaction does;
@@ -404,12 +405,6 @@ impl Etcd {
         self.place(member).join("data")
     }
 
-    fn processes(&self) -> MutexGuard<'_, Vec<Process>> {
-        self.processes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn end(process: &mut Process) {
         match std::mem::replace(process, Process::Gone) {
             Process::Gone => {}
@@ -430,7 +425,7 @@ impl Etcd {
 
     /// The members that run and are not halted.
     fn answering(&self) -> Vec<usize> {
-        let processes = self.processes();
+        let processes = self.processes.lock();
         let answering = |member: &usize| processes[*member].child().is_some();
         (0..processes.len()).filter(answering).collect()
     }
@@ -472,7 +467,7 @@ impl Etcd {
 
 impl Drop for Etcd {
     fn drop(&mut self) {
-        self.processes().iter_mut().for_each(Self::end);
+        self.processes.lock().iter_mut().for_each(Self::end);
     }
 }
 

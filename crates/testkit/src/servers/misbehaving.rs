@@ -2,7 +2,7 @@
 //! the proxy behaves like geth, which is stricter than anvil.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Router;
@@ -11,6 +11,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::response::{IntoResponse, Response};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -160,28 +161,28 @@ impl Misbehaving {
 
     /// Changes how it behaves from now on: `set(|it| it.behind = 3)`.
     pub fn set(&self, change: impl FnOnce(&mut Misbehaviour)) {
-        change(&mut self.shared.lock().behaviour);
+        change(&mut self.shared.state.lock().behaviour);
     }
 
     /// What it does with the next transaction that it is sent; or with the one after those
     /// that it was told so of already.
     pub fn next_sending(&self, sending: Sending) {
-        self.shared.lock().next.push_back(sending);
+        self.shared.state.lock().next.push_back(sending);
     }
 
     /// All transactions that it was sent so far, whatever it did with them.
     pub fn sent(&self) -> Vec<Transaction> {
-        self.shared.lock().sent.clone()
+        self.shared.state.lock().sent.clone()
     }
 
     /// How many requests it has had in all, whatever it answered.
     pub fn requests(&self) -> usize {
-        self.shared.lock().asked.values().sum()
+        self.shared.state.lock().asked.values().sum()
     }
 
     /// How often it was asked this, whatever it answered.
     pub fn asked(&self, method: &str) -> usize {
-        let state = self.shared.lock();
+        let state = self.shared.state.lock();
         state.asked.get(method).copied().unwrap_or_default()
     }
 }
@@ -191,7 +192,7 @@ async fn answer(State(shared): State<Arc<Shared>>, body: Bytes) -> Response {
         return StatusCode::BAD_REQUEST.into_response();
     };
     let behaviour = {
-        let mut state = shared.lock();
+        let mut state = shared.state.lock();
         for question in all(&question) {
             let method = question["method"].as_str().unwrap_or_default();
             *state.asked.entry(method.to_owned()).or_default() += 1;
@@ -241,10 +242,6 @@ fn all(question: &Value) -> &[Value] {
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn ask(&self, method: &str, params: Value) -> Result<Value, Refusal> {
         anvil::ask(self.node, method, params)
     }
@@ -311,7 +308,7 @@ impl Shared {
         }
         if method == "eth_getTransactionReceipt" && !result.is_null() && behaviour.late_receipts > 0
         {
-            self.lock().behaviour.late_receipts = behaviour.late_receipts - 1;
+            self.state.lock().behaviour.late_receipts = behaviour.late_receipts - 1;
             result = Value::Null;
         }
         behaviour.rewrite(method, &params, &mut result);
@@ -340,7 +337,14 @@ impl Shared {
             }
         }
         let hash = anvil::read_digits(hash).unwrap_or_default();
-        if result.is_null() && self.lock().waiting.iter().any(|tx| tx.hash[..] == hash) {
+        if result.is_null()
+            && self
+                .state
+                .lock()
+                .waiting
+                .iter()
+                .any(|tx| tx.hash[..] == hash)
+        {
             *result = json!({"hash": anvil::digits(&hash), "blockNumber": null});
         }
     }
@@ -349,7 +353,7 @@ impl Shared {
         let read = anvil::read_digits(raw).and_then(|raw| Transaction::read(&raw));
         let transaction = read.ok_or_else(|| refusal("transaction type not supported"))?;
         let (sending, before) = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             let next = state.next.pop_front();
             let place =
                 |tx: &&Transaction| (tx.from, tx.nonce) == (transaction.from, transaction.nonce);
@@ -387,12 +391,18 @@ impl Shared {
                 return Err(refusal("replacement transaction underpriced"));
             }
         }
-        if self.lock().waiting.iter().any(|old| old.hash == new.hash) {
+        if self
+            .state
+            .lock()
+            .waiting
+            .iter()
+            .any(|old| old.hash == new.hash)
+        {
             return Err(refusal("already known"));
         }
         match self.forward(&new) {
             Err(refused) if refused.message.contains("less than block base fee") => {
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 let place = (new.from, new.nonce);
                 state.waiting.retain(|old| (old.from, old.nonce) != place);
                 state.waiting.push(new);
@@ -413,18 +423,18 @@ impl Shared {
         let hash = anvil::digits(&transaction.hash);
         let found = self.ask("eth_getTransactionByHash", json!([hash]))?;
         let is_pending = found.is_object() && found["blockNumber"].is_null();
-        Ok(is_pending || self.lock().waiting.contains(transaction))
+        Ok(is_pending || self.state.lock().waiting.contains(transaction))
     }
 
     /// Tries those again that were too cheap.
     fn send_waiting(&self) {
-        let waiting = std::mem::take(&mut self.lock().waiting);
+        let waiting = std::mem::take(&mut self.state.lock().waiting);
         let cheap = |tx: &Transaction| {
             let sent = self.forward(tx);
             sent.is_err_and(|refused| refused.message.contains("less than block base fee"))
         };
         let waiting: Vec<_> = waiting.into_iter().filter(cheap).collect();
-        self.lock().waiting.extend(waiting);
+        self.state.lock().waiting.extend(waiting);
     }
 
     fn in_words_of_geth(&self, sent: &Transaction, refused: Refusal) -> Refusal {

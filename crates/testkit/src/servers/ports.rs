@@ -5,9 +5,11 @@
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// How long such a child may take; the slowest machines are meant.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -66,7 +68,7 @@ fn claim() -> (u16, TcpListener) {
     // Processes that start together begin at different places, to find theirs soon.
     static CLAIMS: LazyLock<Mutex<Claims>> =
         LazyLock::new(|| Mutex::new(Claims::from(std::process::id().wrapping_mul(37))));
-    let mut claims = CLAIMS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut claims = CLAIMS.lock();
     let last = FIRST + COUNT - 1;
     claims
         .next()

@@ -3,10 +3,12 @@
 use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::ground::{Ground, find, signal};
 use super::ports::free_port;
@@ -96,7 +98,7 @@ impl Postgres {
     /// Starts the server where it was stopped or killed: same data, same port. Comes
     /// back when it answers.
     pub fn start_again(&self) {
-        let mut running = self.running();
+        let mut running = self.running.lock();
         assert!(running.is_none(), "the server runs already");
         let sync = match self.durability {
             Durability::Fast => "off",
@@ -228,12 +230,8 @@ impl Postgres {
         psql(&self.binaries.path("psql"), self.port, database, "-c", sql)
     }
 
-    fn running(&self) -> MutexGuard<'_, Option<Child>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn take(&self) -> Child {
-        self.running().take().expect("the server runs")
+        self.running.lock().take().expect("the server runs")
     }
 }
 

@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::ports::free_listener;
@@ -128,10 +129,6 @@ pub struct Provider {
     pub port: u16,
 }
 
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn read_call(from: &mut BufReader<&TcpStream>) -> Option<Call> {
     let (mut body, mut authorization) = (Vec::new(), String::new());
     for line in from
@@ -173,7 +170,9 @@ fn converse(mut stream: &TcpStream, node: u16, state: &Weak<Mutex<State>>) -> Op
         let with = |key: &str, it: Value| {
             json!({"jsonrpc": "2.0", "id": call.request["id"], key: it}).to_string()
         };
-        let reply = lock(&state).reply(&call, std::mem::replace(&mut is_reused, true));
+        let reply = state
+            .lock()
+            .reply(&call, std::mem::replace(&mut is_reused, true));
         let (status, body) = match reply {
             Some(Reply::Closed) => return None,
             Some(Reply::Status(status)) => (status, String::new()),
@@ -184,7 +183,7 @@ fn converse(mut stream: &TcpStream, node: u16, state: &Weak<Mutex<State>>) -> Op
             ),
             None => {
                 let (status, mut body) = forward(node, &call);
-                if let Some(rewrite) = &mut lock(&state).rewrite
+                if let Some(rewrite) = &mut state.lock().rewrite
                     && let Ok(mut answer) = serde_json::from_str::<Value>(&body)
                     && answer["error"].is_null()
                 {
@@ -221,7 +220,7 @@ impl Provider {
 
     /// Begins afresh under a plan: without a script, without rewriting, and with no request counted.
     pub fn reset(&self, plan: Plan) {
-        *lock(&self.state) = State {
+        *self.state.lock() = State {
             plan,
             ..State::default()
         };
@@ -229,7 +228,7 @@ impl Provider {
 
     /// Answers the requests for which `script` has a reply.
     pub fn script(&self, script: impl FnMut(&Call) -> Option<Reply> + Send + 'static) {
-        lock(&self.state).script = Some(Box::new(script));
+        self.state.lock().script = Some(Box::new(script));
     }
 
     /// Answers every request for one method with this reply.
@@ -240,7 +239,7 @@ impl Provider {
 
     /// Changes the node's results.
     pub fn rewrite(&self, rewrite: impl FnMut(&Call, &mut Value) + Send + 'static) {
-        lock(&self.state).rewrite = Some(Box::new(rewrite));
+        self.state.lock().rewrite = Some(Box::new(rewrite));
     }
 
     /// Passes on a request that a script has kept.
@@ -250,7 +249,7 @@ impl Provider {
 
     /// What it was asked since the last [`Self::reset`].
     pub fn counts(&self) -> Counts {
-        lock(&self.state).counts.clone()
+        self.state.lock().counts.clone()
     }
 }
 

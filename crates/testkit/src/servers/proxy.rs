@@ -3,9 +3,11 @@
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
 
 use super::ports::{free_listener, stop_listening};
 
@@ -113,7 +115,7 @@ impl Proxy {
 
     /// From now on, for all connections; comes back when it is so.
     pub fn set(&self, way: Way) {
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.lock();
         state.way = way;
         let listens = way != Way::Refuse;
         if !listens {
@@ -127,13 +129,13 @@ impl Proxy {
         let begun = Instant::now();
         while state.listens != listens {
             assert!(begun.elapsed() < PATIENCE, "port {} is not free", self.port);
-            state = self.shared.wait(state, PATIENCE);
+            self.shared.changed.wait_for(&mut state, PATIENCE);
         }
     }
 
     /// Cuts all connections; new ones are treated as before.
     pub fn cut(&self) {
-        self.shared.lock().cut();
+        self.shared.state.lock().cut();
         self.shared.changed.notify_all();
     }
 
@@ -154,24 +156,24 @@ impl Proxy {
 
     fn lose(&self, what: Lost, containing: &[u8]) {
         let containing = containing.to_owned();
-        self.shared.lock().losing = Some(Losing { what, containing });
+        self.shared.state.lock().losing = Some(Losing { what, containing });
     }
 
     /// How many requests and replies were lost so far. It counts before the client
     /// notices.
     pub fn losses(&self) -> usize {
-        self.shared.lock().losses
+        self.shared.state.lock().losses
     }
 
     /// How many connections were taken so far.
     pub fn connections(&self) -> usize {
-        self.shared.lock().accepted
+        self.shared.state.lock().accepted
     }
 }
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.lock();
         state.done = true;
         state.cut();
         let listens = state.listens;
@@ -194,15 +196,6 @@ impl State {
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn wait<'a>(&self, state: MutexGuard<'a, State>, most: Duration) -> MutexGuard<'a, State> {
-        let waited = self.changed.wait_timeout(state, most);
-        waited.unwrap_or_else(PoisonError::into_inner).0
-    }
-
     /// Takes connections until the proxy is dropped.
     fn listen(self: Arc<Self>, listener: TcpListener, port: u16) {
         let mut listener = Some(listener);
@@ -211,7 +204,7 @@ impl Shared {
                 Some(listener) => listener.accept().ok(),
                 None => None,
             };
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             if (state.done || state.way == Way::Refuse)
                 && let Some(listener) = listener.take()
             {
@@ -223,7 +216,7 @@ impl Shared {
             if state.way == Way::Refuse {
                 state.listens = false;
                 self.changed.notify_all();
-                drop(self.wait(state, PATIENCE));
+                self.changed.wait_for(&mut state, PATIENCE);
                 continue;
             }
             if listener.is_none() {
@@ -231,7 +224,7 @@ impl Shared {
                 state.listens = listener.is_some();
                 self.changed.notify_all();
                 if listener.is_none() {
-                    drop(self.wait(state, Duration::from_millis(20)));
+                    self.changed.wait_for(&mut state, Duration::from_millis(20));
                 }
                 continue;
             }
@@ -258,7 +251,7 @@ impl Shared {
             closed: AtomicBool::new(false),
             swallowed: Mutex::new(None),
         });
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.done || state.way == Way::Refuse {
             return None;
         }
@@ -291,7 +284,7 @@ impl Shared {
             match self.loses(requests.read(bytes)) {
                 Some((Lost::Request, _)) => break link.close(),
                 // Before the request goes on, so that no reply is faster.
-                Some((Lost::Reply, request)) => *link.swallowed() = Some(request),
+                Some((Lost::Reply, request)) => *link.swallowed.lock() = Some(request),
                 None => {}
             }
             if (&link.server).write_all(bytes).is_err() {
@@ -309,10 +302,10 @@ impl Shared {
                 return;
             }
             let answered = replies.read(bytes);
-            match &*link.swallowed() {
+            match &*link.swallowed.lock() {
                 Some(request) => {
                     if request.stream.is_none_or(|at| answered.contains(&at)) {
-                        self.lock().losses += 1;
+                        self.state.lock().losses += 1;
                         return;
                     }
                 }
@@ -328,7 +321,7 @@ impl Shared {
     /// Comes back when these bytes may go on: with `false`, when they may not any more.
     fn passes(&self, link: &Link) -> bool {
         let begun = Instant::now();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         loop {
             if link.closed.load(Ordering::Acquire) {
                 return false;
@@ -341,13 +334,13 @@ impl Shared {
             if left.is_zero() {
                 return true;
             }
-            state = self.wait(state, left);
+            self.changed.wait_for(&mut state, left);
         }
     }
 
     /// Which of these requests is the one to be lost, or to lose its reply.
     fn loses(&self, requests: Vec<Request>) -> Option<(Lost, Request)> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let losing = state.losing.as_ref()?;
         let mut requests = requests.into_iter();
         let request = requests.find(|request| contains(&request.body, &losing.containing))?;
@@ -367,12 +360,6 @@ impl Link {
             // It may be closed already.
             let _ = stream.shutdown(Shutdown::Both);
         }
-    }
-
-    fn swallowed(&self) -> MutexGuard<'_, Option<Request>> {
-        self.swallowed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,11 +1,12 @@
 //! A proxy before any chain's JSON-RPC endpoint. It can lag, and can keep transactions to itself.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -30,10 +31,6 @@ pub struct Relay {
     _stop: oneshot::Sender<()>,
 }
 
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 fn respond(
     state: &Mutex<State>,
     node: u16,
@@ -51,7 +48,7 @@ fn respond(
         _ => (None, Value::Null),
     };
     {
-        let mut state = lock(state);
+        let mut state = state.lock();
         state.calls += 1;
         // On Cosmos, `chain check` sends a single byte.
         let raw = sent.and_then(|it| BASE64_STANDARD.decode(it).ok());
@@ -69,7 +66,7 @@ fn respond(
     let (status, text) = http::post(node, "/", &header, body).unwrap_or((503, String::new()));
     let answer: Value = serde_json::from_str(&text).unwrap_or_default();
     if let Some(result) = answer.get("result").filter(|_| answer["error"].is_null()) {
-        lock(state).answers.insert(question, result.clone());
+        state.lock().answers.insert(question, result.clone());
     }
     (
         StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY),
@@ -103,21 +100,21 @@ impl Relay {
     /// Repeats its earlier answers. New questions still get current ones, as from a provider whose
     /// servers are at different heights.
     pub fn set_lagging(&self, lags: bool) {
-        lock(&self.state).lags = lags;
+        self.state.lock().lags = lags;
     }
 
     /// Accepts the transactions of Cosmos and Solana without passing them on.
     pub fn set_swallowing(&self, swallows: bool) {
-        lock(&self.state).swallows = swallows;
+        self.state.lock().swallows = swallows;
     }
 
     /// Those transactions since the last call, whether or not they were passed on.
     pub fn take_sent(&self) -> Vec<Vec<u8>> {
-        std::mem::take(&mut lock(&self.state).sent)
+        std::mem::take(&mut self.state.lock().sent)
     }
 
     /// How many requests it has had.
     pub fn calls(&self) -> usize {
-        lock(&self.state).calls
+        self.state.lock().calls
     }
 }

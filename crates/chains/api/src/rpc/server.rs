@@ -1,13 +1,13 @@
 //! Sends requests to one endpoint of a pool: it verifies the network, paces, repeats and splits.
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
+use parking_lot::{Mutex, MutexGuard};
 use quorate_http::Endpoint;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -17,7 +17,6 @@ use tokio::time::{sleep, sleep_until};
 use super::reply::{Meaning, Miss, RpcError, WORDS, result_in};
 use super::throttle::Throttle;
 use super::{NODE_PATIENCE, Pool};
-use crate::locked;
 
 /// How long an endpoint that has failed is asked after the others.
 const LAST: Duration = Duration::from_secs(30);
@@ -97,7 +96,7 @@ impl<'a> Server<'a> {
     }
 
     fn standing(self) -> MutexGuard<'a, Standing> {
-        locked(&self.member().standing)
+        self.member().standing.lock()
     }
 
     /// Its position in the configuration.
@@ -345,7 +344,7 @@ impl<'a> Server<'a> {
         if self.paused_until().is_some() {
             return None;
         }
-        let take = || locked(pool.budget.as_ref()?).take(Instant::now()).err();
+        let take = || pool.budget.as_ref()?.lock().take(Instant::now()).err();
         while let Some(wait) = take() {
             sleep(wait).await;
         }
@@ -357,7 +356,7 @@ impl<'a> Server<'a> {
                 .as_ref()
                 .and_then(|it| format!("Basic {it}").parse().ok());
             let headers = HeaderMap::from_iter(basic.map(|it| (AUTHORIZATION, it)));
-            *locked(&pool.requests).entry(method.to_owned()).or_default() += 1;
+            *pool.requests.lock().entry(method.to_owned()).or_default() += 1;
             let body = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
             let limits = (pool.dialect.bytes, (pool.dialect.time)(method));
             let posted = pool

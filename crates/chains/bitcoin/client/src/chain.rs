@@ -1,7 +1,7 @@
 //! Answers the engine and the node from what the follower has seen.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -9,6 +9,7 @@ use bitcoin::consensus::deserialize;
 use bitcoin::hashes::Hash as _;
 use bitcoin::{BlockHash, Transaction};
 use futures_util::future::try_join_all;
+use parking_lot::Mutex;
 use quorate_bitcoin_rules::{MAX_DEPOSITS, Outcome, Payments, Planner, Terms, digests, id_of};
 use quorate_chain::history::{History, Kept};
 use quorate_chain::{
@@ -27,7 +28,6 @@ use tokio::task::JoinSet;
 
 use crate::follower::{Demand, Follower, Seen, final_height};
 use crate::history::Past;
-use crate::locked;
 use crate::rpc::{Rpc, RpcError, refusal};
 use crate::settings::BitcoinSettings;
 use crate::standing::Standing;
@@ -166,7 +166,7 @@ impl Bitcoin {
             gather_ms: self.settings.gather_ms,
             ceilings: self.ceilings,
         };
-        let mut plan = locked(&self.planner).plan(&work, &now.seen.scan.view, terms);
+        let mut plan = self.planner.lock().plan(&work, &now.seen.scan.view, terms);
         if let Some(why) = now.late_estimate() {
             (plan.propose, plan.sign) = Default::default();
             for wait in plan
@@ -186,7 +186,7 @@ impl Bitcoin {
         if unsent.clone().next().is_some() {
             plan.height += u64::from(u32::MAX) + self.opened.elapsed().as_secs() / RESEND_SECONDS;
         }
-        *locked(&self.refusals) = unsent
+        *self.refusals.lock() = unsent
             .map(|it| Trouble::new(TroubleKind::Refused, &it.detail))
             .collect();
         Ok(plan)
@@ -199,11 +199,11 @@ impl Bitcoin {
             .ok_or("this node has no chain key: set keys.chain_key_path")?;
         let digests = digests(attempt).ok_or("the attempt is not a Bitcoin transaction")?;
         let all = digests.into_iter().map(|digest| async move {
-            if let Some(known) = locked(&self.signatures).get(&digest) {
+            if let Some(known) = self.signatures.lock().get(&digest) {
                 return Ok(*known);
             }
             key.sign_digest(&digest).await.inspect(|signature| {
-                let mut known = locked(&self.signatures);
+                let mut known = self.signatures.lock();
                 if known.len() >= SIGNATURES {
                     known.clear();
                 }
@@ -235,7 +235,7 @@ impl Bitcoin {
             sent.as_ref().err().map_or(Sent::Held, refusal),
             self.seen.borrow().scan.view.height,
         );
-        locked(&self.planner).sent(id_of(txid), answer, height);
+        self.planner.lock().sent(id_of(txid), answer, height);
         match sent {
             Ok(()) => {}
             // The usual reason is a block that this node has not read yet.
@@ -272,7 +272,7 @@ impl Bitcoin {
                 ));
             }
         };
-        locked(&self.found).extend(
+        self.found.lock().extend(
             found
                 .filter(|_| !is_concluded)
                 .map(|(id, it)| (id, it.height)),
@@ -337,7 +337,7 @@ impl Monitor for Bitcoin {
     fn report(&self) -> Report {
         let now = self.standing();
         let (mut troubles, latest_block) = (now.troubles(), now.seen.scan.view.height);
-        troubles.extend(locked(&self.refusals).clone());
+        troubles.extend(self.refusals.lock().clone());
         troubles.extend(self.rpc.pool.troubles());
         troubles.sort_by_key(|it| it.kind);
         Report {
@@ -355,7 +355,7 @@ impl Monitor for Bitcoin {
     }
 
     fn take_transactions(&self) -> Vec<ChainTransaction> {
-        let found = std::mem::take(&mut *locked(&self.found)).into_iter();
+        let found = std::mem::take(&mut *self.found.lock()).into_iter();
         found
             .map(|(id, block)| ChainTransaction::direct(id, block))
             .collect()
@@ -413,12 +413,12 @@ impl Books for Bitcoin {
     }
 
     async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {
-        if let Some((_, time_ms)) = locked(&self.block_time).filter(|it| it.0 == number) {
+        if let Some((_, time_ms)) = self.block_time.lock().filter(|it| it.0 == number) {
             return Ok(Ok(time_ms));
         }
         let header = self.rpc.header(self.rpc.hash_at(number).await?).await?;
         let time_ms = u64::from(header.time) * 1_000;
-        *locked(&self.block_time) = Some((number, time_ms));
+        *self.block_time.lock() = Some((number, time_ms));
         Ok(Ok(time_ms))
     }
 

@@ -34,7 +34,6 @@ mod tests;
 
 use miniscript::{Descriptor, Threshold};
 use quorate_bitcoin_rules::Account;
-use quorate_chain::locked;
 use quorate_protocol::Rules;
 
 pub use check::check_root;

@@ -9,7 +9,7 @@ use quorate_chain::history::{History, Kept};
 use quorate_chain::polled::Follower;
 use quorate_chain::rpc::{Pool, RpcError};
 use quorate_chain::{
-    ChainError, ChainTransaction, Cost, Doubt, Inspection, Report, Trouble, TroubleKind, locked,
+    ChainError, ChainTransaction, Cost, Doubt, Inspection, Report, Trouble, TroubleKind,
 };
 use quorate_cosmos_rules::{Payments, Terms, account_trouble, fee_for, next_nonce};
 use quorate_engine::{Delivery, LookHint, Sighting};
@@ -56,7 +56,7 @@ impl Follower for Cosmos {
             self.node.compare(tip).await?;
         }
         self.read_account(work, tip).await?;
-        Ok((locked(&self.state).view.height, tip.time_ms / 1_000))
+        Ok((self.state.lock().view.height, tip.time_ms / 1_000))
     }
 
     async fn act(&self, work: &Work) -> bool {
@@ -68,7 +68,7 @@ impl Follower for Cosmos {
     }
 
     fn plan(&self, work: &Work) -> Plan {
-        let state = &mut *locked(&self.state);
+        let state = &mut *self.state.lock();
         state.expire(work);
         let terms = Terms {
             price: state.prices.current().0,
@@ -91,7 +91,7 @@ impl Follower for Cosmos {
             // The last wait is the general one.
             plan.waits.insert(plan.waits.len().saturating_sub(1), wait);
         }
-        let history = &mut *locked(&self.history);
+        let history = &mut *self.history.lock();
         history
             .foreign
             .retain(|nonce, _| *nonce >= work.start_nonce);
@@ -111,7 +111,9 @@ impl Follower for Cosmos {
         work: &Work,
         Delivery { nonce, call, .. }: Delivery,
     ) -> Result<bool, String> {
-        if locked(&self.state)
+        if self
+            .state
+            .lock()
             .outbox
             .get(&nonce)
             .is_some_and(|it| *it.raw == *call)
@@ -132,7 +134,7 @@ impl Follower for Cosmos {
                 == Some(&call)
         });
         let attempt = attempt.ok_or("the attempt is no longer planned")?.clone();
-        locked(&self.state).outbox.insert(
+        self.state.lock().outbox.insert(
             nonce,
             Outgoing {
                 attempt,
@@ -144,7 +146,7 @@ impl Follower for Cosmos {
     }
 
     fn report(&self, work: &Work) -> Report {
-        let state = locked(&self.state);
+        let state = self.state.lock();
         let is_lasting = self.is_command
             || state
                 .wrong_since
@@ -177,7 +179,7 @@ impl Follower for Cosmos {
     fn expect(&self, _: &Rules) {}
 
     fn take_transactions(&self) -> Vec<ChainTransaction> {
-        let found = std::mem::take(&mut locked(&self.history).unrecorded);
+        let found = std::mem::take(&mut self.history.lock().unrecorded);
         found
             .into_iter()
             .map(|(hash, height)| ChainTransaction::direct(hash, height))
@@ -189,7 +191,7 @@ impl Follower for Cosmos {
     }
 
     fn cost(&self, payments: usize) -> Option<Cost> {
-        let state = locked(&self.state);
+        let state = self.state.lock();
         let padding = (state.view.byte_gas << 20) * u64::from(self.terms.pads_all);
         let fee =
             u128::from(fee_for(USUAL_GAS + padding, state.prices.current().0)) * payments as u128;
@@ -197,7 +199,7 @@ impl Follower for Cosmos {
     }
 
     fn unknown_spends(&self) -> Vec<[u8; 32]> {
-        locked(&self.history).foreign.values().copied().collect()
+        self.history.lock().foreign.values().copied().collect()
     }
 
     async fn simulate(&self, rules: &Rules, value: &Value) -> Result<Option<Doubt>, ChainError> {
@@ -223,7 +225,7 @@ impl Follower for Cosmos {
         {
             frozen.extend(self.node.is_frozen(denom).await?.then_some(denom));
         }
-        let state = locked(&self.state);
+        let state = self.state.lock();
         let inspect = |Transfer { payee, token, .. }: &Transfer| {
             let denom = format.denom(token.as_ref());
             let doubt = if state.modules.contains(payee.as_str()) {

@@ -1,13 +1,14 @@
 //! Keeps the view of the account current, and simulates what is to be signed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
+use parking_lot::Mutex;
 use quorate_chain::polled::{Polled, sliced};
 use quorate_chain::rpc::RpcError;
-use quorate_chain::{ChainError, Setup, locked};
+use quorate_chain::{ChainError, Setup};
 use quorate_cosmos_rules::{
     Payments, Planner, Terms, Transaction, View, account_trouble, fee_for, next_nonce,
 };
@@ -135,13 +136,13 @@ impl Cosmos {
 
     pub(crate) async fn read_account(&self, work: &Work, tip: Tip) -> Result<(), RpcError> {
         let (rules, address) = (&work.rules, &work.rules.chain().account);
-        let mut prices = locked(&self.state).prices.clone();
+        let mut prices = self.state.lock().prices.clone();
         // Payments go on without a price, because a mempool refuses a fee that is too low.
         prices
             .refresh(&self.node, tip.height, !work.items.is_empty())
             .await;
-        locked(&self.state).prices = prices;
-        let seldom = locked(&self.state).seldom;
+        self.state.lock().prices = prices;
+        let seldom = self.state.lock().seldom;
         if seldom.is_none_or(|(of, at)| of != rules.digest() || at.elapsed() > SELDOM) {
             self.read_seldom(rules).await?;
         }
@@ -161,7 +162,7 @@ impl Cosmos {
             let balance = self.node.balance(address, &denom, height).await?;
             view.balances.insert(denom, balance);
         }
-        let state = &mut *locked(&self.state);
+        let state = &mut *self.state.lock();
         if state.rules.replace(rules.digest()) != Some(rules.digest()) {
             state.view.foreign = None;
         } else if height < state.view.height && state.view.height - height <= LAG {
@@ -194,7 +195,7 @@ impl Cosmos {
             self.node.params().await?.byte_gas,
             self.node.modules().await?,
         );
-        let price = locked(&self.state).prices.current().0;
+        let price = self.state.lock().prices.current().0;
         let format = Payments::of(rules.chain());
         let mut left_behind = Vec::new();
         for next in rules.history() {
@@ -229,7 +230,7 @@ impl Cosmos {
                 }));
             }
         }
-        let state = &mut *locked(&self.state);
+        let state = &mut *self.state.lock();
         (state.view.byte_gas, state.modules, state.left_behind) = (byte_gas, modules, left_behind);
         state.seldom = Some((rules.digest(), Instant::now()));
         Ok(())
@@ -238,7 +239,7 @@ impl Cosmos {
     /// Simulates the oldest payments that need it, and returns whether more are due.
     pub(crate) async fn prepare(&self, work: &Work) -> bool {
         let due = {
-            let state = &mut *locked(&self.state);
+            let state = &mut *self.state.lock();
             state.expire(work);
             let mut wanted = state.planner.to_simulate(work, &state.view);
             // Later payments wait behind a failure anyway, and all cancellations fail alike.
@@ -270,7 +271,7 @@ impl Cosmos {
         while left > 0
             && let Some((key, result)) = results.next().await
         {
-            let state = &mut *locked(&self.state);
+            let state = &mut *self.state.lock();
             left = if matches!(result, Ok(Ok(_))) {
                 left - 1
             } else {
@@ -289,7 +290,7 @@ impl Cosmos {
                 }
             }
         }
-        locked(&self.state).unsimulated = unsimulated;
+        self.state.lock().unsimulated = unsimulated;
         left > 0
     }
 
@@ -302,7 +303,7 @@ impl Cosmos {
         let gas = self.node.simulate(rules, tx).await?;
         if gas.is_err() {
             let frozen = self.node.frozen_fee_asset(rules).await?;
-            locked(&self.state).view.frozen = frozen;
+            self.state.lock().view.frozen = frozen;
         }
         Ok(gas)
     }

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_chain::locked;
 use quorate_chain::polled::SLICE;
 use quorate_chain::rpc::{RpcError, Server};
 use quorate_cosmos_rules::{next_nonce, sequence_of};
@@ -64,7 +63,7 @@ impl Cosmos {
     /// Offers the outbox to every endpoint, because each mempool has a price of its own. Returns whether
     /// more is due.
     pub(crate) async fn send(&self, work: &Work) -> bool {
-        let due = locked(&self.state).due(work);
+        let due = self.state.lock().due(work);
         let answers = self.node.endpoints.each(|it| self.offer(it, &due)).await;
         let failed = |why: RpcError| vec![Sent::Failed(why.to_string())];
         let answers = Vec::from_iter(answers.into_iter().map(|it| it.unwrap_or_else(failed)));
@@ -74,7 +73,7 @@ impl Cosmos {
             .filter(|it| it.iter().all(is_held))
             .map(Vec::len)
             .max();
-        let state = &mut *locked(&self.state);
+        let state = &mut *self.state.lock();
         let (height, first) = (state.view.height, state.view.sequence);
         for (at, (sequence, it)) in due.iter().enumerate() {
             let best = answers
@@ -116,7 +115,7 @@ impl Cosmos {
             let goes_on = answers
                 .last()
                 .is_none_or(|last| is_held(last) && began.elapsed() < SLICE);
-            if !goes_on || locked(&self.state).entry(it).is_none() {
+            if !goes_on || self.state.lock().entry(it).is_none() {
                 break;
             }
             match broadcast(server, &it.raw, *sequence).await {

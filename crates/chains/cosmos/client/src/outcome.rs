@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_chain::locked;
 use quorate_cosmos_rules::{is_cancellation, next_nonce, sequence_of, tag_of};
 use quorate_engine::{LookHint, Sighting};
 use quorate_protocol::attempt::{Task, Work};
@@ -42,7 +41,8 @@ impl Cosmos {
         sequence: u64,
     ) -> Result<Used, String> {
         let known = || {
-            locked(&self.history)
+            self.history
+                .lock()
                 .used
                 .get(&(account.into(), sequence))
                 .cloned()
@@ -54,7 +54,9 @@ impl Cosmos {
         if let Some(used) = known() {
             return Ok(used);
         }
-        if let Some((_, _, why)) = locked(&self.history)
+        if let Some((_, _, why)) = self
+            .history
+            .lock()
             .missing
             .as_ref()
             .filter(|it| it.0 == nonce && it.1.elapsed() < SEARCH_AGAIN)
@@ -64,12 +66,12 @@ impl Cosmos {
         let (own, account) = (self.clone(), account.to_owned());
         // Under a rate limit, a search can take longer than the engine waits.
         let search = tokio::spawn(async move {
-            let (_turn, node, heights) = (turn, &own.node, (1, locked(&own.state).view.height));
+            let (_turn, node, heights) = (turn, &own.node, (1, own.state.lock().view.height));
             let found = node
                 .endpoints
                 .first(|it| node.find(it, &account, sequence, heights))
                 .await;
-            let history = &mut *locked(&own.history);
+            let history = &mut *own.history.lock();
             match found {
                 Ok(found) => history.add(&account, found),
                 Err(why) => {
@@ -101,7 +103,7 @@ impl Cosmos {
                 .map(|(_, it)| it.clone())
         };
         let is_known = {
-            let history = locked(&self.history);
+            let history = self.history.lock();
             find(&history).is_some() || history.read.contains(&(height, account.into()))
         };
         if !is_known {
@@ -109,17 +111,14 @@ impl Cosmos {
                 .node
                 .endpoints
                 .shown(|it| results::in_block(it, account, height));
-            let (found, history) = (
-                found.await?.unwrap_or_default(),
-                &mut *locked(&self.history),
-            );
+            let (found, history) = (found.await?.unwrap_or_default(), &mut *self.history.lock());
             history.add(account, found);
             if history.read.len() >= REMEMBERED {
                 history.read.pop_first();
             }
             history.read.insert((height, account.into()));
         }
-        Ok(find(&locked(&self.history)))
+        Ok(find(&self.history.lock()))
     }
 
     pub(crate) async fn outcome(
@@ -137,7 +136,7 @@ impl Cosmos {
             return Err("the nonce is newer than the last plan".into());
         }
         let (height, next) = {
-            let view = &locked(&self.state).view;
+            let view = &self.state.lock().view;
             (view.height, view.sequence)
         };
         let is_given_up = work
@@ -149,7 +148,8 @@ impl Cosmos {
             sequence_of(work, nonce),
         );
         let known = sequence.and_then(|it| {
-            locked(&self.history)
+            self.history
+                .lock()
                 .used
                 .get(&(account.clone(), it))
                 .cloned()
@@ -194,12 +194,13 @@ impl Cosmos {
             () => ChainOutcome::Reverted,
         };
         if hint.concluded.is_none() {
-            locked(&self.history)
+            self.history
+                .lock()
                 .unrecorded
                 .insert(used.hash, used.height);
             if outcome == ChainOutcome::NonceTaken {
-                locked(&self.history).foreign.insert(nonce, used.hash);
-                let state = &mut *locked(&self.state);
+                self.history.lock().foreign.insert(nonce, used.hash);
+                let state = &mut *self.state.lock();
                 state.view.foreign.get_or_insert(nonce);
                 state.wrong_since.get_or_insert_with(Instant::now);
                 // That transaction may have paid this ballot, so only operators may end it.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_chain::locked;
 use quorate_chain::rpc::{Meaning, RpcError, Server};
 use quorate_cosmos_rules::{Transaction, tag_in};
 use serde_json::{Value, json};
@@ -102,7 +101,7 @@ async fn search(server: Server<'_>, account: &str, sequence: u64) -> Option<Used
 impl Node {
     /// Remembers the next sequence of an account after a block.
     pub(crate) fn note(&self, account: &str, height: u64, sequence: u64) {
-        let mut known = locked(&self.sequences);
+        let mut known = self.sequences.lock();
         if known.len() >= REMEMBERED {
             // Keeping every second one costs each later search about one request.
             let mut keeps = true;
@@ -122,10 +121,7 @@ impl Node {
         sequence: u64,
         (mut low, mut high): (u64, u64),
     ) -> Result<Found, RpcError> {
-        for ((height, _), next) in locked(&self.sequences)
-            .iter()
-            .filter(|it| it.0.1 == account)
-        {
+        for ((height, _), next) in self.sequences.lock().iter().filter(|it| it.0.1 == account) {
             match *next > sequence {
                 _ if !(low..high).contains(height) => {}
                 true => high = *height,
@@ -160,7 +156,7 @@ impl Node {
         let why = match in_block(server, account, high).await {
             Ok(found) if found.contains_key(&sequence) => return Ok(found),
             Ok(_) => refusal.unwrap_or_else(|| {
-                locked(&self.sequences).clear();
+                self.sequences.lock().clear();
                 server.refusal(
                     Meaning::NotUnderstood,
                     &format!("its block {high} lacks sequence {sequence}"),

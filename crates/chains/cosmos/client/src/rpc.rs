@@ -1,12 +1,12 @@
 //! Asks the endpoints of a chain. CometBFT's `abci_query` carries the SDK's gRPC queries.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
 use prost::Message;
 use quorate_chain::rpc::{Class, Dialect, Meaning, Pool, REPEATS_MS, RpcError, Server, mentions};
 use quorate_chain::{ChainError, Remote, Trouble};

@@ -7,16 +7,16 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quorate_chain::history::Kept;
 use quorate_ethereum_rules::{ChainAddress, Word, keccak};
 use serde::Deserialize;
 use serde_json::json;
 
 use super::encoding::{Bytes, Data, Quantity, data, quantity};
-use super::locked;
 use super::rpc::{Endpoints, RpcError};
 use quorate_chain::ChainTransaction;
 
@@ -121,7 +121,7 @@ impl Events {
 
     /// The event of a transaction, if it was read already.
     pub(super) fn known(&self, hash: &Word) -> Option<Event> {
-        locked(&self.found).events.get(hash).copied()
+        self.found.lock().events.get(hash).copied()
     }
 
     /// Reads these final blocks, oldest first, until `wanted` returns something.
@@ -207,7 +207,7 @@ impl Events {
 
     /// The transactions that were found since the last call.
     pub(super) fn take_unrecorded(&self) -> Vec<ChainTransaction> {
-        std::mem::take(&mut locked(&self.found).unrecorded)
+        std::mem::take(&mut self.found.lock().unrecorded)
     }
 
     /// Reads the events of these blocks from all endpoints. One answer is enough.
@@ -226,7 +226,7 @@ impl Events {
         let Some(logs) = logs else {
             return Err(errors);
         };
-        let mut found = locked(&self.found);
+        let mut found = self.found.lock();
         if found.events.len() >= KEPT {
             *found = Found::default();
             scan.done.clear();

@@ -89,7 +89,7 @@ use quorate_chain::history::{History, Kept};
 use quorate_chain::rpc::NODE_PATIENCE;
 use quorate_chain::{
     Block, Books, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Doubt, Inspection,
-    Monitor, Parts, Preview, Report, Trial, TroubleKind, check_keys, locked,
+    Monitor, Parts, Preview, Report, Trial, TroubleKind, check_keys,
 };
 
 /// In wei.

@@ -14,9 +14,10 @@
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quorate_chain::history::Kept;
 use quorate_engine::{LookHint, Sighting};
 use quorate_ethereum_rules::contracts::COURIER;
@@ -30,7 +31,6 @@ use super::blocks::{Header, by_hash, trouble};
 use super::encoding::quantity;
 use super::events::{Event, Events, RANGES};
 use super::follower::trail::Reading;
-use super::locked;
 use super::rpc::{Endpoints, RpcError};
 use quorate_chain::{Trouble, TroubleKind};
 
@@ -141,7 +141,7 @@ impl Outcomes {
 
     /// Why outcomes cannot be read, if that is so.
     pub(super) fn trouble(&self) -> Option<Trouble> {
-        let (at, why) = locked(&self.reader.failed).clone()?;
+        let (at, why) = self.reader.failed.lock().clone()?;
         (at.elapsed() < REPORTED).then(|| trouble(TroubleKind::Refused, why))
     }
 
@@ -156,7 +156,7 @@ impl Outcomes {
     fn begin(&self, question: Question) -> watch::Receiver<Answer> {
         let hash = question.hash;
         let (now, at) = (Instant::now(), question.last.number);
-        let mut all = locked(&self.known);
+        let mut all = self.known.lock();
         let (mut again, mut pause) = (0, Duration::from_millis(100));
         if let Some(known) = all.get_mut(&hash) {
             known.asked = now;
@@ -192,7 +192,7 @@ impl Outcomes {
             pause: (now, pause),
         };
         all.insert(hash, known);
-        let mut tasks = locked(&self.tasks);
+        let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         let reader = self.reader.clone();
         let attempt = Attempt {
@@ -264,11 +264,11 @@ impl Reader {
                 return;
             }
         }
-        *locked(&self.failed) = None;
+        *self.failed.lock() = None;
     }
 
     fn report(&self, why: String) {
-        *locked(&self.failed) = Some((Instant::now(), why));
+        *self.failed.lock() = Some((Instant::now(), why));
     }
 
     async fn read(
@@ -454,7 +454,7 @@ impl Reader {
 
     /// The header of a final block. Many payments share one.
     async fn header(&self, number: u64) -> Result<Kept<Header>, RpcError> {
-        let known = || locked(&self.headers).get(&number).copied();
+        let known = || self.headers.lock().get(&number).copied();
         let _turn = self.markers.acquire().await;
         if let Some(header) = known() {
             return Ok(Ok(header));
@@ -468,7 +468,7 @@ impl Reader {
             Ok(header) => header,
             missing => return Ok(missing),
         };
-        let mut headers = locked(&self.headers);
+        let mut headers = self.headers.lock();
         if headers.len() >= MANY {
             headers.clear();
         }

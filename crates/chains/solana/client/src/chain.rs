@@ -10,7 +10,6 @@ use quorate_chain::polled::Follower;
 use quorate_chain::rpc::{Pool, RpcError};
 use quorate_chain::{
     ChainError, ChainTransaction, Cost, Doubt, Inspection, Report, Trouble, TroubleKind, Wallet,
-    locked,
 };
 use quorate_engine::{Delivery, LookHint, Sighting};
 use quorate_invoice::Finding;
@@ -48,7 +47,7 @@ impl Solana {
         rules: &Rules,
         payments: &[Payment],
     ) -> Result<Vec<Result<Payable, Doubt>>, RpcError> {
-        let rent = locked(&self.state).rent;
+        let rent = self.state.lock().rent;
         self.node
             .inspect(account_of(rules)?.address, rent, payments)
             .await
@@ -83,7 +82,7 @@ impl Follower for Solana {
         }
         self.read_final(work, slot).await?;
         self.read_recent(work).await?;
-        let state = locked(&self.state);
+        let state = self.state.lock();
         Ok((state.slot.map_or(slot, |it| it.0), state.seconds))
     }
 
@@ -93,7 +92,7 @@ impl Follower for Solana {
     }
 
     fn plan(&self, work: &Work) -> Plan {
-        let state = &mut *locked(&self.state);
+        let state = &mut *self.state.lock();
         state.expire(work);
         let plan = state
             .planner
@@ -118,7 +117,7 @@ impl Follower for Solana {
         let (message, signatures) =
             Message::split(&call).ok_or("the attempt is not a Solana transaction")?;
         let is_it = |it: &Attempt| it.by == self.own && it.built.transaction == message.0;
-        if let Some(known) = locked(&self.state).outbox.get_mut(&nonce)
+        if let Some(known) = self.state.lock().outbox.get_mut(&nonce)
             && is_it(&known.attempt)
         {
             known.wanted = Instant::now();
@@ -149,12 +148,12 @@ impl Follower for Solana {
             wanted: Instant::now(),
             sent: None,
         };
-        locked(&self.state).outbox.insert(nonce, outgoing);
+        self.state.lock().outbox.insert(nonce, outgoing);
         Ok(true)
     }
 
     fn report(&self, work: &Work) -> Report {
-        let state = locked(&self.state);
+        let state = self.state.lock();
         let wallet = state.view.wallet.map(|(address, lamports)| Wallet {
             address: address.to_string(),
             balance: u128::from(lamports) * 1_000_000_000,
@@ -214,11 +213,11 @@ impl Follower for Solana {
     }
 
     fn expect(&self, next: &Rules) {
-        locked(&self.state).successor = Account::of(next).map(|it| it.address);
+        self.state.lock().successor = Account::of(next).map(|it| it.address);
     }
 
     fn take_transactions(&self) -> Vec<ChainTransaction> {
-        std::mem::take(&mut locked(&self.state).named)
+        std::mem::take(&mut self.state.lock().named)
     }
 
     fn hash_text(hash: &[u8]) -> String {
@@ -226,14 +225,15 @@ impl Follower for Solana {
     }
 
     fn unknown_spends(&self) -> Vec<[u8; 32]> {
-        locked(&self.foreign).values().copied().collect()
+        self.foreign.lock().values().copied().collect()
     }
 
     async fn simulate(&self, rules: &Rules, value: &Value) -> Result<Option<Doubt>, ChainError> {
         let format = Payments(rules.chain().chain_id.clone());
         let payment = format.payment(value).map_err(ChainError::Settings)?;
         let known =
-            locked(&self.state)
+            self.state
+                .lock()
                 .inspected
                 .remove(&(payment.payee, payment.mint, payment.amount));
         let found = match known.filter(|it| it.0.elapsed() < INSPECTED) {
@@ -261,10 +261,10 @@ impl Follower for Solana {
         let payments = payments.map_err(ChainError::Settings)?;
         let all = self.inspected(rules, &payments).await?;
         let keys = payments.iter().map(|it| (it.payee, it.mint, it.amount));
-        locked(&self.state).inspected = keys
+        self.state.lock().inspected = keys
             .zip(all.iter().map(|it| (Instant::now(), it.clone())))
             .collect();
-        let marker = sol(locked(&self.state).rent.of(TOKEN_ACCOUNT_BYTES));
+        let marker = sol(self.state.lock().rent.of(TOKEN_ACCOUNT_BYTES));
         let describe = |found| match found {
             Err(refusal) => Inspection {
                 doubt: Some(refusal),
@@ -294,7 +294,7 @@ impl Follower for Solana {
             .map(|it| it.as_str().parse())
             .transpose()
             .map_err(|why: &str| ChainError::Settings(why.into()))?;
-        let rent = locked(&self.state).rent;
+        let rent = self.state.lock().rent;
         Ok(self
             .node
             .balance(account_of(rules)?.address, rent, mint)

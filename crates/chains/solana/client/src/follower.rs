@@ -1,14 +1,15 @@
 //! Reads the account, the markers of waiting ballots, and the transactions that have set them.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::StreamExt as _;
+use parking_lot::Mutex;
 use quorate_chain::history::Kept;
 use quorate_chain::polled::{Polled, sliced};
 use quorate_chain::rpc::RpcError;
-use quorate_chain::{ChainError, ChainTransaction, Doubt, Setup, locked};
+use quorate_chain::{ChainError, ChainTransaction, Doubt, Setup};
 use quorate_protocol::attempt::{Attempt, Ceilings, Item, Task, Work};
 use quorate_protocol::multisig::Order;
 use quorate_protocol::{NodeId, Rules, RulesDigest};
@@ -161,12 +162,12 @@ impl Solana {
 
     pub(crate) async fn read_final(&self, work: &Work, slot: u64) -> Result<(), RpcError> {
         let (rules, payer) = (&work.rules, self.wallet.as_ref().map(key_of));
-        let (account, seldom) = (account_of(rules)?, locked(&self.state).seldom);
+        let (account, seldom) = (account_of(rules)?, self.state.lock().seldom);
         if seldom.is_none_or(|(of, at)| of != rules.digest() || at.elapsed() > SELDOM) {
             self.read_seldom(rules).await?;
         }
         let (waiting, highest) = {
-            let state = &mut *locked(&self.state);
+            let state = &mut *self.state.lock();
             let known = std::mem::take(&mut state.addresses);
             let address = |(nonce, it): (&u64, &Item)| {
                 (
@@ -220,7 +221,7 @@ impl Solana {
         else {
             return Ok(());
         };
-        let state = &mut *locked(&self.state);
+        let state = &mut *self.state.lock();
         for (address, marker) in waiting
             .into_iter()
             .zip(markers)
@@ -290,7 +291,7 @@ impl Solana {
                 ));
             }
         }
-        let state = &mut *locked(&self.state);
+        let state = &mut *self.state.lock();
         (state.rent, state.left_behind, state.seldom) =
             (rent, left_behind, Some((rules.digest(), Instant::now())));
         Ok(())
@@ -301,7 +302,7 @@ impl Solana {
         let rivals = work.rivals();
         let (mut landed, mut open) = (BTreeMap::new(), Vec::new());
         let (is_priced, is_idle) = {
-            let state = locked(&self.state);
+            let state = self.state.lock();
             for (nonce, address) in &state.addresses {
                 match state.markers.get(address) {
                     Some(marker) => _ = landed.insert(*nonce, *marker),
@@ -332,24 +333,24 @@ impl Solana {
                 .node
                 .price(&[Account::marker_mint(&work.rules).1])
                 .await?;
-            let state = &mut *locked(&self.state);
+            let state = &mut *self.state.lock();
             state.unpriced = doubt;
             (state.view.price, state.priced) = (price, Some(Instant::now()));
         }
         if !is_idle {
             let blockhash = self.node.blockhash().await?;
-            locked(&self.state).view.blockhash = blockhash;
+            self.state.lock().view.blockhash = blockhash;
         }
-        locked(&self.state).view.landed = landed;
+        self.state.lock().view.landed = landed;
         Ok(())
     }
 
     /// The transaction that has set a marker.
     pub(crate) async fn freezer(&self, marker: Pubkey) -> Result<Kept<ChainTransaction>, RpcError> {
-        if let Some(known) = locked(&self.state).freezers.get(&marker) {
+        if let Some(known) = self.state.lock().freezers.get(&marker) {
             return Ok(Ok(known.clone()));
         }
-        let (found, state) = (self.node.freezer(marker).await?, &mut *locked(&self.state));
+        let (found, state) = (self.node.freezer(marker).await?, &mut *self.state.lock());
         if let (Ok(it), true) = (&found, state.markers.contains_key(&marker)) {
             state.freezers.insert(marker, it.clone());
         }
@@ -360,7 +361,8 @@ impl Solana {
     /// can lag behind its state.
     pub(crate) async fn name_transactions(&self) -> bool {
         let due = Vec::from_iter(
-            locked(&self.state)
+            self.state
+                .lock()
                 .unnamed
                 .iter()
                 .take(128)
@@ -368,7 +370,7 @@ impl Solana {
         );
         let (mut results, mut works) = (sliced(&self.node.endpoints, due), true);
         while let Some(found) = results.next().await {
-            let state = &mut *locked(&self.state);
+            let state = &mut *self.state.lock();
             let Some((marker, tries)) = state.unnamed.pop_front() else {
                 break;
             };
@@ -380,6 +382,6 @@ impl Solana {
                     .extend((tries < LOOKUPS).then_some((marker, tries + 1))),
             }
         }
-        works && !locked(&self.state).unnamed.is_empty()
+        works && !self.state.lock().unnamed.is_empty()
     }
 }

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use quorate_chain::locked;
 use quorate_engine::{LookHint, Sighting};
 use quorate_protocol::attempt::{Task, Work};
 use quorate_protocol::wire::{ChainOutcome, Reservation};
@@ -27,7 +26,7 @@ impl Solana {
     async fn recheck(&self, address: Pubkey) -> Result<Option<Marker>, String> {
         let (unknown, known) = (
             "the endpoint does not show the payment marker yet",
-            locked(&self.missing).get(&address).copied(),
+            self.missing.lock().get(&address).copied(),
         );
         if known.is_some_and(|it| it.1.elapsed() < MISSING) {
             return Err(unknown.into());
@@ -38,10 +37,10 @@ impl Solana {
             .node
             .these([CLOCK, address], Commitment::Finalized(0))
             .await?;
-        let missing = &mut *locked(&self.missing);
+        let missing = &mut *self.missing.lock();
         missing.retain(|at, it| *at != address && it.1.elapsed() < 2 * MISSING);
         if let Some(marker) = marker.marker() {
-            locked(&self.state).remember(address, marker);
+            self.state.lock().remember(address, marker);
             return Ok(Some(marker));
         }
         let since = known.map_or_else(SystemTime::now, |it| it.0);
@@ -72,10 +71,10 @@ impl Solana {
         let rules = rules
             .filter(|_| work.next_nonce < u64::MAX)
             .ok_or("the nonce is newer than the last plan")?;
-        let cached = locked(&self.state).addresses.get(&nonce).copied();
+        let cached = self.state.lock().addresses.get(&nonce).copied();
         let address = cached.unwrap_or_else(|| Account::marker(rules, &payload));
         let (known, fault, read) = {
-            let state = locked(&self.state);
+            let state = self.state.lock();
             (
                 state.markers.get(&address).copied(),
                 state.fault,
@@ -105,7 +104,8 @@ impl Solana {
             // A marker that was set before any attempt proves nothing.
             (_, Some((fault @ Fault::Used, _))) if is_open => return Err(fault.advice()),
             (Some(Marker::Paid(paid)), _) => {
-                locked(&self.foreign)
+                self.foreign
+                    .lock()
                     .extend((is_open && paid != nonce).then_some((nonce, address.0)));
                 (ChainOutcome::Confirmed, address.0.into())
             }

@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use prost::Message as _;
-use quorate_chain::locked;
 use quorate_chain::polled::sliced;
 use quorate_chain::rpc::RpcError;
 use quorate_protocol::Rules;
@@ -130,7 +129,7 @@ impl Solana {
     /// Sends new transactions before it repeats others, and returns whether new ones are left.
     pub(crate) async fn send(&self, work: &Work) -> bool {
         let mut due = {
-            let state = &mut *locked(&self.state);
+            let state = &mut *self.state.lock();
             state.expire(work);
             let due = state.outbox.iter().filter(|(_, it)| {
                 it.sent.is_none_or(|at| {
@@ -143,7 +142,8 @@ impl Solana {
         due.sort_unstable();
         let sends = Vec::from_iter(due.into_iter().map(|it| self.send_one(it.2)));
         sliced(&self.node.endpoints, sends).count().await;
-        locked(&self.state)
+        self.state
+            .lock()
             .outbox
             .values()
             .any(|it| it.sent.is_none())
@@ -152,13 +152,13 @@ impl Solana {
     /// Reads the outbox only now, because the payment may have been given up during earlier sends.
     async fn send_one(&self, nonce: u64) -> Option<()> {
         let (id, raw) = {
-            let state = &mut *locked(&self.state);
+            let state = &mut *self.state.lock();
             let it = state.outbox.get_mut(&nonce)?;
             it.sent = Some(Instant::now());
             (it.attempt.built.id, it.raw.clone())
         };
         let answer = self.node.send(&raw).await;
-        let (planner, at) = (&mut locked(&self.state).planner, self.now_ms());
+        let (planner, at) = (&mut self.state.lock().planner, self.now_ms());
         match answer {
             Ok(()) => planner.sent(id, Sent::Held, at),
             Err(why) if why.is_verdict() || why.mentions(&["blockhash"]) => {
@@ -174,7 +174,7 @@ impl Solana {
     pub(crate) async fn prepare(&self, work: &Work) -> bool {
         let (rules, rivals) = (&work.rules, work.rivals());
         let (mut due, rent) = {
-            let state = &mut *locked(&self.state);
+            let state = &mut *self.state.lock();
             // A simulation has no priority fee. Only a payment can need further token accounts.
             let least = fee_at(0, rules.threshold()) + state.rent.of(TOKEN_ACCOUNT_BYTES);
             let wallet = state.view.wallet;
@@ -245,7 +245,7 @@ impl Solana {
         let mut inspected = match inspected.await {
             Ok(all) => all.into_iter(),
             Err(why) => {
-                let state = &mut *locked(&self.state);
+                let state = &mut *self.state.lock();
                 due.iter()
                     .for_each(|it| state.record(it.0, Err(unanswered(&why))));
                 return false;
@@ -276,7 +276,7 @@ impl Solana {
             simulations.push(self.simulate_due(rules, key, item, payer, prospect));
         }
         sliced(&self.node.endpoints, simulations).count().await;
-        let state = locked(&self.state);
+        let state = self.state.lock();
         keys.iter().any(|it| !state.simulated.contains_key(it))
     }
 
@@ -316,7 +316,7 @@ impl Solana {
                 Err(why) => Err(unanswered(&why)),
             };
         }
-        locked(&self.state).record(key, prospect);
+        self.state.lock().record(key, prospect);
     }
 }
 

@@ -2,9 +2,9 @@
 //! can ask the node for them.
 
 use std::cmp::Reverse;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use quorate_protocol::wire::FiringAlert;
 
 use super::Raised;
@@ -20,7 +20,7 @@ pub(super) struct Firing(Mutex<Vec<Raised>>);
 
 impl Firing {
     pub(super) fn note(&self, raised: &Raised) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|it| {
             raised.detected < it.detected + LASTS
                 && (it.name, &it.about) != (raised.name, &raised.about)
@@ -31,7 +31,7 @@ impl Firing {
     }
 
     pub(super) fn at(&self, now: Instant) -> Vec<FiringAlert> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         let firing = all.iter().filter(|it| now < it.detected + LASTS).map(|it| {
             let unsaid = it
                 .about

@@ -8,9 +8,9 @@ pub(crate) mod stores;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use quorate_engine::{Answer, Reject, StreamId};
 use quorate_protocol::ballot::{STATES, is_final, state_name};
 use quorate_protocol::wire::{BoardEntry, ViolationType};
@@ -117,8 +117,8 @@ impl Meter {
         self.start_time.set(seconds(self.started_ms));
     }
 
-    pub(crate) fn members(&self) -> std::sync::MutexGuard<'_, BTreeSet<NodeId>> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn members(&self) -> parking_lot::MutexGuard<'_, BTreeSet<NodeId>> {
+        self.members.lock()
     }
 
     /// A member's keys count no more: no alert waits for it.
@@ -217,7 +217,7 @@ impl Meter {
     /// A stream came up.
     pub(crate) fn stream_up(&self, stream: StreamId, peer: &NodeId, queue: &Queue) {
         let peer = self.member(peer.as_str());
-        let mut streams = self.streams();
+        let mut streams = self.streams.lock();
         streams.up.insert(stream, (peer.clone(), queue.clone()));
         if !streams.known.insert(peer.clone()) {
             self.stream_reconnects.of([peer.clone()]).inc();
@@ -227,13 +227,13 @@ impl Meter {
 
     /// A stream ended.
     pub(crate) fn stream_down(&self, stream: StreamId) {
-        self.streams().up.remove(&stream);
+        self.streams.lock().up.remove(&stream);
     }
 
     /// How many frames wait for each peer.
     pub(crate) fn queues(&self) {
         let mut waiting: BTreeMap<Value, usize> = BTreeMap::new();
-        let streams = self.streams();
+        let streams = self.streams.lock();
         for peer in &streams.known {
             waiting.insert(peer.clone(), 0);
         }
@@ -243,10 +243,6 @@ impl Meter {
         for (peer, frames) in waiting {
             self.stream_queue_depth.of([peer]).set(number(frames));
         }
-    }
-
-    fn streams(&self) -> MutexGuard<'_, Streams> {
-        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Updates the metrics of ballots and members from the entries that this node applies.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use quorate_protocol::ballot::{STATES, is_final, state_name};
 use quorate_protocol::state::LogState;
@@ -33,7 +33,7 @@ struct Times {
 impl Meter {
     /// Sets the gauges to a log that begins at a snapshot.
     pub(crate) fn resume(&self, from: &LogState) {
-        let mut log_state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut log_state = self.state.lock();
         self.board_revision.set(from.revision() as f64);
         for (state, count) in from.census() {
             self.ballots.of([state_name(state)]).set(count as f64);
@@ -69,7 +69,7 @@ impl Meter {
     /// Processes applied entries in order. Gauges follow all entries, and counters only new
     /// ones.
     pub(crate) fn believed(&self, entries: &[BoardEntry], rules: &Arc<Rules>) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         for entry in entries {
             let is_news = self.is_news(entry);
             for event in &entry.events {
@@ -100,7 +100,7 @@ impl Meter {
     /// Counts the ballots again after one was reopened. Its events do not say whether it had been
     /// collected, and so had left the gauge already.
     pub(crate) fn recount(&self, entries: &[BoardEntry], from: &LogState) {
-        let mut log_state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut log_state = self.state.lock();
         let is_current = entries
             .last()
             .is_some_and(|it| it.revision == from.revision());
@@ -116,7 +116,7 @@ impl Meter {
     /// How long the oldest ballot that is SUBMITTED has been so, in milliseconds; 0 when
     /// there is none.
     pub(crate) fn submission_age_ms(&self, now_ms: u64) -> u64 {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         let oldest = state
             .open
             .values()
@@ -135,7 +135,7 @@ impl Meter {
             .map(|own| [own.to_string()]);
         // Nobody waits for a banned one.
         let counts = own.is_some_and(|own| self.member_banned.of(own).get() == 0.0);
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         let waits = |times: &Times| {
             let opened = times.opened.filter(|_| times.wanted && counts)?;
             (now_ms.saturating_sub(opened) >= patience_ms).then_some(opened)
@@ -416,7 +416,7 @@ mod tests {
         assert_eq!(value(&meter, "quorate_ballots{state=\"COLLECTING\"}"), 0.0);
         assert_eq!(value(&meter, "quorate_ballots{state=\"CONFIRMED\"}"), 0.0);
         assert_eq!(value(&meter, "quorate_active_votes"), 0.0);
-        let log_state = meter.state.lock().unwrap();
+        let log_state = meter.state.lock();
         assert!(log_state.open.is_empty(), "{:?}", log_state.open);
     }
     #[test]

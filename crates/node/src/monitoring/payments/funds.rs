@@ -43,7 +43,7 @@ impl Payments {
                     |units| format!("{} {}", amount::write(units, asset.decimals), asset.symbol);
                 let pays_fees = token.is_none() && self.has_attempts;
                 let fees = if pays_fees { " after fees" } else { "" };
-                let uncounted = self.seen().uncounted.clone();
+                let uncounted = self.seen.lock().uncounted.clone();
                 let others = match taken {
                     0 => String::new(),
                     _ => format!(" in addition to {} for earlier payments", write(taken)),
@@ -65,7 +65,7 @@ impl Payments {
     ) {
         let troubles = self.chain.report().into_iter().flat_map(|it| it.troubles);
         let uncounted = troubles.filter(|it| it.kind == TroubleKind::MoneyLeftBehind);
-        self.seen().uncounted = uncounted.map(|it| format!(". But {}", it.detail)).collect();
+        self.seen.lock().uncounted = uncounted.map(|it| format!(". But {}", it.detail)).collect();
         let lacks = funding
             .iter()
             .filter_map(|(ballot, it)| Some((ballot, self.lack(&asset_of, it)?)));
@@ -76,6 +76,6 @@ impl Payments {
         self.meter.requests_unfunded.set(number(count));
         all.truncate(NAMED);
         all.extend((count > NAMED).then(|| format!("{count} requests wait in all")));
-        self.seen().unfunded = (count > 0).then(|| all.join("; "));
+        self.seen.lock().unfunded = (count > 0).then(|| all.join("; "));
     }
 }

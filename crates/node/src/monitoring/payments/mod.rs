@@ -10,9 +10,10 @@ mod transactions;
 pub(crate) mod trouble;
 pub(crate) mod waits;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quorate_chain::{Chain, ChainError, Report, TroubleKind};
 use quorate_protocol::Rules;
 
@@ -103,7 +104,7 @@ impl Payments {
     pub(crate) fn look(&self) -> Option<Vec<Finding>> {
         let report = self.chain.report()?;
         self.measure(&report);
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         seen.passed.note(report.next_nonce, self.clock.wall_ms());
         let mut found = trouble::alerts(&report, &self.alerts.this_node());
         found.extend(match self.has_attempts {
@@ -129,14 +130,15 @@ impl Payments {
     pub(crate) fn warnings(&self) -> Vec<(&'static str, String)> {
         let troubles = self.chain.report().into_iter().flat_map(|report| {
             let delays = self
-                .seen()
+                .seen
+                .lock()
                 .delays
                 .judged(Instant::now(), report.finality_seconds);
             trouble::warnings(report).chain(delays)
         });
-        let unrecorded = self.seen().unrecorded.clone();
-        let unfunded = self.seen().unfunded.clone();
-        let unverified = self.seen().unverified.clone();
+        let unrecorded = self.seen.lock().unrecorded.clone();
+        let unfunded = self.seen.lock().unfunded.clone();
+        let unverified = self.seen.lock().unverified.clone();
         troubles
             .chain(unfunded.map(|why| (Name::WaitsForMoney.word(), why)))
             .chain(unverified.map(|why| ("destination_unverified", why)))
@@ -146,12 +148,12 @@ impl Payments {
 
     /// Notes why the account of proposed rules is not verified.
     pub(crate) fn unverified(&self, why: Option<String>) {
-        self.seen().unverified = why;
+        self.seen.lock().unverified = why;
     }
 
     /// Notes what the SUBMITTED ballots wait for.
     pub(crate) fn delayed(&self, found: Vec<Delay>) {
-        self.seen().delays.note(found, Instant::now());
+        self.seen.lock().delays.note(found, Instant::now());
     }
 
     /// Updates the metric of stuck payments, and returns the alert for the first one.
@@ -189,7 +191,7 @@ impl Payments {
 
     /// The chain key has signed, or not.
     pub(crate) fn approved<T>(&self, result: &Result<T, ChainError>) {
-        self.seen().withheld = match result {
+        self.seen.lock().withheld = match result {
             Err(ChainError::Key(why)) => Some((Instant::now(), why.clone())),
             // What is wrong with the chain or the account is found without that.
             Ok(_) | Err(_) => None,
@@ -199,7 +201,7 @@ impl Payments {
     /// What tells why a payment waits.
     pub(crate) fn waits(&self) -> Option<Waits> {
         let report = self.chain.report()?;
-        let passed = self.seen().passed.clone();
+        let passed = self.seen.lock().passed.clone();
         Some(Waits { report, passed })
     }
 
@@ -266,10 +268,6 @@ impl Payments {
             let gauge = meter.chain_trouble.of([trouble::word(kind)]);
             gauge.set(f64::from(is_so));
         }
-    }
-
-    fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -78,12 +78,12 @@ impl Payments {
             });
             match &why {
                 None => waiting.clear(),
-                Some(why) if self.seen().unrecorded.is_none() => {
+                Some(why) if self.seen.lock().unrecorded.is_none() => {
                     tracing::warn!(why, "audit.transactions_unrecorded: the node will retry");
                 }
                 Some(_) => {}
             }
-            self.seen().unrecorded = why;
+            self.seen.lock().unrecorded = why;
         }
     }
 }

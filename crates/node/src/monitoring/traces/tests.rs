@@ -1,7 +1,6 @@
 //! Tests the spans that are built from the events of a ballot.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use quorate_engine::{Now, Written};
 use quorate_protocol::segment::pack;
 use quorate_protocol::state::{LogState, Outcome};
@@ -17,7 +16,7 @@ struct Sink(Mutex<Vec<Stage>>);
 
 impl StageSink for Sink {
     fn passed(&self, stage: Stage, _took: Duration) {
-        self.0.lock().unwrap().push(stage);
+        self.0.lock().push(stage);
     }
 }
 
@@ -231,7 +230,7 @@ fn history_is_not_told_again_but_what_is_still_open_has_its_root() {
     let vote = bench.vote(0, "open", 1);
     bench.happens(&ops::record_vote(vote));
     assert!(bench.spans().is_empty());
-    assert!(bench.sink.0.lock().unwrap().is_empty(), "nor measured");
+    assert!(bench.sink.0.lock().is_empty(), "nor measured");
     bench.in_service = true;
     let vote = bench.vote(1, "open", 1);
     bench.happens(&ops::record_vote(vote));
@@ -252,7 +251,7 @@ fn stages_are_measured_also_when_nothing_is_exported() {
     bench.traces.written(ticket, &Ok(Written::Here));
     bench.believe(entry);
     assert!(bench.spans().is_empty());
-    let measured = bench.sink.0.lock().unwrap().clone();
+    let measured = bench.sink.0.lock().clone();
     let expected = [
         Stage::Store,
         Stage::Count,

@@ -14,10 +14,11 @@ mod roster;
 mod session;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_engine::StreamId;
 use quorate_protocol::NodeId;
 use quorate_tls::Registry;
@@ -112,17 +113,13 @@ struct Dialled(Arc<Mutex<HashSet<NodeId>>>);
 struct DialledPlace(Dialled, NodeId);
 
 impl Dialled {
-    fn lock(&self) -> MutexGuard<'_, HashSet<NodeId>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn leads_to(&self, node_id: &NodeId) -> bool {
-        self.lock().contains(node_id)
+        self.0.lock().contains(node_id)
     }
 
     /// None when a stream leads there already.
     fn enter(&self, node_id: &NodeId) -> Option<DialledPlace> {
-        let new = self.lock().insert(node_id.clone());
+        let new = self.0.lock().insert(node_id.clone());
         new.then(|| DialledPlace(self.clone(), node_id.clone()))
     }
 }
@@ -187,14 +184,10 @@ impl Admission {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<NodeId, bool>> {
-        self.refused.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Applies the engine's decision about a peer. Connections to a refused peer are closed
     /// after a short delay, so that a pending goodbye can still be sent.
     pub(crate) fn set(&self, node_id: &NodeId, welcome: bool) {
-        let was = self.lock().insert(node_id.clone(), !welcome);
+        let was = self.refused.lock().insert(node_id.clone(), !welcome);
         if was == Some(!welcome) {
             return;
         }
@@ -210,7 +203,7 @@ impl Admission {
     }
 
     pub(crate) fn is_welcome(&self, node_id: &NodeId) -> bool {
-        self.lock().get(node_id) != Some(&true) && !self.is_cut(node_id)
+        self.refused.lock().get(node_id) != Some(&true) && !self.is_cut(node_id)
     }
 
     /// Wakes when somebody's welcome changed.

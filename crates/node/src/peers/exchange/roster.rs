@@ -2,8 +2,8 @@
 //! them are already connected.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use quorate_protocol::{Address, NodeId};
 use tokio::sync::watch;
 
@@ -21,10 +21,6 @@ struct State {
 }
 
 impl Roster {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn changed(&self) {
         self.changes.send_modify(|n| *n += 1);
     }
@@ -32,18 +28,18 @@ impl Roster {
     /// A member has said where it is reached.
     pub(crate) fn learn(&self, node_id: NodeId, address: Address) {
         tracing::info!(%node_id, %address, "peer.address");
-        self.lock().learned.insert(node_id, address);
+        self.state.lock().learned.insert(node_id, address);
         self.changed();
     }
 
     /// Where a member has said that it is reached.
     pub(crate) fn learned(&self, node_id: &NodeId) -> Option<Address> {
-        self.lock().learned.get(node_id).cloned()
+        self.state.lock().learned.get(node_id).cloned()
     }
 
     /// With these members there is a stream, and with nobody else; ascending by id.
     pub(crate) fn connected<'a>(&self, now: impl Iterator<Item = &'a NodeId> + Clone) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if !state.connected.iter().eq(now.clone()) {
             state.connected = now.cloned().collect();
             drop(state);
@@ -53,12 +49,12 @@ impl Roster {
 
     /// Whether there is a stream with this member.
     pub(crate) fn is_connected(&self, node_id: &NodeId) -> bool {
-        self.lock().connected.contains(node_id)
+        self.state.lock().connected.contains(node_id)
     }
 
     /// With how many members there is a stream.
     pub(crate) fn connections(&self) -> usize {
-        self.lock().connected.len()
+        self.state.lock().connected.len()
     }
 
     /// Wakes when somebody's whereabouts changed.

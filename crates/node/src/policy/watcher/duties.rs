@@ -72,7 +72,7 @@ impl Running {
                 .journal
                 .run(move |it| it.set_duties(&all))
                 .await?;
-            self.memory().pursued = None;
+            self.memory.lock().pursued = None;
         }
         Ok(())
     }
@@ -116,12 +116,12 @@ impl Running {
 
     pub(super) async fn pursue(&self, source: &Source) -> Result<(), Failure> {
         let revision = self.desk.pulse.borrow().revision;
-        if self.memory().pursued.replace(revision) == Some(revision) {
+        if self.memory.lock().pursued.replace(revision) == Some(revision) {
             return Ok(());
         }
         let (ended, mut result) = (self.ended().await, Ok(()));
         if !ended.as_ref().is_ok_and(Vec::is_empty) {
-            self.memory().pursued = None;
+            self.memory.lock().pursued = None;
         }
         for (tx_id, block) in ended?.into_iter().take(CHECKS) {
             let read = match self.ids.transaction(&tx_id) {

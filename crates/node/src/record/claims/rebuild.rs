@@ -1,6 +1,6 @@
 //! Enters what an account's journal and replicated log show into the claims.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::Holder;
@@ -42,7 +42,7 @@ impl Claims {
     }
 
     fn report(&self, failure: Option<String>) {
-        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = failure;
+        *self.failure.lock() = failure;
     }
 
     async fn change(

@@ -1,10 +1,11 @@
 //! Implements `ReadLog`, which gives peers the segments that they lack.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
+use parking_lot::Mutex;
 use quorate_protocol::NodeId;
 use quorate_protocol::wire::{ReadLogRequest, ReadLogResponse};
 use quorate_tls::Identity;
@@ -39,7 +40,7 @@ impl History {
     /// Returns `None` if the caller is not a member.
     fn turn(&self, node_id: &NodeId) -> Option<Arc<Semaphore>> {
         self.rules.get().member(node_id)?;
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.turns.lock();
         Some(
             turns
                 .entry(node_id.clone())

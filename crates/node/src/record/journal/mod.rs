@@ -14,8 +14,9 @@ mod tests;
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use quorate_engine::{Approval, Durable, JournalEntry, Record};
 use quorate_log::packed::pack;
@@ -129,8 +130,7 @@ impl SharedJournal {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Journal> {
-        // A panic leaves at most a transaction that was not committed.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Runs `work` on a thread that may block on the disk.

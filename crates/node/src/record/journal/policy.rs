@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use prost::Message;
 use quorate_engine::{Consents, PolicyRecords, StoredVetoes, Veto};
 use quorate_protocol::TxId;
@@ -69,7 +69,7 @@ impl VetoReader {
 
 impl StoredVetoes for VetoReader {
     fn find(&self, digest: &[u8]) -> Option<Veto> {
-        let connection = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let connection = self.0.lock();
         let select = connection.prepare_cached("SELECT * FROM veto WHERE key = ?1");
         let found = select.and_then(|mut it| it.query_row([digest], message).optional());
         found.unwrap_or_else(|error| {

@@ -1,8 +1,8 @@
 //! Tests the projection of the replicated log into the audit store.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use parking_lot::Mutex;
 use quorate_audit::SqliteAudit;
 use quorate_engine::Written;
 use quorate_log::{Derived, LogStore, StoreError};
@@ -26,7 +26,7 @@ struct Log {
 
 impl Log {
     fn set(&self, head: Option<u64>) {
-        *self.head.lock().unwrap() = head;
+        *self.head.lock() = head;
     }
 }
 
@@ -54,7 +54,7 @@ impl LogStore for Log {
 
     async fn last(&self) -> Result<u64, StoreError> {
         self.asked.fetch_add(1, Ordering::Relaxed);
-        let head = *self.head.lock().unwrap();
+        let head = *self.head.lock();
         head.ok_or_else(|| StoreError::Unavailable("cut off for a test".into()))
     }
 

@@ -35,7 +35,8 @@ impl Replica {
             {
                 // The later entries are derived again, and may now be those of another fork.
                 let sql = "DELETE FROM closed WHERE revision > ?1";
-                self.connection()
+                self.connection
+                    .lock()
                     .execute(sql, [column(log_state.revision())])?;
                 self.whole.send_replace(log_state.revision());
                 return Ok(Some(log_state));
@@ -46,7 +47,7 @@ impl Replica {
             );
         }
         self.failure().map_or(Ok(()), Err)?;
-        self.connection().execute_batch(
+        self.connection.lock().execute_batch(
             "BEGIN; DELETE FROM snapshot; DELETE FROM ballots; DELETE FROM nonces;
              DELETE FROM mentions; DELETE FROM closed; DELETE FROM decided; COMMIT",
         )?;
@@ -55,7 +56,7 @@ impl Replica {
 
     /// Stores a snapshot.
     pub(crate) fn store(&self, snapshot: &Snapshot) -> Result<(), JournalError> {
-        let mut connection = self.connection();
+        let mut connection = self.connection.lock();
         let all = connection.transaction()?;
         all.execute(
             "REPLACE INTO snapshot VALUES (1, ?1)",
@@ -245,7 +246,7 @@ mod tests {
         let entries: Vec<_> = (1..99).map(|at| (Arc::new(entry(at)), [0; 32])).collect();
         kept.keep(&entries).unwrap();
         let damage = "UPDATE ballots SET ballot = substr(ballot, 2) WHERE tx_id = 'a'";
-        kept.connection().execute(damage, []).unwrap();
+        kept.connection.lock().execute(damage, []).unwrap();
         let state = kept
             .restore(cluster.rules(), |_| Ok(true))
             .unwrap()

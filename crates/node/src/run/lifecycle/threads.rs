@@ -1,9 +1,10 @@
 //! Owns the tokio runtime of a node. It shuts the runtime down when the node stops, crashes
 //! or fails to start.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_protocol::NodeId;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
@@ -21,7 +22,7 @@ pub(super) struct Threads(Arc<Mutex<Option<Runtime>>>);
 
 impl Threads {
     fn take(&self) -> Option<Runtime> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 
     /// Shuts the runtime down. Returns true once the node's tasks are gone, and false if

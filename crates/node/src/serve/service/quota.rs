@@ -10,9 +10,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::num::NonZeroU32;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use quorate_engine::Engine;
 use quorate_protocol::TxId;
 use quorate_protocol::wire::BoardEntry;
@@ -73,7 +74,7 @@ impl Quota {
 
     /// Counts a ballot. Returns `None` if it is already counted.
     pub(super) fn enter(&self, client: &Identity, tx_id: &TxId) -> Result<Option<Entered>, Full> {
-        let mut clients = lock(&self.clients);
+        let mut clients = self.clients.lock();
         let open = clients.entry(client.clone()).or_default();
         if open.contains_key(tx_id) {
             return Ok(None);
@@ -102,7 +103,7 @@ impl Quota {
     }
 
     fn told(&self, tx_id: &TxId, counts: bool) {
-        lock(&self.clients).retain(|_, open| {
+        self.clients.lock().retain(|_, open| {
             match open.get_mut(tx_id) {
                 Some(vote) if counts => *vote = Standing::Recorded,
                 Some(_) => drop(open.remove(tx_id)),
@@ -122,13 +123,13 @@ impl Entered {
     /// The vote leaves no ballot open that waits for others: it was refused for good, or
     /// the ballot has started.
     pub(super) fn opened_none(self) {
-        if let Some(open) = lock(&self.clients).get_mut(&self.client) {
+        if let Some(open) = self.clients.lock().get_mut(&self.client) {
             open.remove(&self.tx_id);
         }
     }
 
     fn stands(&self, known: Standing) {
-        if let Some(open) = lock(&self.clients).get_mut(&self.client)
+        if let Some(open) = self.clients.lock().get_mut(&self.client)
             && let Some(standing @ Standing::Called) = open.get_mut(&self.tx_id)
         {
             *standing = known;
@@ -141,11 +142,6 @@ impl Drop for Entered {
     fn drop(&mut self) {
         self.stands(Standing::Unanswered(Instant::now() + UNDERWAY));
     }
-}
-
-fn lock(clients: &Clients) -> MutexGuard<'_, HashMap<Identity, BTreeMap<TxId, Standing>>> {
-    // Every change is one of a map: a panic between two leaves a ballot too many or too few.
-    clients.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Api {

@@ -1,10 +1,11 @@
 //! `SubmitStream` takes many votes on one stream, and answers each as `Submit` would.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt as _};
+use parking_lot::Mutex;
 use quorate_protocol::wire::submit_stream_response::Result as Outcome;
 use quorate_protocol::wire::{SubmitError, SubmitStreamRequest, SubmitStreamResponse};
 use quorate_tls::{Identity, PeerInfo};
@@ -28,7 +29,7 @@ pub(crate) struct OpenStreams(Mutex<HashMap<Identity, Weak<()>>>);
 
 impl OpenStreams {
     fn enter(&self, client: &Identity) -> Result<Arc<()>, ApiError> {
-        let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.0.lock();
         open.retain(|_, streams| streams.strong_count() > 0);
         let streams = open.entry(client.clone()).or_default();
         if streams.strong_count() >= MOST_STREAMS {
@@ -72,7 +73,7 @@ pub(super) fn open(
                 match next {
                     Ok(vote) => Some((vote?, (incoming, stopping))),
                     Err(status) => {
-                        *why.lock().unwrap_or_else(PoisonError::into_inner) = Some(status);
+                        *why.lock() = Some(status);
                         None
                     }
                 }
@@ -83,8 +84,7 @@ pub(super) fn open(
         let _held = &held;
         cast(api.clone(), gate.clone(), client.clone(), vote)
     });
-    let last =
-        std::iter::from_fn(move || ended.lock().unwrap_or_else(PoisonError::into_inner).take());
+    let last = std::iter::from_fn(move || ended.lock().take());
     let results = results.buffer_unordered(AT_ONCE).map(Ok);
     Ok(results.chain(stream::iter(last).map(Err)).boxed())
 }

@@ -7,12 +7,10 @@
 //! | has one that has just moved | half a block, and at least 0.5 s |
 //! | has one that waits | a sixteenth of the time since it last moved, and at most 30 s |
 
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::locked;
 
 /// The node is idle when nobody has asked about an open payment for this long. The engine
 /// asks about each one at least every 15 s.
@@ -61,7 +59,7 @@ impl Demand {
     /// Records that somebody waits for the chain, perhaps for the payment with this nonce.
     pub(crate) fn want(&self, nonce: Option<u64>) {
         let now = Instant::now();
-        let mut state = locked(&self.state);
+        let mut state = self.state.lock();
         let moved = state.moved(now).filter(|_| nonce <= state.nonce);
         state.nonce = state.nonce.max(nonce);
         state.times = Some((now, moved.unwrap_or(now)));
@@ -72,7 +70,7 @@ impl Demand {
 
     /// Records that a payment has moved, so that the next looks come quickly again.
     pub(crate) fn hurry(&self) {
-        if let Some((_, moved)) = &mut locked(&self.state).times {
+        if let Some((_, moved)) = &mut self.state.lock().times {
             *moved = Instant::now();
         }
         self.changed.notify_one();
@@ -81,7 +79,7 @@ impl Demand {
     /// The pause after a look. `idle` is the time in which the idle allowance pays for it.
     pub(super) fn pause(&self, now: Instant, block_seconds: f64, idle: Duration) -> Duration {
         let idle = idle.clamp(SHORTEST, LONGEST);
-        let Some(moved) = locked(&self.state).moved(now) else {
+        let Some(moved) = self.state.lock().moved(now) else {
             return idle;
         };
         let half = Duration::try_from_secs_f64(block_seconds / 2.0).unwrap_or(QUICK.1);
@@ -130,7 +128,7 @@ mod tests {
         // The engine still asks, and the payment has not moved for a long time.
         for (waited, pause) in [(160, 10), (3_600, 30)] {
             let later = now + Duration::from_secs(waited);
-            locked(&demand.state).times = Some((later, now));
+            demand.state.lock().times = Some((later, now));
             assert_eq!(demand.pause(later, 0.25, MINUTE).as_secs(), pause);
         }
     }

@@ -1,13 +1,14 @@
 //! Provides a scripted Ethereum node. A test sets its blocks, storage, events and faults.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
+use parking_lot::{Mutex, MutexGuard};
 use quorate_ethereum_rules::{ChainAddress, Word};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -90,7 +91,7 @@ impl Node {
     }
 
     pub(crate) fn script(&self) -> MutexGuard<'_, Script> {
-        self.script.lock().unwrap()
+        self.script.lock()
     }
 
     /// How often something was asked.
@@ -191,7 +192,7 @@ async fn answer(State(script): State<Arc<Mutex<Script>>>, body: String) -> Respo
     let question: Value = serde_json::from_str(&body).unwrap();
     let method = question["method"].as_str().unwrap();
     let (fault, result) = {
-        let mut script = script.lock().unwrap();
+        let mut script = script.lock();
         script.asked.push(method.to_owned());
         (
             script.fault.clone(),
