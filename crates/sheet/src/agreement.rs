@@ -9,11 +9,12 @@ use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{Asset, ChainKind, ChainTarget, ItemReview};
 
 use crate::labels::{ACCOUNT, Label, NETWORK, Topic};
-use crate::names::{self, ASSETS, CURRENCIES, EVERYDAY, FILLERS, SCALES, has, mentions, words};
+use crate::names::{
+    self, ASSETS, CURRENCIES, EVERYDAY, FILLERS, SCALES, has, is_address, mentions, words,
+};
 use crate::note::Note;
 use crate::prose::{Word, is_plain};
 use crate::rows::Row;
-use crate::unread::is_address;
 
 /// One doubt stops a file, so the search ends after this many.
 const MOST_DOUBTS: usize = 50;

@@ -3,8 +3,8 @@
 use crate::file::{check_rows, tables};
 use crate::grid::Line;
 use crate::header::column_of;
+use crate::names::is_address;
 use crate::note::Note;
-use crate::unread::is_address;
 
 /// One entry of an exported address book.
 #[derive(Clone, Debug, PartialEq, Eq)]

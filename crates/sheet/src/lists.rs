@@ -5,8 +5,9 @@ use quorate_invoice::amount::Written;
 use crate::csv::SEPARATORS;
 use crate::grid::{Cell, Line, Table};
 use crate::header::Options;
+use crate::names::is_address;
 use crate::note::Note;
-use crate::unread::{is_address, is_number};
+use crate::unread::is_number;
 
 /// What Disperse also takes between an address and its amount.
 const GAPS: [char; 2] = [' ', '='];

@@ -1,4 +1,5 @@
-//! The words with which people name units and networks. They are compared in lower case.
+//! Recognises addresses, and the words with which people name units and networks. Words are compared
+//! in lower case.
 
 use quorate_protocol::wire::{ChainKind, ChainTarget};
 
@@ -163,4 +164,20 @@ pub(crate) fn words(text: &str) -> Vec<&str> {
 /// Whether a text has any word of a list.
 pub(crate) fn mentions(text: &str, list: &str) -> bool {
     words(text).iter().any(|it| has(list, &it.to_lowercase()))
+}
+
+/// Whether a text looks like an address of any chain. Only the node validates addresses.
+pub(crate) fn is_address(text: &str) -> bool {
+    let is_base58 = (33..=44).contains(&text.len())
+        && text
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() && !"0OIl".contains(it));
+    let is_bech32 = text.rsplit_once('1').is_some_and(|(prefix, data)| {
+        data.len() >= 38
+            && prefix
+                .chars()
+                .all(|it| it.is_ascii_alphanumeric() || ":@_-".contains(it))
+            && data.chars().all(|it| it.is_ascii_alphanumeric())
+    });
+    is_base58 || is_bech32 || text.len() >= 42 && text.contains("0x")
 }

@@ -1,8 +1,7 @@
 //! Reads the words of a title or a note together with their neighbours, which say whether a word such
 //! as `Base` or `USD` describes the payments.
 
-use crate::names::{FILLERS, has, mentions, words};
-use crate::unread::is_address;
+use crate::names::{FILLERS, has, is_address, mentions, words};
 
 /// What a title says about payments and their period.
 const PLAIN: &str = "( [ payments payouts payout payroll salaries invoices bills grants transfers fees \

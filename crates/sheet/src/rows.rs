@@ -13,9 +13,10 @@ use crate::amounts::{self, Amounts};
 use crate::grid::{Cell, Kind, Line};
 use crate::header::{Layout, column_of};
 use crate::labels::{self, Body, Label};
+use crate::names::is_address;
 use crate::note::{Note, Warnings, letter};
 use crate::totals::{self, Totals};
-use crate::unread::{Unread, is_address, is_left_out};
+use crate::unread::{Unread, is_left_out};
 use crate::workbook::format::shown;
 
 /// The longest text that is read. It fits a value of 1,024 bytes in hexadecimal.

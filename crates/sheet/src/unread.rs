@@ -11,6 +11,7 @@ use quorate_invoice::{listed, quoted};
 use crate::csv::SEPARATORS;
 use crate::grid::{Cell, HEADER_WITHIN, Kind, Line, Table};
 use crate::header::Layout;
+use crate::names::is_address;
 use crate::note::{Note, Warnings, letter};
 use crate::totals::is_label;
 
@@ -32,22 +33,6 @@ fn fields<'a>(texts: impl IntoIterator<Item = &'a str>) -> impl Iterator<Item = 
 
 fn has_digit(text: &str) -> bool {
     text.bytes().any(|byte| byte.is_ascii_digit())
-}
-
-/// Whether a text looks like an address of any chain. Only the node validates addresses.
-pub(crate) fn is_address(text: &str) -> bool {
-    let is_base58 = (33..=44).contains(&text.len())
-        && text
-            .chars()
-            .all(|it| it.is_ascii_alphanumeric() && !"0OIl".contains(it));
-    let is_bech32 = text.rsplit_once('1').is_some_and(|(prefix, data)| {
-        data.len() >= 38
-            && prefix
-                .chars()
-                .all(|it| it.is_ascii_alphanumeric() || ":@_-".contains(it))
-            && data.chars().all(|it| it.is_ascii_alphanumeric())
-    });
-    is_base58 || is_bech32 || text.len() >= 42 && text.contains("0x")
 }
 
 pub(crate) fn is_number(text: &str) -> bool {
