@@ -39,7 +39,7 @@ ReadOne(group, entries) == \E e \in entries : Read(group, <<e>>)
 \* A statement that is already signed is not signed again, which saves TLC time.
 SignNew(group, statement) == {n \in group : statement \notin signed[n]} # {} /\ Sign(group, statement)
 
-\* Nodes with truthful endpoints observe a ballot, as engine/observer.rs does.
+\* Nodes with truthful endpoints observe a ballot, as engine/settlement/observer.rs does.
 Observe(group, id) ==
     LET b == LogOf(group).ballots[id]
         seen == Sighting(id, b.value, b.nonce)

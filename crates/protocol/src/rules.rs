@@ -7,6 +7,7 @@ pub mod attempt;
 pub mod batches;
 mod change;
 mod file;
+mod member;
 pub mod multisig;
 mod read;
 pub mod sends;
@@ -20,15 +21,15 @@ use prost::Message;
 
 use self::attempt::Exclusion;
 use self::settlement::{Chains, Settlement};
-use crate::chain_key::{ChainAddress, ChainKey};
 use crate::choice::Value;
-use crate::ids::{ClusterId, Head, NodeId, PeerId, RulesDigest, TxId, check_cluster_name};
+use crate::ids::{ClusterId, Head, NodeId, RulesDigest, TxId, check_cluster_name};
 use crate::payment::{Action, Asset, Kind};
 
-use crate::verifier::{Domain, PublicKey, Verifier};
-use crate::wire::{self, DissentPolicy, RulesDocument, SignatureScheme, SilencePolicy};
+use crate::verifier::{Domain, Verifier};
+use crate::wire::{self, DissentPolicy, RulesDocument, SilencePolicy};
 
 pub use change::{Change, MAX_CHANGES};
+pub use member::{Member, open_member};
 pub use read::chain_of;
 use read::{derived_account, read_chain, read_members};
 pub use settings::Settings;
@@ -43,23 +44,6 @@ pub const MAX_DOCUMENT_LEN: usize = 256 * 1024;
 pub const FIRST_PROTOCOL: u32 = 3;
 /// The lowest protocol version that a genesis can name. Older nodes cannot read such a genesis.
 pub const LEAST_NAMED_PROTOCOL: u32 = 9;
-
-/// One trustee as the rules know it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
-    /// Its id.
-    pub node_id: NodeId,
-    /// BLAKE3-256 of its vote key.
-    pub peer_id: PeerId,
-    /// The key that signs its votes.
-    pub vote_key: PublicKey,
-    /// The key that signs all other statements of its node.
-    pub node_key: PublicKey,
-    /// The key that approves payments, where trustees own the paying account.
-    pub chain_address: Option<ChainAddress>,
-    /// The same key on either curve. `chain_address` is absent for an Ed25519 key.
-    pub chain_key: Option<ChainKey>,
-}
 
 /// Why a rules document or a member record was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -109,84 +93,6 @@ pub fn within(field: &'static str, found: u64, least: u64, most: u64) -> Result<
         return Ok(found);
     }
     wrong(field, format!("must be {least} to {most}, not {found}"))
-}
-
-/// Checks a member record and all of its signatures.
-///
-/// # Errors
-/// [`RulesError`] when it is not canonical, for another cluster, holds a weak key,
-/// or is not signed by all keys.
-pub fn open_member(
-    signed: &wire::SignedMemberRecord,
-    cluster_name: &str,
-    verifier: &dyn Verifier,
-) -> Result<Member, RulesError> {
-    let record = wire::MemberRecord::decode(&*signed.record)
-        .map_err(|e| RulesError::Undecodable(e.to_string()))?;
-    if record.encode_to_vec() != signed.record {
-        return Err(RulesError::NotCanonical);
-    }
-    let node_id = NodeId::new(&record.node_id).or_else(|e| wrong("node_id", e.to_string()))?;
-    if record.cluster_name != cluster_name {
-        let found = &record.cluster_name;
-        return wrong(
-            "cluster_name",
-            format!("the record of {node_id} is for cluster {found:?}, not {cluster_name:?}"),
-        );
-    }
-    if record.scheme() == SignatureScheme::Unspecified {
-        return wrong("scheme", "unknown or unspecified");
-    }
-    let key = |bytes: &[u8]| PublicKey {
-        scheme: record.scheme(),
-        bytes: bytes.into(),
-    };
-    let (vote_key, node_key) = (key(&record.vote_key), key(&record.node_key));
-    if !verifier.is_sound_key(&vote_key) || !verifier.is_sound_key(&node_key) {
-        return Err(RulesError::WeakKey(node_id));
-    }
-    let possessed =
-        |key, signature: &[u8]| verifier.verify(key, Domain::Member, &signed.record, signature);
-    if !possessed(&vote_key, &signed.vote_signature)
-        || !possessed(&node_key, &signed.node_signature)
-    {
-        return Err(RulesError::NoPossession(node_id));
-    }
-    let chain_key = match (&*record.chain_address, record.chain_address[..].try_into()) {
-        ([], _) => None,
-        (_, Ok(key)) => Some(ChainKey::Ed25519(key)),
-        (bytes, _) => {
-            let address = ChainAddress::try_from(bytes);
-            Some(
-                address
-                    .or_else(|e| wrong("chain_address", e.to_string()))?
-                    .into(),
-            )
-        }
-    };
-    let message = [Domain::Member.tag(), &signed.record].concat();
-    let owned = match chain_key {
-        Some(ChainKey::Secp256k1(it)) => verifier.approves(&it, &message, &signed.chain_signature),
-        Some(ChainKey::Ed25519(bytes)) => {
-            let key = PublicKey::ed25519(bytes);
-            if !verifier.is_sound_key(&key) {
-                return Err(RulesError::WeakKey(node_id));
-            }
-            possessed(&key, &signed.chain_signature)
-        }
-        None => signed.chain_signature.is_empty(),
-    };
-    if !owned {
-        return Err(RulesError::NoPossession(node_id));
-    }
-    Ok(Member {
-        peer_id: vote_key.peer_id(),
-        node_id,
-        vote_key,
-        node_key,
-        chain_address: chain_key.and_then(ChainKey::address),
-        chain_key,
-    })
 }
 
 /// The digest of a document: BLAKE3-256 of the rules tag and the bytes.

@@ -17,6 +17,7 @@ mod address;
 mod attempt;
 mod bodies;
 mod checkpoint;
+mod checks;
 mod fields;
 mod log;
 mod report;

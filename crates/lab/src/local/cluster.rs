@@ -23,10 +23,11 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 use super::btcd::check_root;
-use super::build::{Built, Plan, Ports, build};
+use super::build::{Built, Plan, build};
 use super::chain::Software;
 use super::ethereum::open_account;
 use super::layout::{Layout, NodeLayout};
+use super::ports::Ports;
 use super::process::Supervised;
 use super::ready::{Ready, ReadyChain, ReadyNode};
 use crate::client::{Client, channel};

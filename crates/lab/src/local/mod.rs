@@ -13,6 +13,7 @@ mod etcd;
 mod ethereum;
 mod layout;
 mod payments;
+mod ports;
 mod process;
 mod ready;
 mod tool;

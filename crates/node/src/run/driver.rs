@@ -330,11 +330,11 @@ impl Driver {
                     self.event(now, event, Span::none(), effects);
                 }
             }
-            Message::Submit(handover, span) => {
-                let request = handover.request;
-                self.clients.insert(request, handover.answer);
-                let submit = handover.submit;
-                let (arrived, link) = (handover.arrived, handover.link);
+            Message::Submit(call, span) => {
+                let request = call.request;
+                self.clients.insert(request, call.answer);
+                let submit = call.submit;
+                let (arrived, link) = (call.arrived, call.link);
                 self.traces.submitted(request, &submit, arrived, link);
                 self.handle(now, Event::Submit { request, submit }, span, effects);
                 self.traces.checked(request);
@@ -438,10 +438,14 @@ impl Driver {
         self.ports.roster.connected(self.engine.connected());
         let was = self.pulse.borrow().in_service;
         if pulse.in_service != was {
+            // Manual: The node went into service or out of service, as `in_service` says. A node is
+            // in service when it has read the replicated log and takes part in the protocol.
             tracing::info!(in_service = pulse.in_service, "node.service");
         }
         let before = self.pulse.borrow().protocol;
         if was && pulse.protocol > before {
+            // Manual: All members support a newer protocol version, and the cluster now uses it.
+            // `protocol` is that version.
             tracing::info!(protocol = pulse.protocol, "cluster.upgraded");
         }
         self.pulse.send_if_modified(|old| {
@@ -452,7 +456,9 @@ impl Driver {
         let stopped = self.engine.signing_stopped(now);
         if stopped.is_some() != self.warned.is_some() {
             match &stopped {
+                // Manual: The node has stopped signing. The event gives the reason.
                 Some(why) => tracing::error!(%why, "node.signing_stopped"),
+                // Manual: The node is signing again.
                 None => tracing::info!("node.signing_resumed"),
             }
             self.warned = stopped;
@@ -462,9 +468,12 @@ impl Driver {
     fn end(&self, stopped: Stopped) -> Stopped {
         match &stopped {
             Stopped::Failed(why) => {
+                // Manual: A part that the node cannot run without has failed, usually the journal.
+                // The node stops.
                 tracing::error!(%why, "node.failed: the node has stopped signing and is \
                      shutting down");
             }
+            // Manual: A test injected a crash.
             Stopped::Crash => tracing::warn!("node.crash: a fault was injected"),
             Stopped::Shutdown => {}
         }

@@ -1,6 +1,6 @@
 //! The statement with which a node announces its own network address.
 
-use super::bodies::{field, header};
+use super::checks::{field, header};
 use super::{Body, Header, KeyRole, StatementError};
 use crate::address::Address;
 use crate::verifier::Domain;

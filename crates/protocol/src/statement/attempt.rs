@@ -1,6 +1,6 @@
 //! The statements that propose an attempt and that sign it.
 
-use super::bodies::{field, header};
+use super::checks::{field, header};
 use super::{Body, Header, KeyRole, StatementError};
 use crate::rules::attempt::{AttemptId, Draft};
 use crate::verifier::Domain;

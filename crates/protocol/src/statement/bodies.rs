@@ -1,6 +1,7 @@
 //! The bodies of votes, decisions, aborts, observations, accusations, boots, hellos and operators'
 //! acts, with the validation of their fields.
 
+use super::checks::{digest, enumeration, field, hash, header, read_enumeration, read_hash};
 use super::fields::Fields;
 use super::{Body, Header, KeyRole, StatementError};
 use crate::choice::{Choice, ChoiceError, Value};
@@ -8,27 +9,6 @@ use crate::ids::{NodeId, TxId};
 use crate::rules::Rules;
 use crate::verifier::Domain;
 use crate::wire;
-
-/// The most bytes a hash of the chain may have.
-const MAX_HASH_LEN: usize = 64;
-
-pub(super) fn field<T, E: ToString>(
-    field: &'static str,
-    result: Result<T, E>,
-) -> Result<T, StatementError> {
-    result.map_err(|e| StatementError::Field {
-        field,
-        reason: e.to_string(),
-    })
-}
-
-pub(super) fn header(cluster: &[u8], rules: &[u8], node: &str) -> Result<Header, StatementError> {
-    Ok(Header {
-        cluster_id: field("cluster_id", cluster.try_into())?,
-        rules_digest: field("rules_digest", rules.try_into())?,
-        node_id: field("node_id", NodeId::new(node))?,
-    })
-}
 
 /// Reads the fields with which every statement about a transaction begins.
 fn read_header(fields: &mut Fields<'_>) -> Option<(Header, TxId)> {
@@ -64,37 +44,6 @@ fn read_reservation(mut fields: Fields<'_>) -> Option<wire::Reservation> {
     };
     fields.end()?;
     Some(reservation)
-}
-
-pub(super) fn read_hash(hash: &[u8]) -> Option<Vec<u8>> {
-    (hash.len() <= MAX_HASH_LEN).then(|| hash.to_vec())
-}
-
-pub(super) fn read_enumeration<E: TryFrom<i32> + PartialEq + Default>(number: u64) -> Option<E> {
-    let known = E::try_from(number.try_into().ok()?).ok()?;
-    (known != E::default()).then_some(known)
-}
-
-pub(super) fn digest(name: &'static str, bytes: &[u8]) -> Result<[u8; 32], StatementError> {
-    field(name, bytes.try_into().map_err(|_| "must be 32 bytes"))
-}
-
-pub(super) fn hash(name: &'static str, bytes: Vec<u8>) -> Result<Vec<u8>, StatementError> {
-    let fits = bytes.len() <= MAX_HASH_LEN;
-    field(
-        name,
-        fits.then_some(bytes).ok_or("must be at most 64 bytes"),
-    )
-}
-
-pub(super) fn enumeration<E: TryFrom<i32> + PartialEq + Default>(
-    name: &'static str,
-    number: i32,
-) -> Result<E, StatementError> {
-    match E::try_from(number) {
-        Ok(known) if known != E::default() => Ok(known),
-        _ => field(name, Err("unknown or unspecified")),
-    }
 }
 
 fn choice(wire: &Option<wire::Choice>) -> Result<Choice, StatementError> {

@@ -1,6 +1,6 @@
 //! The checkpoint statement, with which a node confirms that it has the log up to a revision.
 
-use super::bodies::{digest, field, header};
+use super::checks::{digest, field, header};
 use super::{Body, Header, KeyRole, StatementError};
 use crate::verifier::Domain;
 use crate::wire;

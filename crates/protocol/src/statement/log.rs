@@ -1,7 +1,7 @@
 //! The statements about the replicated log: the signature of a batch, a node's head, and PBFT
 //! votes.
 
-use super::bodies::{digest, enumeration, header};
+use super::checks::{digest, enumeration, header};
 use super::{Body, Header, KeyRole, StatementError};
 use crate::verifier::Domain;
 use crate::wire;

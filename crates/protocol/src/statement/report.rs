@@ -1,6 +1,6 @@
 //! The report, in which a member signs its observations of many ballots at once.
 
-use super::bodies::{enumeration, field, hash, header, read_enumeration, read_hash};
+use super::checks::{enumeration, field, hash, header, read_enumeration, read_hash};
 use super::fields::Fields;
 use super::{Body, Header, KeyRole, ObservationBody, StatementError};
 use crate::ids::{NodeId, TxId};

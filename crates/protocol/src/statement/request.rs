@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
-use super::bodies::{enumeration, field, header};
+use super::checks::{enumeration, field, header};
 use super::{Body, Header, KeyRole, StatementError};
 use crate::choice::{ChoiceError, Value};
 use crate::ids::{ClusterId, TxId};

@@ -5,7 +5,7 @@
 //! | module | job |
 //! |-|-|
 //! | `provider`, `networks` | read the configuration, and know the public networks |
-//! | `node` | ask the endpoints |
+//! | `rpc` | ask the endpoints |
 //! | `follower` | keep the account's view current, and simulate |
 //! | `price` | find the current price of gas |
 //! | `outbox` | send in order |

@@ -5,7 +5,7 @@
 //! | module | job |
 //! |-|-|
 //! | `provider`, `settings` | read the configuration, and open the chain with it |
-//! | `node` | ask the endpoints |
+//! | `rpc` | ask the endpoints |
 //! | `inspect` | say whether a payee and a token can be paid, and what that costs |
 //! | `follower`, `outcome` | read the account and the markers, and say what they show |
 //! | `preparing` | simulate what is to be signed, and send what is complete |

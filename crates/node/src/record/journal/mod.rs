@@ -6,13 +6,13 @@
 //! or to delete either. This way, a bug in higher layers cannot make the trustee sign two
 //! contradictory statements.
 
+mod directory;
 mod policy;
 mod schema;
 mod segments;
 #[cfg(test)]
 mod tests;
 
-use std::fs::{File, OpenOptions, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -22,8 +22,10 @@ use quorate_engine::{Approval, Durable, JournalEntry, Record};
 use quorate_log::packed::pack;
 use quorate_protocol::wire::{self, BallotState, SignedStatement};
 use quorate_protocol::{Choice, ClusterId, Domain, NodeId, TxId};
+use quorate_sqlite::{BUSY_WAIT, Durability};
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Transaction, params};
 
+use directory::{Lock, lock};
 pub(crate) use policy::{Duty, Seen, VetoReader};
 pub(crate) use segments::{Retention, SegmentReader};
 
@@ -155,11 +157,8 @@ impl Journal {
         cluster_id: &ClusterId,
     ) -> Result<Self, JournalError> {
         let lock = lock(data_dir)?;
-        let connection = Connection::open(data_dir.join("journal.db"))?;
-        connection.pragma_update(None, "journal_mode", "WAL")?;
-        connection.pragma_update(None, "synchronous", "FULL")?;
-        // On macOS a plain fsync leaves the data in the drive's cache.
-        connection.pragma_update(None, "fullfsync", true)?;
+        let path = data_dir.join("journal.db");
+        let connection = quorate_sqlite::open(&path, Durability::Full, BUSY_WAIT)?;
         connection.pragma_update(None, "trusted_schema", false)?;
         let mut journal = Self {
             connection,
@@ -392,44 +391,6 @@ impl Journal {
                 .transpose()?,
             ended: ended.map(read_state).transpose()?,
         })
-    }
-}
-
-/// The lock on a data directory. The operating system removes it when the process dies.
-struct Lock(File);
-
-impl Drop for Lock {
-    fn drop(&mut self) {
-        // Closing the file is not enough: a child that another thread is starting has a
-        // copy of it until it runs its own program.
-        let _ = self.0.unlock();
-    }
-}
-
-fn lock(data_dir: &Path) -> Result<Lock, JournalError> {
-    let failed = |path: &Path, e: std::io::Error| JournalError::Io {
-        path: path.to_owned(),
-        reason: match e.kind() {
-            std::io::ErrorKind::PermissionDenied | std::io::ErrorKind::ReadOnlyFilesystem => {
-                format!(
-                    "{e}; give the user that runs the node write access there, or set node.data_dir to another directory"
-                )
-            }
-            _ => e.to_string(),
-        },
-    };
-    std::fs::create_dir_all(data_dir).map_err(|e| failed(data_dir, e))?;
-    let path = data_dir.join("lock");
-    let file = OpenOptions::new()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&path)
-        .map_err(|e| failed(&path, e))?;
-    match file.try_lock() {
-        Ok(()) => Ok(Lock(file)),
-        Err(TryLockError::WouldBlock) => Err(JournalError::InUse(data_dir.to_owned())),
-        Err(TryLockError::Error(e)) => Err(failed(&path, e)),
     }
 }
 

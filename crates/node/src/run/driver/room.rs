@@ -59,6 +59,7 @@ impl Driver {
             meter.journal_commit_duration.took(began.elapsed());
             let error = match committed {
                 Ok(()) if told => {
+                    // Manual: The journal can be written again.
                     tracing::info!("node.room: the journal can be written again");
                     self.set_room(true);
                     return Ok(());
@@ -68,6 +69,8 @@ impl Driver {
                 Err(error) => return Err(Stopped::Failed(error.to_string())),
             };
             if !std::mem::replace(&mut told, true) {
+                // Manual: The journal cannot be written because there is no space left. The node
+                // refuses votes until space is available.
                 tracing::error!(%error, "node.no_room: the journal cannot be written, so votes \
                      are refused until there is room on the disk of data_dir");
                 self.set_room(false);
@@ -107,9 +110,9 @@ impl Driver {
                 message = self.inbox.recv(), if !full => message,
             };
             match message {
-                Some(Message::Submit(handover, _)) => {
+                Some(Message::Submit(call, _)) => {
                     // The client may have gone.
-                    let _ = handover.answer.send(Err(no_room()));
+                    let _ = call.answer.send(Err(no_room()));
                 }
                 Some(Message::Look(look)) => look(&self.engine, self.clock.now()),
                 Some(Message::Waiting(answer)) => {

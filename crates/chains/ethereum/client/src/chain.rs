@@ -1,0 +1,442 @@
+//! Implements [`Chain`] and its optional parts for a Safe.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_chain::Ownership;
+use quorate_chain::history::{History, Kept};
+use quorate_chain::rpc::NODE_PATIENCE;
+use quorate_chain::{
+    Block, Books, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Doubt, Inspection,
+    Monitor, Parts, Preview, Report, Trial, TroubleKind, check_keys,
+};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
+use quorate_ethereum_rules::SafeRules as _;
+use quorate_ethereum_rules::contracts::COURIER;
+use quorate_ethereum_rules::{Batch, Mark, Safe, Word, keccak};
+use quorate_protocol::payment::{Address, Token, Transfer};
+use quorate_protocol::wire::Reservation;
+use quorate_protocol::{TxId, Value};
+use quorate_signer::AccountKey;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::blocks::{Header, trouble};
+use crate::deliverer::Deliverer;
+use crate::deliverer::terms::Terms;
+use crate::follower::pace::{Demand, SLOW};
+use crate::follower::{Follower, View};
+use crate::network::Network;
+use crate::outcome::{Outcomes, Question};
+use crate::wallet::GasWallet;
+use crate::{
+    Endpoints, Options, RpcError, balance, gas_to_send, history, invalid, movements, simulate_call,
+    trial,
+};
+
+/// How long an approval waits for an idle node to read the chain again.
+const WAKING: Duration = Duration::from_secs(4);
+
+/// The chain, as one node reads it and pays on it.
+pub struct Ethereum {
+    endpoints: Arc<Endpoints>,
+    safe: Safe,
+    approver: Option<AccountKey>,
+    outcomes: Outcomes,
+    sent: movements::Sent,
+    demand: Arc<Demand>,
+    /// It was opened by a command that only looks, and not by a node.
+    is_command: bool,
+    owners: watch::Sender<Ownership>,
+    pub(crate) view: watch::Receiver<View>,
+    /// None without a wallet.
+    deliverer: Option<Deliverer>,
+    /// They end with it.
+    _tasks: JoinSet<()>,
+}
+
+impl Ethereum {
+    /// Checks the chain ID of each endpoint, and starts following the chain. Endpoints that are
+    /// unavailable now are retried later. Dropping the value stops its tasks.
+    ///
+    /// # Errors
+    /// [`ChainError::OtherChain`] or [`ChainError::Settings`]. [`ChainError::Key`] if the approver
+    /// is not this member's key, or if the wallet uses a member's chain key.
+    pub async fn open(options: Options) -> Result<Self, ChainError> {
+        let rules = options.rules;
+        let safe = rules
+            .safe()
+            .cloned()
+            .ok_or_else(|| ChainError::Settings("the rules have no Ethereum account".into()))?;
+        check_keys(
+            &rules,
+            &options.node_id,
+            options.approver.as_ref(),
+            options.wallet.as_ref(),
+        )?;
+        let endpoints = Endpoints::new(options.endpoints, options.ca_path.as_deref())?;
+        let pool = endpoints
+            .of_chain(safe.chain_id)
+            .0
+            .with_budget(options.requests.max_per_day);
+        if let Err(RpcError::OtherNetwork {
+            endpoint,
+            found,
+            expected,
+        }) = pool.check_network().await
+        {
+            let found = format!("{found} (at {endpoint})");
+            return Err(ChainError::OtherChain { found, expected });
+        }
+        let endpoints = Arc::new(Endpoints(pool.with_patience(NODE_PATIENCE)));
+        let owners = watch::Sender::new(Ownership {
+            is_current: false,
+            ..Ownership::from(rules)
+        });
+        let terms = options.wallet.map(|signer| {
+            let wallet = GasWallet::new(endpoints.clone(), signer, safe.chain_id);
+            Terms::new(
+                owners.subscribe(),
+                &options.node_id,
+                &safe,
+                wallet,
+                options.max_fee_gwei,
+            )
+        });
+        let (ours, dir) = (endpoints.clone(), options.data_dir.as_deref());
+        let demand = Arc::new(Demand::default());
+        let pace = (demand.clone(), options.requests.idle_gap());
+        let follower = Follower::new(ours, owners.subscribe(), safe.clone(), dir, pace)
+            .map_err(ChainError::Settings)?;
+        let view = follower.view();
+        let deliverer = terms.map(|terms| Deliverer::spawn(terms, follower.heads()));
+        let mut tasks = JoinSet::new();
+        tasks.spawn(follower.run());
+        Ok(Self {
+            sent: movements::Sent::new(endpoints.clone(), safe.account),
+            outcomes: Outcomes::new(endpoints.clone(), safe.clone()),
+            endpoints,
+            safe,
+            approver: options.approver,
+            owners,
+            demand,
+            is_command: options.data_dir.is_none(),
+            view,
+            deliverer,
+            _tasks: tasks,
+        })
+    }
+
+    /// The account with the `call_gas` that applies to a nonce.
+    fn safe_at(&self, nonce: u64) -> Safe {
+        let owners = self.owners.borrow();
+        owners
+            .rules
+            .at_nonce(nonce)
+            .safe()
+            .unwrap_or(&self.safe)
+            .clone()
+    }
+
+    /// Reads the view, as soon as the chain was looked at.
+    async fn view<T>(&self, read: impl FnOnce(&View) -> T) -> Result<T, ChainError> {
+        let mut view = self.view.clone();
+        let looked = view.wait_for(|view| view.looked.is_some()).await;
+        let looked = looked.map(|view| read(&view));
+        looked.map_err(|_| ChainError::Unavailable("the node is stopping".into()))
+    }
+
+    async fn look(&self, reservation: Reservation, hint: LookHint) -> Result<Sighting, String> {
+        let nonce = reservation.nonce;
+        let question = self.view(|view| {
+            let is_open = view.last.is_none_or(|last| nonce >= last.nonce);
+            if is_open {
+                self.demand.want(Some(nonce));
+            }
+            if let Some(why) = &view.unsure {
+                return Err(why.detail.clone());
+            }
+            // A command cannot wait for a pruned node's readings to become final. It signs nothing.
+            let newest = view.recent.at_most(u64::MAX).filter(|_| self.is_command);
+            let (last, latest) = view
+                .last
+                .or(newest)
+                .zip(view.latest)
+                .ok_or("no final block is known yet")?;
+            Ok(Question {
+                reservation,
+                hash: Word::default(),
+                hint,
+                last,
+                is_arbitrum: Network::of(self.safe.chain_id, &latest).is_arbitrum,
+                certain: view.finals.around(nonce),
+                likely: view.recent.around(nonce),
+            })
+        });
+        let mut question = question.await.map_err(|error| error.to_string())??;
+        if nonce >= question.last.nonce {
+            let final_block = question.last.number;
+            return Ok(Sighting::Unused { final_block });
+        }
+        // Most looks end above, so the hash is computed only here.
+        let safe = self.safe_at(nonce);
+        question.hash = keccak(&[&safe.approval(&question.reservation)]);
+        let outcome = self.outcomes.of(question).await;
+        outcome.map_err(|error| error.to_string())
+    }
+}
+
+#[async_trait]
+impl Chain for Ethereum {
+    async fn ask(&self, ask: ChainAsk) -> ChainAnswer {
+        let why = match ask {
+            ChainAsk::Look { reservation, hint } => match self.look(reservation, hint).await {
+                Ok(sighting) => return ChainAnswer::Seen(sighting),
+                Err(why) => why,
+            },
+            ChainAsk::Plan(_) | ChainAsk::Sign(_) => "this chain has no attempts".into(),
+            ChainAsk::Deliver(approval) => match &self.deliverer {
+                Some(deliverer) => {
+                    self.demand.want(Some(approval.nonce));
+                    self.demand.hurry();
+                    deliverer.deliver(approval);
+                    return ChainAnswer::Delivered;
+                }
+                None => "this node has no wallet, so other nodes deliver payments".into(),
+            },
+        };
+        ChainAnswer::Unavailable(why)
+    }
+
+    /// The latest block, without its transactions: they are thousands, and none of them is
+    /// the account's own.
+    async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {
+        match self.view(|view| (view.unsure.clone(), view.latest)).await? {
+            (Some(why), _) if why.kind == TroubleKind::Away => {
+                Err(ChainError::Unavailable(why.detail))
+            }
+            (_, latest) => {
+                let block = |latest: Header| Block {
+                    number: latest.number.0,
+                    hash: latest.hash.0.to_vec(),
+                    parent: latest.parent_hash.0.to_vec(),
+                    transactions: Vec::new(),
+                };
+                Ok(latest.map(block).into_iter().take(limit).collect())
+            }
+        }
+    }
+
+    fn parts(&self) -> Parts<'_> {
+        Parts {
+            monitor: Some(self),
+            preview: Some(self),
+            books: Some(self),
+            contract: Some(self),
+        }
+    }
+
+    fn kind(&self) -> &'static str {
+        "ethereum"
+    }
+}
+
+impl Monitor for Ethereum {
+    fn report(&self) -> Report {
+        let view = self.view.borrow();
+        let account = view
+            .account
+            .as_ref()
+            .and_then(|account| account.as_ref().err());
+        let account = account.map(|why| trouble(TroubleKind::AccountWrong, why.clone()));
+        // A node that has not checked its account yet must not appear ready.
+        let unread = view.looked.is_none().then(|| {
+            let why = "the chain has not been read since this node started: wait";
+            trouble(TroubleKind::Away, why.into())
+        });
+        let troubles = view.unsure.clone().or(unread).into_iter().chain(account);
+        let mut troubles: Vec<_> = troubles.chain(view.troubles.clone()).collect();
+        let deliverer = self.deliverer.as_ref();
+        troubles.extend(deliverer.into_iter().flat_map(Deliverer::troubles));
+        troubles.extend(self.outcomes.trouble());
+        troubles.extend(self.endpoints.troubles());
+        troubles.sort_by_key(|trouble| trouble.kind);
+        let latest = view.latest.as_ref();
+        Report {
+            latest_block: latest.map_or(0, |latest| latest.number.0),
+            latest_seconds: latest.map_or(0, |latest| latest.timestamp.0),
+            final_block: view.finalized.map_or(0, |last| last.number.0),
+            next_nonce: view.nonce,
+            balance: view.balance,
+            block_seconds: view.block_seconds,
+            finality_seconds: view.finality_seconds,
+            base_fee: latest
+                .and_then(|latest| latest.base_fee_per_gas)
+                .map_or(0, |fee| fee.0),
+            wallet: deliverer.and_then(Deliverer::wallet),
+            troubles,
+            requests: self.endpoints.requests(),
+        }
+    }
+
+    fn take_transactions(&self) -> Vec<ChainTransaction> {
+        self.outcomes.events().take_unrecorded()
+    }
+
+    fn expect_owners(&self, owners: Ownership) {
+        self.owners
+            .send_if_modified(|known| std::mem::replace(known, owners) != *known);
+    }
+
+    fn hash_text(&self, hash: &[u8]) -> String {
+        format!("0x{}", hex::encode(hash))
+    }
+
+    /// Gas wallets pay the fees.
+    fn cost(&self, _: usize) -> Option<Cost> {
+        None
+    }
+
+    /// A transaction outside Quorate shows as a nonce that the replicated log has not reserved.
+    fn unknown_spends(&self) -> Vec<Word> {
+        Vec::new()
+    }
+}
+
+#[async_trait]
+impl Preview for Ethereum {
+    async fn inspect(&self, _: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
+        Ok(Vec::new())
+    }
+
+    async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
+        let call = &self.safe.call(value).map_err(invalid)?;
+        let simulated = simulate_call(&self.endpoints, &self.safe_at(u64::MAX), call).await;
+        simulated.map_err(|error| ChainError::Unavailable(error.to_string()))
+    }
+}
+
+#[async_trait]
+impl ContractAccount for Ethereum {
+    async fn approve(&self, message: &[u8]) -> Result<Vec<u8>, ChainError> {
+        let none = || ChainError::Key("this node has no chain key: set keys.chain_key_path".into());
+        let approver = self.approver.as_ref().ok_or_else(none)?;
+        self.demand.want(None);
+        let mut view = self.view.clone();
+        let is_fresh = |view: &View| view.looked.is_some_and(|at| at.elapsed() <= SLOW);
+        // If that takes longer, the last check of the account counts.
+        let _ = tokio::time::timeout(WAKING, async { view.wait_for(is_fresh).await.is_ok() }).await;
+        // An endpoint that is unavailable for a while changes nothing about the account.
+        match self
+            .view(|view| (view.unsure.clone(), view.account.clone()))
+            .await?
+        {
+            (Some(why), _) if why.kind != TroubleKind::Away => {
+                Err(ChainError::Unavailable(why.detail))
+            }
+            (_, Some(Ok(()))) => {
+                let signed = approver
+                    .sign(message)
+                    .await
+                    .map_err(|e| ChainError::Key(e.to_string()))?;
+                Ok(signed.to_vec())
+            }
+            (_, Some(Err(why))) => Err(ChainError::Account(why)),
+            (why, None) => {
+                let why = why.map_or("the account has not been checked yet".into(), |why| {
+                    why.detail
+                });
+                Err(ChainError::Unavailable(why))
+            }
+        }
+    }
+
+    async fn try_calls(
+        &self,
+        value: &Value,
+        calls: &[u8],
+        tokens: Option<&[Address]>,
+    ) -> Result<Trial, ChainError> {
+        let safe = &self.safe_at(u64::MAX);
+        let (calls, gas) = match Batch::read(value) {
+            Some(batch) => (
+                safe.calls(calls).map_err(invalid)?,
+                batch.map_err(invalid)?.gas,
+            ),
+            None => (vec![safe.call(value).map_err(invalid)?], safe.call_gas),
+        };
+        let tokens = tokens.map(|all| {
+            all.iter()
+                .filter_map(|it| it.as_str().parse().ok())
+                .collect()
+        });
+        let tried = trial::try_calls(&self.endpoints, safe, (&calls, gas), tokens).await;
+        tried.map_err(|error| ChainError::Unavailable(error.to_string()))
+    }
+
+    async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError> {
+        if self.safe.adopted_at.is_none() {
+            return Ok(false);
+        }
+        let slot = Mark::of_payment(marker, None, &[]).slot(&self.safe.account);
+        let stored = self
+            .endpoints
+            .storage(&COURIER.address, &slot, &"latest".into())
+            .await;
+        Ok(stored.map_err(|error| ChainError::Unavailable(error.to_string()))? != [0; 32])
+    }
+
+    async fn gas_to_send(&self, approval: &Delivery) -> Result<u64, ChainError> {
+        let gas = gas_to_send(&self.endpoints, &self.safe, approval).await;
+        gas.map_err(|error| ChainError::Unavailable(error.to_string()))
+    }
+}
+
+#[async_trait]
+impl Books for Ethereum {
+    async fn balance(&self, token: Token) -> Result<u128, ChainError> {
+        let token = token
+            .map(|it| it.as_str().parse().map_err(invalid))
+            .transpose()?;
+        balance::of(&self.endpoints, &self.safe.account, token).await
+    }
+
+    async fn history(&self) -> Result<Box<dyn History>, ChainError> {
+        let past = history::Past::new(self.endpoints.clone(), self.safe.account);
+        Ok(Box::new(past))
+    }
+
+    async fn transaction(
+        &self,
+        hash: &Word,
+        block: u64,
+    ) -> Result<Kept<ChainTransaction>, ChainError> {
+        let event = self.outcomes.events().peek(hash, block).await?;
+        Ok(event.and_then(|it| {
+            let found = it
+                .and_then(|it| it.transaction)
+                .ok_or_else(|| format!("no log of block {block} names it"))?;
+            Ok(ChainTransaction {
+                tx_hash: *hash,
+                chain_tx_hash: found.into(),
+                block_number: block,
+            })
+        }))
+    }
+
+    async fn sent(
+        &self,
+        hash: &Word,
+        block: u64,
+        tokens: &[Token],
+        signed: &[Transfer],
+    ) -> Result<Kept<(Vec<Transfer>, bool)>, ChainError> {
+        self.sent.during(hash, block, tokens, signed).await
+    }
+
+    async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {
+        let header = self.outcomes.header(number).await?;
+        Ok(header.map(|it| it.timestamp.0.saturating_mul(1_000)))
+    }
+}

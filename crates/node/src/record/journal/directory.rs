@@ -1,0 +1,44 @@
+//! Locks a data directory, so that two processes never sign with one journal.
+
+use std::fs::{File, OpenOptions, TryLockError};
+use std::path::Path;
+
+use super::JournalError;
+
+/// The lock on a data directory. The operating system removes it when the process dies.
+pub(super) struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing the file is not enough: a child that another thread is starting has a
+        // copy of it until it runs its own program.
+        let _ = self.0.unlock();
+    }
+}
+
+pub(super) fn lock(data_dir: &Path) -> Result<Lock, JournalError> {
+    let failed = |path: &Path, e: std::io::Error| JournalError::Io {
+        path: path.to_owned(),
+        reason: match e.kind() {
+            std::io::ErrorKind::PermissionDenied | std::io::ErrorKind::ReadOnlyFilesystem => {
+                format!(
+                    "{e}; give the user that runs the node write access there, or set node.data_dir to another directory"
+                )
+            }
+            _ => e.to_string(),
+        },
+    };
+    std::fs::create_dir_all(data_dir).map_err(|e| failed(data_dir, e))?;
+    let path = data_dir.join("lock");
+    let file = OpenOptions::new()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(&path)
+        .map_err(|e| failed(&path, e))?;
+    match file.try_lock() {
+        Ok(()) => Ok(Lock(file)),
+        Err(TryLockError::WouldBlock) => Err(JournalError::InUse(data_dir.to_owned())),
+        Err(TryLockError::Error(e)) => Err(failed(&path, e)),
+    }
+}
