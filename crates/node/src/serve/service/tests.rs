@@ -1,65 +1,13 @@
-//! Tests of how the requests of `VoteService` are read.
+//! Tests of the deadlines of calls.
 
 use super::*;
+use crate::shared::mailbox::Mailbox;
 
 #[tokio::test(start_paused = true)]
 async fn a_question_to_a_node_that_is_stuck_ends() {
     let (mailbox, _nobody_reads) = Mailbox::new();
     let asked = in_time(mailbox.look(|_, _| ())).await;
     assert!(matches!(asked, Err(ApiError::DeadlineExceeded)));
-}
-
-fn field_of(error: ApiError) -> String {
-    match error {
-        ApiError::Invalid { field, .. } => field.to_owned(),
-        other => panic!("{other:?}"),
-    }
-}
-
-fn request(tx_id: &str, vote: Option<submit_request::Vote>) -> SubmitRequest {
-    SubmitRequest {
-        tx_id: tx_id.to_owned(),
-        vote,
-        wait: 0,
-    }
-}
-
-#[test]
-fn submit_names_the_field_that_is_wrong() {
-    use submit_request::Vote;
-    let number = || Some(Vote::Number(1));
-    for (request, field) in [
-        (request("tx", None), "vote"),
-        (request("", number()), "tx_id"),
-        (request("a b", number()), "tx_id"),
-        (request(&"a".repeat(129), number()), "tx_id"),
-        (request("tx", Some(Vote::Data(Vec::new()))), "data"),
-        (request("tx", Some(Vote::Data(vec![0; 1025]))), "data"),
-        (
-            SubmitRequest {
-                wait: 77,
-                ..request("tx", number())
-            },
-            "wait",
-        ),
-    ] {
-        assert_eq!(field_of(read_submit(request).unwrap_err()), field);
-    }
-    let statement = Some(Vote::Statement(wire::SignedStatement::default()));
-    assert!(
-        read_submit(request("", statement.clone()))
-            .unwrap()
-            .tx_id
-            .is_none()
-    );
-    assert!(
-        read_submit(request("tx", statement))
-            .unwrap()
-            .tx_id
-            .is_some()
-    );
-    let max = read_submit(request("tx", Some(Vote::Data(vec![0; 1024])))).unwrap();
-    assert_eq!(max.wait, Wait::Recorded);
 }
 
 #[test]

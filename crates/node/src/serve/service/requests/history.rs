@@ -23,8 +23,9 @@ use crate::payments::assess::{Purpose, Row, assess};
 use crate::payments::facts::{Facts, Viewer};
 use crate::payments::item::Item;
 use crate::payments::outcome::Tries;
+use crate::payments::view::ballot_of;
 use crate::record::replica::history::{is_untried, stands_for};
-use crate::serve::service::{Api, ballot_of};
+use crate::serve::service::Api;
 use crate::shared::status::ApiError;
 
 /// How many entries of the history one call searches.
@@ -357,6 +358,9 @@ fn at(
     let found = all.into_iter().map(|facts| {
         let mut found = Found::new(viewer, &tx_id, facts);
         found.payment.opened_ms = opened.0;
+        if wanted.confirmed_only && found.has_logs(viewer) {
+            found.show(viewer, &found.signed(viewer, &[]));
+        }
         found
     });
     // Only the chain shows whom a contract call has paid.

@@ -18,7 +18,7 @@ use crate::payments::assess::{Purpose, Row, assess};
 use crate::payments::facts::{Facts, Viewer};
 use crate::payments::item::Item;
 use crate::serve::service::Api;
-use crate::serve::service::list::{read_token, token};
+use crate::serve::service::votes::list::{read_token, token};
 use crate::shared::status::unavailable;
 use crate::shared::status::{ApiError, invalid};
 

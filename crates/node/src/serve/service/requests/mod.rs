@@ -1,14 +1,13 @@
 //! Implements `RequestService`, with which people request, review and approve payments.
 //!
 //! `say` has the engine sign requests and answers, `cancel` ends requests, and `list` and `history`
-//! list payments. `policy` implements `PolicyService`, and `statement` makes account statements. All
-//! checks of a payment are in [`crate::payments`].
+//! list payments. `statement` makes account statements. All checks of a payment are in
+//! [`crate::payments`].
 
 mod cancel;
 mod history;
 mod list;
 mod moved;
-mod policy;
 pub(super) mod say;
 mod statement;
 

@@ -7,7 +7,7 @@ use quorate_protocol::NodeId;
 use quorate_protocol::statement::{OperatorActBody, parse};
 use quorate_protocol::wire::{RelayUnbanRequest, RelayUnbanResponse};
 
-use super::{Api, in_time};
+use crate::serve::service::{Api, in_time};
 use crate::shared::mailbox::Message;
 use crate::shared::status::{ApiError, invalid};
 

@@ -11,8 +11,8 @@ use quorate_protocol::wire::{SubmitError, SubmitStreamRequest, SubmitStreamRespo
 use quorate_tls::{Identity, PeerInfo};
 use tonic::{Request, Status, Streaming};
 
-use super::gate::{REFUSED_AFTER, Rules};
-use super::{Api, DEADLINE, shutting_down};
+use crate::serve::service::gate::{REFUSED_AFTER, Rules};
+use crate::serve::service::{Api, DEADLINE, shutting_down};
 use crate::shared::status::{ApiError, unavailable, unreadable};
 
 /// The most votes of one stream that the node works on at once. Further votes are not read yet.

@@ -12,8 +12,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::shutting_down;
 use crate::record::feed::{Feed, FeedError};
+use crate::serve::service::shutting_down;
 use crate::shared::status::{ApiError, unavailable};
 
 pub(super) type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
@@ -76,6 +76,7 @@ async fn show(
         let message = match messages.recv().await {
             Ok(message) => Some(message),
             Err(broadcast::error::RecvError::Lagged(missed)) => {
+                // Manual: A client of `Watch` read too slowly and missed some direct messages.
                 tracing::warn!(missed, "watch.messages_missed");
                 continue;
             }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use quorate_grpc::RawCodec;
 use quorate_grpc::v1::vote_service_server::{SERVICE_NAME, VoteServiceServer};
 use quorate_tls::PeerInfo;
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,8 +19,8 @@ use tonic::{Request, Response, Status, Streaming};
 use tower::Service;
 use tracing::Instrument as _;
 
-use super::{Api, MAX_REQUEST, shutting_down};
-use crate::peers::exchange::{Ends, MAX_FRAME, PATH, RawCodec, Sessions, serve};
+use crate::peers::exchange::{Ends, MAX_FRAME, PATH, Sessions, serve};
+use crate::serve::service::{Api, MAX_REQUEST, shutting_down};
 use crate::shared::status::{ApiError, unavailable};
 
 /// The service as the server mounts it.

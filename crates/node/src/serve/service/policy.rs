@@ -134,6 +134,7 @@ impl PolicyService for Api {
             request.into_inner().reason,
         );
         check_memo(&reason).map_err(|detail| invalid("reason", detail))?;
+        // Manual: A client paused this trustee. The event gives the client and its reason.
         tracing::warn!(client, reason, "policy.paused");
         self.people.challenges.cancel_approvals();
         let text = format!("{client} has paused {}. {reason}", self.own);
@@ -158,6 +159,7 @@ impl PolicyService for Api {
         let was_paused = self.paused().await?.is_some();
         if was_paused {
             self.set_paused(None).await?;
+            // Manual: An operator ended the pause.
             tracing::warn!(
                 client = name_of(request.extensions().get()),
                 "policy.resumed"

@@ -5,7 +5,8 @@ use quorate_protocol::TxId;
 use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::{BallotState, ListRequest, ListResponse};
 
-use super::{Api, MAX_RESPONSE, ballot_of};
+use crate::payments::view::ballot_of;
+use crate::serve::service::{Api, MAX_RESPONSE};
 use crate::shared::status::{ApiError, invalid};
 
 const DEFAULT_PAGE: usize = 100;
@@ -64,11 +65,11 @@ impl Query {
     }
 }
 
-pub(super) fn token((opened, tx_id): &ListCursor) -> String {
+pub(crate) fn token((opened, tx_id): &ListCursor) -> String {
     hex::encode(format!("{}/{tx_id}", opened.0))
 }
 
-pub(super) fn read_token(token: &str) -> Option<ListCursor> {
+pub(crate) fn read_token(token: &str) -> Option<ListCursor> {
     let text = String::from_utf8(hex::decode(token).ok()?).ok()?;
     let (opened, tx_id) = text.split_once('/')?;
     Some((

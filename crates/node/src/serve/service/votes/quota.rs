@@ -19,7 +19,7 @@ use quorate_protocol::TxId;
 use quorate_protocol::wire::BoardEntry;
 use quorate_tls::Identity;
 
-use super::Api;
+use crate::serve::service::Api;
 use crate::shared::status::ApiError;
 
 /// How long a vote may still reach the log after its call ended without an answer. The vote
