@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::Stream;
 use http::uri::PathAndQuery;
+use quorate_grpc::RawCodec;
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
 use quorate_grpc::v1::people_service_client::PeopleServiceClient;
 use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
@@ -18,7 +19,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::error::Error;
 use crate::statement::AccountStatement;
-use crate::verbatim::Verbatim;
 
 /// How long to wait beyond a call's deadline, so that the node can report the timeout itself.
 pub const GRACE: Duration = Duration::from_secs(2);
@@ -138,7 +138,8 @@ impl Client {
         self.answer(async {
             let ready = grpc.ready().await;
             ready.map_err(|error| Status::from_error(error.into()))?;
-            grpc.unary(self.request(request), path, Verbatim).await
+            grpc.unary(self.request(request.into()), path, RawCodec)
+                .await
         })
         .await
     }

@@ -28,7 +28,6 @@ mod client;
 mod connect;
 mod error;
 mod statement;
-mod verbatim;
 
 pub use client::{Client, GRACE, Watch};
 pub use connect::{ConnectError, channel};

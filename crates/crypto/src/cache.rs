@@ -9,7 +9,7 @@ use quorate_protocol::chain_key::ChainAddress;
 use quorate_protocol::{Domain, PublicKey, Verifier};
 
 use crate::key::SigningKey;
-use crate::verify::{Ed25519Verifier, VerifyItem, verify_refs};
+use crate::verify::{Ed25519Verifier, VerifyItem, verify_batch};
 
 /// How many good signatures are remembered unless told otherwise.
 pub const DEFAULT_CAPACITY: usize = 65_536;
@@ -86,7 +86,7 @@ impl CachedVerifier {
         let mut answers: Vec<bool> = digests.iter().map(|d| self.knows(d)).collect();
         let misses: Vec<usize> = (0..items.len()).filter(|&i| !answers[i]).collect();
         let views: Vec<&VerifyItem> = misses.iter().map(|&i| &items[i]).collect();
-        for (index, good) in misses.into_iter().zip(verify_refs(&views)) {
+        for (index, good) in misses.into_iter().zip(verify_batch(views)) {
             answers[index] = good;
             if good {
                 self.remember(digests[index]);

@@ -97,13 +97,6 @@ pub fn address_of(key: &k256::ecdsa::VerifyingKey) -> ChainAddress {
     address
 }
 
-/// Checks many signatures at once; the answers are in the order of the items and the
-/// same as [`Ed25519Verifier`] gives one by one. When the whole does not verify, each
-/// is checked alone.
-pub fn verify_batch(items: &[VerifyItem]) -> Vec<bool> {
-    verify_refs(&items.iter().collect::<Vec<_>>())
-}
-
 /// Verifies the ML-DSA half of a hybrid signature. Call it only after the cheaper Ed25519 half has
 /// verified.
 fn second_half_verifies(key: &PublicKey, domain: Domain, signed: &[u8], signature: &[u8]) -> bool {
@@ -115,7 +108,11 @@ fn second_half_verifies(key: &PublicKey, domain: Domain, signed: &[u8], signatur
         )
 }
 
-pub(crate) fn verify_refs(items: &[&VerifyItem]) -> Vec<bool> {
+/// Checks many signatures at once; the answers are in the order of the items and the
+/// same as [`Ed25519Verifier`] gives one by one. When the whole does not verify, each
+/// is checked alone.
+pub fn verify_batch<'a>(items: impl IntoIterator<Item = &'a VerifyItem>) -> Vec<bool> {
+    let items = Vec::from_iter(items);
     let prepared: Vec<Option<batch::Item>> = items
         .iter()
         .map(|item| prepare(&item.key, item.domain, &item.statement, &item.signature))

@@ -1,6 +1,10 @@
 //! The generated gRPC clients and servers of `proto/quorate/v1`, and their descriptor set. They use
 //! the messages of `quorate-wire`.
 
+mod raw;
+
+pub use raw::RawCodec;
+
 /// Package `quorate.v1`: client and server of `VoteService`.
 #[allow(missing_docs, clippy::all, rustdoc::all)]
 pub mod v1 {

@@ -16,6 +16,7 @@ use crate::api::{Chain, ChainError};
 use crate::none::NoChain;
 use crate::recovery::Recovery;
 use crate::remote::Remote;
+use crate::rpc::Pool;
 
 type Read = fn(&Settings) -> Result<Arc<dyn ChainProvider>, ConfigError>;
 
@@ -289,9 +290,13 @@ impl Finding {
             ..Self::new(what, Err(why))
         }
     }
-}
 
-impl Finding {
+    /// A warning for each rate limit that has delayed the pool's requests lately.
+    pub fn of_rate_limits(pool: &Pool) -> impl Iterator<Item = Self> {
+        let limits = pool.limits().into_iter();
+        limits.map(|it| Self::warning("rate limit", it))
+    }
+
     /// Whether a node's chain key is its trustee's, and signs.
     pub async fn of_chain_key(remote: &Remote, setup: &Setup<'_>) -> Self {
         let checked = async {

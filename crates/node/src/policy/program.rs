@@ -17,23 +17,25 @@ use tokio::time::Instant;
 
 use super::oversight::Oversight;
 use crate::payments::Assessor;
-use crate::payments::book::AddressBook;
-use crate::shared::clock::Clock;
-use crate::shared::mailbox::{Gone, Mailbox, Pulse};
-use crate::shared::rules::InForce;
+use crate::shared::mailbox::{Gone, Pulse};
 
 /// A program's access to its node.
 #[derive(Clone)]
 pub(crate) struct Desk {
     pub(crate) assessor: Arc<Assessor>,
-    pub(crate) mailbox: Mailbox,
     pub(crate) next_request: Arc<AtomicU64>,
     pub(crate) pulse: watch::Receiver<Pulse>,
-    pub(crate) clock: Clock,
-    pub(crate) rules: InForce,
-    pub(crate) book: Arc<AddressBook>,
     pub(crate) data_dir: PathBuf,
     pub(crate) oversight: Arc<Oversight>,
+}
+
+/// The rules, the clock, the mailbox and the address book are those of the assessor.
+impl std::ops::Deref for Desk {
+    type Target = Assessor;
+
+    fn deref(&self) -> &Assessor {
+        &self.assessor
+    }
 }
 
 /// A request and its id.

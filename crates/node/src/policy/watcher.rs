@@ -276,6 +276,8 @@ impl Running {
     async fn set_aside(&self, unfinished: Unfinished) -> Result<(), Failure> {
         self.cursor.set_aside(&unfinished).await?;
         for (place, why) in unfinished {
+            // Manual: A watcher has [set a transaction or a block
+            // aside](docs/build/bridge.md#deposits-that-are-set-aside), and keeps trying it.
             tracing::warn!(watcher = self.name, %place, why, "watcher.set_aside");
             self.memory
                 .lock()

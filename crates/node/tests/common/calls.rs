@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use prost_reflect::DescriptorPool;
-use quorate_node::peers::exchange::RawCodec;
+use quorate_grpc::RawCodec;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 

@@ -80,12 +80,7 @@ pub(crate) async fn check_chain(
     if let Err(error) = check_endpoints(settings, &rpc, setup.rules, &mut all).await {
         all.push(Finding::new("endpoints", Err(error.advised())));
     }
-    all.extend(
-        rpc.pool
-            .limits()
-            .into_iter()
-            .map(|it| Finding::warning("rate limit", it)),
-    );
+    all.extend(Finding::of_rate_limits(&rpc.pool));
     all.push(Finding::of_chain_key(&settings.remote, &setup).await);
     Ok(all)
 }

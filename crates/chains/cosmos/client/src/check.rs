@@ -250,11 +250,6 @@ pub(crate) async fn check_chain(
     if submits {
         all.push(check_sending(&node).await);
     }
-    all.extend(
-        node.endpoints
-            .limits()
-            .into_iter()
-            .map(|it| Finding::warning("rate limit", it)),
-    );
+    all.extend(Finding::of_rate_limits(&node.endpoints));
     Ok(())
 }

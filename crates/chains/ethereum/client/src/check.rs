@@ -105,8 +105,7 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
             findings.push(Finding::new("gas wallet", Ok(none)));
         }
     }
-    let limits = endpoints.limits().into_iter();
-    findings.extend(limits.map(|limit| Finding::warning("rate limit", limit)));
+    findings.extend(Finding::of_rate_limits(&endpoints));
     Ok(findings)
 }
 

@@ -133,12 +133,7 @@ pub(crate) async fn check_chain(
         Err(why) => Finding::warning("Token-2022", format!("it does not accept the multisig ({why}), so such tokens could never leave the account. It needs version 11")),
     });
     all.push(Finding::new("sending", may_send(&node, &payment).await?));
-    all.extend(
-        node.endpoints
-            .limits()
-            .into_iter()
-            .map(|it| Finding::warning("rate limit", it)),
-    );
+    all.extend(Finding::of_rate_limits(&node.endpoints));
     Ok(())
 }
 

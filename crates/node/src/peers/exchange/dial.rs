@@ -15,6 +15,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_grpc::RawCodec;
 use quorate_protocol::{Address, NodeId};
 use quorate_tls::{ClientTls, DialError, DialOptions, ExpectedPeer, Registry, dial};
 use rand::Rng as _;
@@ -24,7 +25,6 @@ use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
 use super::backoff::Backoff;
-use super::codec::RawCodec;
 use super::session::{Ends, serve};
 use super::{MAX_FRAME, PATH, Sessions};
 use crate::config::PeerAddress;
@@ -66,6 +66,8 @@ impl Dialler {
                     tokio::spawn(dialler.clone().ask(peer.clone()));
                 }
                 Some(id) if dialler.rules.get().is_member(id) => {}
+                // Manual: An entry of `network.bootstrap_peers` names a node that is not a member.
+                // The node does not dial it.
                 Some(_) => tracing::warn!(%peer, "peer.not_a_member"),
             }
         }
@@ -255,6 +257,7 @@ struct Vain {
 
 impl Vain {
     fn dialled(&mut self, peer: &PeerAddress, error: &ConnectError) {
+        // Manual: One attempt to connect to a peer failed.
         tracing::debug!(%peer, %error, "peer.dial_failed");
         // Whoever answers is there, needed or not.
         if !matches!(error, ConnectError::Dial(_) | ConnectError::Refused(_)) {
@@ -263,6 +266,8 @@ impl Vain {
         }
         let since = self.since.get_or_insert_with(Instant::now);
         if since.elapsed() >= WORTH_A_WARNING && !std::mem::replace(&mut self.told, true) {
+            // Manual: The node has failed to connect to a member for 30 s. The event gives the
+            // address and the error.
             tracing::warn!(%peer, %error, "peer.not_reached");
         }
     }

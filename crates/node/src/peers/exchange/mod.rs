@@ -30,7 +30,6 @@ use crate::shared::mailbox::Mailbox;
 use crate::shared::network::Network;
 use crate::shared::prewarm::Prewarmer;
 
-pub use codec::RawCodec;
 pub(crate) use dial::Dialler;
 pub use pack::MAX_FRAME;
 pub(crate) use pack::Tracer;
@@ -126,7 +125,7 @@ impl Dialled {
 
 impl Drop for DialledPlace {
     fn drop(&mut self) {
-        self.0.lock().remove(&self.1);
+        self.0.0.lock().remove(&self.1);
     }
 }
 
@@ -191,6 +190,7 @@ impl Admission {
         if was == Some(!welcome) {
             return;
         }
+        // Manual: The node now accepts or refuses connections with a member, as `welcome` says.
         tracing::info!(%node_id, welcome, "peer.admission");
         self.changes.send_modify(|n| *n += 1);
         if !welcome {

@@ -187,7 +187,7 @@ impl Running {
                         .closed(&tx_id)
                         .into_iter()
                         .find(|it| it.value.as_ref() == Some(&duty.value));
-                    let reason = last.and_then(|it| final_reason(desk.assessor.own.as_str(), &it));
+                    let reason = last.and_then(|it| final_reason(desk.own.as_str(), &it));
                     if reason.is_none() {
                         ended.push((tx_id, duty.block));
                         continue;

@@ -95,6 +95,8 @@ impl Running {
                 .find(|it| self.ids.id(it).as_ref() == Some(&tx_id));
             if event.is_none_or(|it| it.value.as_ref() != Ok(&request.value)) {
                 *misses += 1;
+                // Manual: A request names an event that this node's endpoints do not show as final.
+                // The node does not approve it, and checks again later.
                 tracing::info!(watcher = self.name, %tx_id, requested_by = %request.by, "watcher.unconfirmed");
             }
             checked.insert(hash, events);

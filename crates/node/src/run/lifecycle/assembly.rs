@@ -121,7 +121,15 @@ pub(super) async fn assemble(
         state: Default::default(),
     });
     let feed = Arc::new(Feed::new(rules.cluster_id(), kept.clone()));
-    let storage = Storage::new(parts.store, switch, audit, feed, kept, parts.audits_first);
+    let storage = Storage {
+        store: parts.store,
+        switch,
+        audit,
+        feed,
+        replica: kept,
+        audits_first: parts.audits_first,
+        lacks: watch::Sender::new(None),
+    };
     let is_added = parts
         .accounts
         .as_ref()
@@ -153,8 +161,8 @@ pub(super) async fn assemble(
         )),
         claims: claims.clone(),
         journal: journal.clone(),
-        feed: storage.feed(),
-        kept: storage.replica(),
+        feed: storage.feed.clone(),
+        kept: storage.replica.clone(),
         payments: payments.clone(),
         recent: Default::default(),
     });
@@ -172,7 +180,6 @@ pub(super) async fn assemble(
         storage,
         shutdown,
         data_dir: parts.data_dir,
-        book: assessor.book.clone(),
         assessor,
         notify_trouble: watch::Sender::new(None),
         rules: in_force.clone(),
@@ -205,11 +212,11 @@ pub(super) async fn assemble(
             own: common.node_id.clone(),
             signs_votes: common.keys.vote.is_some(),
             data_dir: common.data_dir.clone(),
-            feed: common.storage.feed(),
-            kept: common.storage.replica(),
+            feed: common.storage.feed.clone(),
+            kept: common.storage.replica.clone(),
             mailbox: common.mailbox.clone(),
             rules: in_force.clone(),
-            book: common.book.clone(),
+            book: common.assessor.book.clone(),
             pulse: common.pulse.clone(),
             trouble: common.notify_trouble.clone(),
         };
@@ -219,7 +226,7 @@ pub(super) async fn assemble(
         tokio::spawn(claims.follow(Sources {
             own: common.node_id.clone(),
             journal: journal.clone(),
-            feed: common.storage.feed(),
+            feed: common.storage.feed.clone(),
             pulse: common.pulse.clone(),
         }));
     }
@@ -277,8 +284,8 @@ pub(super) async fn assemble(
         certificates,
         doors,
         registry: common.network.registry(),
-        feed: common.storage.feed(),
-        kept: common.storage.replica(),
+        feed: common.storage.feed.clone(),
+        kept: common.storage.replica.clone(),
         shutdown: common.shutdown,
         draining: tokio::sync::Mutex::new(false),
         drained,
@@ -335,6 +342,8 @@ async fn look_at(
     let backend = audit.backend();
     let audit = SeenAudit::new(audit, journal.clone(), alerts.clone())?;
     match audit.cursor().await {
+        // Manual: The node opened the audit store. `cursor` is the revision that the audit record
+        // has reached.
         Ok(cursor) => tracing::debug!(backend, cursor, "audit.opened"),
         Err(AuditError::Unavailable(why)) => {
             tracing::warn!(%why, "audit.away: votes are still accepted, and submissions to the \

@@ -26,7 +26,6 @@ use crate::monitoring::traces::Traces;
 use crate::monitoring::unexpected;
 use crate::monitoring::wanted::Wanted;
 use crate::payments::Assessor;
-use crate::payments::book::AddressBook;
 use crate::payments::destinations::Destinations;
 use crate::peers::certificates::{self, Certificates};
 use crate::peers::exchange::Sessions;
@@ -70,7 +69,6 @@ pub(super) struct Common {
     /// Whether this node shares the TLS certificates of its trustee's first account.
     pub(super) is_added: bool,
     pub(super) notify_trouble: watch::Sender<Option<String>>,
-    pub(super) book: Arc<AddressBook>,
     pub(super) oversight: Arc<Oversight>,
     pub(super) rules: InForce,
     pub(super) clock: Clock,
@@ -106,18 +104,18 @@ impl Common {
         let ports = Ports {
             claims: self.claims.clone(),
             data_dir: self.data_dir.clone(),
-            switch: self.storage.switch(),
+            switch: self.storage.switch.clone(),
             prewarmer: self.prewarmer.clone(),
             rules: self.rules.clone(),
-            store: self.storage.store(),
-            audit: self.storage.audit(),
-            audits_first: self.storage.audits_first(),
+            store: self.storage.store.clone(),
+            audit: self.storage.audit.clone(),
+            audits_first: self.storage.audits_first,
             chain: self.chain.clone(),
             payments: self.payments.clone(),
             keys: self.keys.clone(),
-            kept: self.storage.replica(),
+            kept: self.storage.replica.clone(),
             verifier: self.verifier.clone(),
-            feed: self.storage.feed(),
+            feed: self.storage.feed.clone(),
             admission: self.network.admission(),
             messages: self.messages.clone(),
             roster: self.network.roster(),
@@ -138,12 +136,8 @@ impl Common {
     pub(super) fn desk(&self) -> Desk {
         Desk {
             assessor: self.assessor.clone(),
-            mailbox: self.mailbox.clone(),
             next_request: self.next_request.clone(),
             pulse: self.pulse.clone(),
-            clock: self.clock,
-            rules: self.rules.clone(),
-            book: self.book.clone(),
             data_dir: self.data_dir.clone(),
             oversight: self.oversight.clone(),
         }
@@ -160,15 +154,15 @@ impl Common {
             keys: self.keys.clone(),
             limits,
             streams: self.network.streams(),
-            lacks: self.storage.lacks(),
+            lacks: self.storage.lacks.subscribe(),
             notify_trouble: self.notify_trouble.subscribe(),
-            book: self.book.clone(),
+            book: self.assessor.book.clone(),
             oversight: self.oversight.clone(),
             beats: self.beats.clone(),
             mailbox: self.mailbox.clone(),
             pulse: self.pulse.clone(),
-            store: self.storage.store(),
-            audit: self.storage.audit(),
+            store: self.storage.store.clone(),
+            audit: self.storage.audit.clone(),
             chain: self.chain.clone(),
             payments: self.payments.clone(),
             requests: self.requests.clone(),
@@ -184,15 +178,15 @@ impl Common {
         let unexpected = unexpected::Watch {
             rules: self.rules.get(),
             chain: self.chain.clone(),
-            store: self.storage.store(),
+            store: self.storage.store.clone(),
             mailbox: self.mailbox.clone(),
             pulse: self.pulse.clone(),
             alerts: self.alerts.clone(),
         };
         tokio::spawn(unexpected.run());
-        let (payments, audit) = (self.payments.clone(), self.storage.audit());
+        let (payments, audit) = (self.payments.clone(), self.storage.audit.clone());
         tokio::spawn(async move { payments.record_transactions(audit.store()).await });
-        let (requests, audit) = (self.requests.clone(), self.storage.audit());
+        let (requests, audit) = (self.requests.clone(), self.storage.audit.clone());
         tokio::spawn(async move { requests.record(audit.store()).await });
         let wanted = Wanted::new(
             self.meter.clone(),
@@ -238,8 +232,8 @@ impl Common {
             meter: self.meter.clone(),
             mailbox: self.mailbox.clone(),
             pulse: self.pulse.clone(),
-            feed: self.storage.feed(),
-            audit: self.storage.audit(),
+            feed: self.storage.feed.clone(),
+            audit: self.storage.audit.clone(),
             doors,
             tls: self.network.tls(),
             outward: self.network.outward(),
@@ -286,7 +280,7 @@ impl Common {
             next_request: self.next_request.clone(),
             pulse: self.pulse.clone(),
             readiness: readiness.clone(),
-            audit: self.storage.audit(),
+            audit: self.storage.audit.clone(),
             tls: self.network.tls(),
             registry: self.network.registry(),
             addr,
@@ -295,7 +289,7 @@ impl Common {
             peers: self.network.peers(),
             alerts: self.alerts.clone(),
             clocks: self.network.clocks(),
-            switch: self.storage.switch(),
+            switch: self.storage.switch.clone(),
             streams: self.network.streams(),
             shares_files,
             chain: self.chain.clone(),
@@ -322,15 +316,9 @@ impl Common {
             people: self.people.clone(),
             history: History::new(SegmentReader::in_dir(&self.data_dir), self.rules.clone()).into(),
             streams: Arc::default(),
-            book: self.book.clone(),
             oversight: self.oversight.clone(),
-            rules: self.rules.clone(),
-            own: self.node_id.clone(),
-            mailbox: self.mailbox.clone(),
-            feed: self.storage.feed(),
-            audit: self.storage.audit(),
+            audit: self.storage.audit.clone(),
             meter: self.meter.clone(),
-            clock: self.clock,
             clocks: self.network.clocks(),
             pulse: self.pulse.clone(),
             quota: self.quota.clone(),
@@ -338,7 +326,6 @@ impl Common {
             ending: self.shutdown.ending(),
             next_request: self.next_request.clone(),
             messages: self.messages.clone(),
-            payments: self.payments.clone(),
             requests: self.requests.clone(),
         });
         let mut gate = GateRules::new(

@@ -19,35 +19,17 @@ use crate::run::follower::Follower;
 
 /// The store of the replicated log, the local replica and the audit store.
 pub(super) struct Storage {
-    store: Arc<dyn LogStore>,
-    switch: Arc<Switch>,
-    audit: Arc<SeenAudit>,
-    feed: Arc<Feed>,
-    replica: Arc<Replica>,
-    audits_first: bool,
-    lacks: watch::Sender<Option<String>>,
+    pub(super) store: Arc<dyn LogStore>,
+    pub(super) switch: Arc<Switch>,
+    pub(super) audit: Arc<SeenAudit>,
+    pub(super) feed: Arc<Feed>,
+    pub(super) replica: Arc<Replica>,
+    pub(super) audits_first: bool,
+    /// The follower's reports about segments that it cannot get.
+    pub(super) lacks: watch::Sender<Option<String>>,
 }
 
 impl Storage {
-    pub(super) fn new(
-        store: Arc<dyn LogStore>,
-        switch: Arc<Switch>,
-        audit: Arc<SeenAudit>,
-        feed: Arc<Feed>,
-        replica: Arc<Replica>,
-        audits_first: bool,
-    ) -> Self {
-        Self {
-            store,
-            switch,
-            audit,
-            feed,
-            replica,
-            audits_first,
-            lacks: watch::Sender::new(None),
-        }
-    }
-
     /// Starts the tasks that follow the log: the follower, compaction, the writer of `log.db`,
     /// the writer of the store's human-readable keys, and the audit projector.
     pub(super) fn follow(&self, node: &Common, journal: SharedJournal, rows: Rows) {
@@ -98,34 +80,5 @@ impl Storage {
             collector,
             node.watched(),
         ));
-    }
-
-    /// The follower's reports about segments that it cannot get.
-    pub(super) fn lacks(&self) -> watch::Receiver<Option<String>> {
-        self.lacks.subscribe()
-    }
-
-    pub(super) fn audits_first(&self) -> bool {
-        self.audits_first
-    }
-
-    pub(super) fn store(&self) -> Arc<dyn LogStore> {
-        self.store.clone()
-    }
-
-    pub(super) fn switch(&self) -> Arc<Switch> {
-        self.switch.clone()
-    }
-
-    pub(super) fn audit(&self) -> Arc<SeenAudit> {
-        self.audit.clone()
-    }
-
-    pub(super) fn feed(&self) -> Arc<Feed> {
-        self.feed.clone()
-    }
-
-    pub(super) fn replica(&self) -> Arc<Replica> {
-        self.replica.clone()
     }
 }
