@@ -75,9 +75,10 @@ pub fn statement_row(line: &AccountLine) -> Vec<u8> {
 /// The totals of one asset, in the order of [`SUMMARY_COLUMNS`].
 pub fn summary_cells(it: &AssetSummary) -> [String; 9] {
     let result = match &*it.unexplained {
-        _ if !matches!(&*it.outflows, "" | "0") => {
-            "differs from the chain: MONEY HAS LEFT WITHOUT APPROVAL"
-        }
+        _ if !matches!(&*it.outflows, "" | "0") => match it.incomplete {
+            true => "incomplete: money may have left without approval",
+            false => "differs from the chain: MONEY HAS LEFT WITHOUT APPROVAL",
+        },
         _ if it.reconciled => "agrees with the chain",
         "" | "0" => "incomplete",
         _ if it.incomplete => "incomplete",
@@ -105,6 +106,16 @@ pub fn summary_cells(it: &AssetSummary) -> [String; 9] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_incomplete_statement_only_suspects_a_loss() {
+        let it = AssetSummary {
+            outflows: "700".into(),
+            incomplete: true,
+            ..AssetSummary::default()
+        };
+        assert!(summary_cells(&it)[7].starts_with("incomplete: money may"));
+    }
 
     #[test]
     fn only_an_amount_may_start_with_a_minus_sign() {

@@ -75,6 +75,8 @@ fn a_spreadsheet_pays_on_every_chain(home: &Home, dev: &Dev) {
         &["description,people,account\r", ",anvil\r\nb,", ",solana\r"],
     );
     says(home, 0, "export --all-accounts -o all.xlsx");
+    let only = run(home, "export --all-accounts --asset BTC");
+    assert!(only["payments"][0]["tx_id"] == "b" && only["payments"][1].is_null());
 
     let url = |name| text(&dev.ready()["accounts"][name]["chain"]["rpc_url"]).to_owned();
     let port = |name| {

@@ -28,6 +28,10 @@ const TOKEN: &str = concat!(
 const PULLER: &str =
     concat!("3660641461000957005b6323b872dd5f5233602052604060246040375f5f6064601c5f6004355af100",);
 
+/// Logs a `transferFrom` as an ERC-721 contract does.
+const NFT: &str =
+    "6044356024356004357fddf252ad1be2c89b69c2b068fc378daa952ba7f163c4a11628f55a4df523b3ef5f5fa400";
+
 const USDC: &str = "0xA0b86991c6218b36c1d19D4a2e9Eb0cE3606eB48";
 const GLOBEX: &str = "0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC";
 
@@ -70,13 +74,14 @@ fn the_export_and_the_statement_list_the_same_movements() {
     let (alice, account) = (&club.trustees[0], club.account());
     let [own, usdc, globex] =
         [&account, USDC, GLOBEX].map(|it| it.parse::<ChainAddress>().expect("an address"));
-    let [weth, fake, asia, thief, puller] =
-        [0x70, 0x71, 0x72, 0x66, 0x77].map(|it| ChainAddress([it; 20]));
+    let [weth, fake, asia, thief, puller, nft] =
+        [0x70, 0x71, 0x72, 0x66, 0x77, 0x78].map(|it| ChainAddress([it; 20]));
     for (at, code) in [
         (usdc, TOKEN),
         (weth, TOKEN),
         (fake, TOKEN),
         (puller, PULLER),
+        (nft, NFT),
     ] {
         chain.set_code(at, &hex::decode(code).expect("code"));
     }
@@ -119,6 +124,8 @@ fn the_export_and_the_statement_list_the_same_movements() {
         (weth, 0, call("withdraw(uint256)", &[abi::number(ETHER / 2)])),
         (usdc, 0, take(own, asia, 90)),
         (usdc, 0, take(own, own, 5)),
+        (nft, 0, take(own, asia, 8)),
+        (fake, 0, take(own, asia, 7)),
     ].map(|(to, wei, data)| json!({ "to": to.to_string(), "value": wei.to_string(), "data": format!("0x{}", hex::encode(data)) }));
     let others =
         json!({ "version": "1.0", "chainId": "31337", "meta": {}, "transactions": others });
@@ -131,6 +138,15 @@ fn the_export_and_the_statement_list_the_same_movements() {
         club.order(id, &format!("{id} --batch batch.json"));
     }
     club.order("fee", "fee --pay globex --amount 100USDC");
+    // No query may fetch the transfers of other accounts.
+    let (keep, broad) = std::sync::mpsc::channel();
+    provider.script(move |it| {
+        let topics = &it.params[0]["topics"];
+        if topics.to_string().contains("0xddf252ad") && topics.get(1).is_none() {
+            _ = keep.send(topics.clone());
+        }
+        None
+    });
     until("four payments", || {
         chain.mine(1);
         (alice.run("export")["payments"].as_array()?.len() == 4).then_some(())
@@ -145,13 +161,15 @@ fn the_export_and_the_statement_list_the_same_movements() {
         "wrap  ETH 2.000000000000000001",
         "wrap  USDC 5",
         "wrap  WETH 0.50",
+        "wrap globex-asia 0x7171717171717171717171717171717171717171 7000000",
         "wrap globex-asia USDC 90",
     ];
     assert_eq!(export("--format csv"), all);
+    assert_eq!(broad.try_recv().ok(), None);
     assert_eq!(export("--asset ETH"), [all[0], all[4]]);
     assert_eq!(export("--asset weth"), [all[6]]);
     assert_eq!(export("--payee Globex"), [all[2], all[3]]);
-    assert_eq!(export("--payee glob"), [all[2], all[3], all[7]]);
+    assert_eq!(export("--payee glob"), [all[2], all[3], all[7], all[8]]);
 
     let statement = Statement::of(&alice.home, ALL);
     let lines = |statement: &Statement, kind| {
@@ -223,9 +241,23 @@ fn the_export_and_the_statement_list_the_same_movements() {
         &["globex USDC 700"],
     );
 
+    let said = alice.try_run("export --asset USDC").expect(0);
+    has(&said.stderr, &["warning: pull: ", "NOT COUNTED: 700 USDC"]);
+    assert!(!rows(&said.stdout).concat().contains("700"));
+    has(&ui.page("/v1/export"), &["NOT COUNTED: 700 USDC"]);
+    let said = alice.try_run(&format!("export --statement {ALL}"));
+    has(
+        &said.stderr,
+        &[
+            "belongs to the payment pull",
+            "USDC: differs",
+            "WETH: incomplete",
+        ],
+    );
+
     provider.script(|_| Some(Reply::Status(503)));
     assert_eq!(
         rows(&ui.page("/v1/export?chain_details=false")),
-        [all[0], "fee globex USDC 100", all[4], all[5], all[7]]
+        [all[0], "fee globex USDC 100", all[4], all[5], all[8]]
     );
 }

@@ -4,6 +4,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use prost::encoding::{decode_varint, encode_varint};
 use quorate_testkit::devnet::Devnet;
 use quorate_testkit::servers::DevnetNode;
+use quorate_testkit::servers::provider::{Provider, Reply};
 use serde_json::json;
 
 use super::{Club, People, fund, has, start, text};
@@ -325,7 +326,7 @@ fn a_payment_with_padded_gas_survives_padding() {
     let (node, mut alice) = (start(Devnet::Cosmos), Trustee::new("alice"));
     alice.set("chain.pad_gas", "true");
     alice.set("chain.gas_price", "0.006");
-    let club = Club::set_up(node.chain, vec![(alice, String::new())], "-t 1 --yes").open();
+    let mut club = Club::set_up(node.chain, vec![(alice, String::new())], "-t 1 --yes").open();
     let check = club.trustees[0].run(&format!("chain check --config {CONFIG}"));
     has(&check.to_string(), &["0.006", "from chain.gas_price"]);
     club.endpoints[0].set_swallowing(true);
@@ -348,6 +349,25 @@ fn a_payment_with_padded_gas_survives_padding() {
         club.until_state("a", "CONFIRMED")["submission"]["transaction_hash"],
         sent.expect("an answer")["hash"]
     );
+
+    // A statement repeats a failed search, and says when it gives up. The pool itself tries three times.
+    let (alice, provider) = (&club.trustees[0], Provider::before(node.chain.port()));
+    alice.write(
+        "own/rpc.urls",
+        &format!("http://127.0.0.1:{}", provider.port),
+    );
+    club.nodes[0] = None;
+    club.nodes[0] = Some(alice.start());
+    alice.until_ready();
+    for (mut failures, missing) in [(0..3, 0), (0..99, 1)] {
+        provider.script(move |it| {
+            let is_search = it.params.to_string().contains("transfer.sender");
+            (is_search && failures.next().is_some()).then_some(Reply::Status(502))
+        });
+        let it = Statement::of(&alice.home, ALL);
+        assert_eq!(it.lines("missing").len(), missing, "{:#}", it.0);
+        assert!(!it.0.to_string().contains("one by one"), "{:#}", it.0);
+    }
 }
 
 #[test]

@@ -118,7 +118,7 @@ fn result(shown: &Shown, period: GetAccountStatementRequest) -> Markup {
         p { "After block " (summary.opening_block) " up to block " (summary.closing_block) ", for the account " (copyable(&summary.address, "account's address")) }
         div #totals { (table(SUMMARY_COLUMNS, totals)) }
         @if !shown.outflows.is_empty() {
-            p .notice.bad { "This money has left outside any approved transaction. If no trustee knows why, pause your trustee and call your operator." }
+            p .notice.bad { "No approval is known for this money. If no trustee knows why, pause your trustee and call your operator." }
             div #outflows { (table(headings, shown.outflows.iter().map(row))) }
         }
         @for it in &shown.doubts {

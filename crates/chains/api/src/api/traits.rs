@@ -106,14 +106,15 @@ pub trait Books: Sync {
 
     /// What these tokens have logged as sent by the account during its transaction `hash`. Only on a
     /// chain with contracts can that differ from what was signed, so other chains return nothing.
+    /// The flag is false if the contract that delivered the transaction could have taken them itself.
     async fn sent(
         &self,
         _hash: &[u8; 32],
         _block: u64,
         _tokens: &[Token],
         _signed: &[Transfer],
-    ) -> Result<Kept<Vec<Transfer>>, ChainError> {
-        Ok(Ok(Vec::new()))
+    ) -> Result<Kept<(Vec<Transfer>, bool)>, ChainError> {
+        Ok(Ok((Vec::new(), true)))
     }
 
     /// The time of a final block in milliseconds since the Unix epoch, or 0 if the block has no time.

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_chain::ChainError;
@@ -19,13 +20,23 @@ use crate::rpc::{Node, account_at, balance_at, number, time_at};
 /// The most transactions that an index returns at once.
 const PAGE: u64 = 100;
 
+/// The transfers of so many blocks are searched for and held at once.
+const WINDOW: u64 = 100_000;
+
+/// The pauses after which a page is asked for again.
+const PAUSES_S: [u64; 3] = [1, 2, 4];
+
 pub(crate) struct Past {
     node: Arc<Node>,
     format: Payments,
     /// The addresses of all epochs.
     addresses: BTreeMap<String, Arc<Rules>>,
-    /// The transfers of the period that are still to be listed, newest first.
-    transfers: Option<Kept<Vec<Movement>>>,
+    /// The transfers of the window that are still to be listed, newest first, or why there is no index.
+    transfers: Kept<Vec<Movement>>,
+    /// The last block of the window, or 0 before the first search.
+    searched: u64,
+    /// The sentence about a failed search, until it is reported.
+    missing: Option<String>,
 }
 
 impl Past {
@@ -37,7 +48,9 @@ impl Past {
             node,
             format: Payments::of(rules.chain()),
             addresses: addresses.collect(),
-            transfers: None,
+            transfers: Ok(Vec::new()),
+            searched: 0,
+            missing: None,
         }
     }
 
@@ -95,8 +108,12 @@ impl Past {
         Some(all)
     }
 
-    /// Searches the index. Many providers forbid that or let it time out, so no error ends a statement.
-    async fn search(&self, tokens: &[Token], (from, to): (u64, u64)) -> Kept<Vec<Movement>> {
+    /// Searches the index, and returns the newest transfer first.
+    async fn search(
+        &self,
+        tokens: &[Token],
+        (from, to): (u64, u64),
+    ) -> Result<Kept<Vec<Movement>>, String> {
         let (endpoints, mut all) = (&self.node.endpoints, Vec::new());
         for roles in [
             (Flow::In, "recipient", "sender"),
@@ -118,8 +135,16 @@ impl Past {
                 for page in 1_u64.. {
                     let params = json!({ "query": query, "page": page.to_string(), "per_page": PAGE.to_string(), "order_by": "asc" });
                     endpoints.spare_turn().await;
-                    let found = endpoints.shown(|it| it.call("tx_search", params.clone(), read));
-                    let (hits, total) = found.await.map_err(|it| it.to_string())??;
+                    let mut pauses = PAUSES_S.map(Duration::from_secs).into_iter();
+                    let (hits, total) = loop {
+                        let found =
+                            endpoints.shown(|it| it.call("tx_search", params.clone(), read));
+                        match found.await {
+                            Ok(Ok(found)) => break found,
+                            Ok(Err(why)) => return Ok(Err(why)),
+                            Err(error) => tokio::time::sleep(pauses.next().ok_or(error)?).await,
+                        }
+                    };
                     all.extend(hits.concat());
                     if hits.is_empty() || page * PAGE >= total {
                         break;
@@ -128,7 +153,7 @@ impl Past {
             }
         }
         all.sort_by_key(|it| std::cmp::Reverse(it.block));
-        Ok(all)
+        Ok(Ok(all))
     }
 
     /// The fees up to the first of these blocks that has any.
@@ -259,11 +284,26 @@ impl History for Past {
         tokens: &[Token],
         blocks: RangeInclusive<u64>,
     ) -> Result<Stretch, ChainError> {
-        if self.transfers.is_none() {
-            self.transfers = Some(self.search(tokens, blocks.clone().into_inner()).await);
+        let (from, end) = blocks.into_inner();
+        if from > self.searched {
+            let last = end.min(from.saturating_add(WINDOW - 1));
+            // Many providers forbid a search or let it time out, so no error ends a statement.
+            (self.transfers, self.searched) = match self.search(tokens, (from, last)).await {
+                Ok(Ok(all)) => (Ok(all), last),
+                Ok(Err(why)) if self.searched == 0 => (Err(why), end),
+                Ok(Err(why)) | Err(why) => {
+                    self.missing = Some(format!(
+                        "The deposits and outflows in the blocks {from} to {end} are not listed, \
+                         because the search for them has failed ({why})."
+                    ));
+                    (Ok(Vec::new()), end)
+                }
+            };
         }
-        let mut stretch = self.fees(blocks).await?;
-        if let Some(Ok(all)) = &mut self.transfers {
+        let mut stretch = self.fees(from..=self.searched).await?;
+        let missing = stretch.missing.into_iter().chain(self.missing.take());
+        stretch.missing = missing.reduce(|one, other| format!("{one} {other}"));
+        if let Ok(all) = &mut self.transfers {
             let due = all.partition_point(|it| it.block > stretch.last);
             stretch.movements.splice(..0, all.drain(due..).rev());
         }
@@ -271,7 +311,7 @@ impl History for Past {
     }
 
     fn search_note(&self) -> Option<String> {
-        let why = self.transfers.as_ref()?.as_ref().err()?;
+        let why = self.transfers.as_ref().err()?;
         Some(format!(
             "Deposits and outflows are not listed one by one, because no endpoint has searched its \
              transactions ({why}). The calculated deposits can hide money that has left."

@@ -13,6 +13,7 @@ use quorate_ethereum_rules::{ChainAddress, Word, abi, keccak};
 use quorate_protocol::payment::{Address, Token, Transfer};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 
 use super::encoding::{Bytes, Data, Quantity, data, quantity};
 use super::invalid;
@@ -148,12 +149,15 @@ struct Carrier {
     input: Data,
 }
 
+/// A block and some tokens, and their logs once they have been read.
+type Reading = ((u64, Vec<ChainAddress>), OnceCell<Vec<Log>>);
+
 /// Implements `Books::sent` with log queries, because endpoints drop their index of old receipts.
 pub(super) struct Sent {
     endpoints: Arc<Endpoints>,
     account: ChainAddress,
-    /// The latest queries and their logs. It is held during a query, so that a block is read once.
-    read: tokio::sync::Mutex<VecDeque<(Value, Vec<Log>)>>,
+    /// The latest readings. Only the payments of one block wait for each other.
+    read: parking_lot::Mutex<VecDeque<Arc<Reading>>>,
 }
 
 impl Sent {
@@ -161,7 +165,7 @@ impl Sent {
         Self {
             endpoints,
             account,
-            read: tokio::sync::Mutex::default(),
+            read: parking_lot::Mutex::default(),
         }
     }
 
@@ -171,38 +175,48 @@ impl Sent {
         block: u64,
         tokens: &[Token],
         signed: &[Transfer],
-    ) -> Result<Kept<Vec<Transfer>>, ChainError> {
-        let account = self.account;
-        let sources = &[addresses(tokens)?, vec![account]].concat();
-        let events = EVENTS.ends.iter().chain([&EVENTS.transfer, &EVENTS.unwrap]);
-        let topics = json!([Vec::from_iter(events.map(|it| data(it)))]);
-        let params = &filter(sources, (block, block), &topics);
-        let own = |logs: &[Log]| share(logs, account, hash).map(|it| (of(it.0, account), it.1));
-        let mut read = self.read.lock().await;
-        let known = read
-            .iter()
-            .filter(|it| it.0 == *params)
-            .find_map(|it| own(&it.1));
-        let asked = self.endpoints.shown(|it| async move {
-            let mut logs: Vec<Log> = it.ask("eth_getLogs", params).await?;
-            logs.retain(|it| it.is_from(sources, (block, block)));
-            logs.sort_by_key(Log::place);
-            let lacks = || it.refusal(Meaning::Gone, &format!("no log of block {block} names it"));
-            Ok((own(&logs).ok_or_else(lacks)?, logs))
-        });
-        let (moved, carrier) = match known {
-            Some(known) => known,
-            None => match asked.await? {
-                Ok((found, logs)) => {
-                    read.push_front((params.clone(), logs));
-                    read.truncate(REMEMBERED);
-                    found
-                }
-                Err(why) => return Ok(Err(why)),
-            },
+    ) -> Result<Kept<(Vec<Transfer>, bool)>, ChainError> {
+        let (account, key) = (self.account, (block, addresses(tokens)?));
+        let reading = {
+            let mut read = self.read.lock();
+            let known = read
+                .iter()
+                .position(|it| it.0 == key)
+                .and_then(|at| read.remove(at));
+            read.push_front(known.unwrap_or_else(|| Arc::new((key.clone(), OnceCell::new()))));
+            read.truncate(REMEMBERED);
+            read[0].clone()
         };
-        drop(read);
-        let sent = moved.into_iter().filter(|it| it.flow == Flow::Out);
+        let [transfer, unwrap, own] =
+            [EVENTS.transfer, EVENTS.unwrap, abi::address(&account)].map(|it| data(&it));
+        let filters = &[
+            (vec![account], json!([EVENTS.ends.map(|it| data(&it))])),
+            (key.1, json!([[transfer, unwrap], own])),
+        ];
+        let (blocks, lacks) = ((block, block), &format!("no log of block {block} names it"));
+        let asked = self.endpoints.shown(|it| async move {
+            let mut all = Vec::new();
+            for (sources, topics) in filters.iter().filter(|it| !it.0.is_empty()) {
+                let params = filter(sources, blocks, topics);
+                let logs: Vec<Log> = it.ask("eth_getLogs", &params).await?;
+                all.extend(logs.into_iter().filter(|it| it.is_from(sources, blocks)));
+            }
+            all.sort_by_key(Log::place);
+            share(&all, account, hash).ok_or_else(|| it.refusal(Meaning::Gone, lacks))?;
+            Ok(all)
+        });
+        // Neither an error nor a refusal is remembered.
+        let read = || async { asked.await.map_err(Err)?.map_err(Ok) };
+        let logs = match reading.1.get_or_try_init(read).await {
+            Ok(logs) => logs,
+            Err(why) => return Ok(Err(why?)),
+        };
+        let Some((logs, carrier)) = share(logs, account, hash) else {
+            return Ok(Err(lacks.clone()));
+        };
+        let sent = of(logs, account)
+            .into_iter()
+            .filter(|it| it.flow == Flow::Out);
         let sent = Vec::from_iter(sent.filter_map(|it| {
             Some(Transfer {
                 payee: it.counterparty?,
@@ -213,7 +227,7 @@ impl Sent {
         }));
         let mut signed = signed.iter();
         if sent.iter().all(|it| signed.any(|other| other == it)) {
-            return Ok(Ok(sent));
+            return Ok(Ok((sent, true)));
         }
         // No log marks the beginning of the Safe's transaction, and anybody can deliver it. A thief's
         // contract could take tokens just before it, which must not pass for approved.
@@ -224,11 +238,7 @@ impl Sent {
         Ok(asked.await?.map(|Carrier { to, input }| {
             let is_bundle =
                 to == Some(Bytes(COURIER.address.0)) && input.0.get(12..32) == Some(&account.0[..]);
-            if is_bundle || to == Some(Bytes(account.0)) {
-                sent
-            } else {
-                Vec::new()
-            }
+            (sent, is_bundle || to == Some(Bytes(account.0)))
         }))
     }
 }

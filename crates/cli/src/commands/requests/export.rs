@@ -307,12 +307,15 @@ async fn warn_of_unknown_names(source: &Source, filter: &ListPaymentsRequest, ou
 struct Exported {
     paid: usize,
     undone: Vec<Payment>,
+    /// The warnings about amounts that are left out.
+    doubts: Vec<String>,
     /// The totals, if it is a statement.
     summary: Option<AccountSummary>,
 }
 
 impl Exported {
     fn warn(&self, out: Out) {
+        self.doubts.iter().for_each(|it| out.note(it));
         for it in &self.undone {
             out.note(format!("warning: {}: {}", it.tx_id, it.advice));
         }
@@ -371,6 +374,12 @@ async fn each_page(
                 .map_err(|it| it.on_account(client.account()))?;
             request.page_token.clone_from(&page.next_page_token);
             exported.paid += page.payments.len();
+            for it in &page.payments {
+                if it.movements.iter().any(|it| it.amount.is_empty()) {
+                    let warning = format!("warning: {}: {}", it.tx_id, it.description);
+                    exported.doubts.push(warning);
+                }
+            }
             exported.undone.extend_from_slice(&page.undone);
             take(
                 page,

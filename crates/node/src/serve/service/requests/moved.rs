@@ -103,7 +103,7 @@ impl Found {
         tokens.sort_unstable();
         tokens.dedup();
         let (chain, block) = (viewer.node.payments.chain(), self.payment.block_number);
-        let mut logged = match chain
+        let (mut logged, is_sure) = match chain
             .books()?
             .sent(&hash, block, &tokens, &transfers)
             .await?
@@ -115,6 +115,40 @@ impl Found {
         logged.retain(|it| {
             self.calls_contracts() || transfers.iter().any(|own| own.token == it.token)
         });
+        let signed = self.signed(viewer, &logged);
+        let (mut moved, mut doubted) = (merge(signed.clone(), logged), Vec::new());
+        if !is_sure {
+            let signed = merge(signed, Vec::new());
+            (doubted, moved) = (moved.split_off(signed.len()), signed);
+        }
+        self.show(viewer, &[&moved[..], &doubted].concat());
+        // These keep their rows, so that a filter finds them, but they must not enter any sum.
+        for it in &mut self.payment.movements[moved.len()..] {
+            let (amount, asset, payee) = (std::mem::take(&mut it.amount), &it.asset, &it.payee);
+            self.payment.description += &format!(
+                ". NOT COUNTED: {amount} {asset} went to {payee}, either through this payment or \
+                 through the unknown contract that delivered it"
+            );
+        }
+        self.moved = Some(moved);
+        Ok(details)
+    }
+
+    /// The signed movements of money. A `transferFrom` can also name the number of an NFT, so it
+    /// counts only if the address book or a log shows that its token has amounts.
+    pub(super) fn signed(&self, viewer: &Viewer<'_>, logged: &[Transfer]) -> Vec<Movement> {
+        let is_money = |token: &Token| {
+            token.as_ref().is_none_or(|it| viewer.book.has_token(it))
+                || logged.iter().any(|it| it.token == *token)
+        };
+        let all = self.action(viewer).map(|it| viewer.rules.movements(&it));
+        let mut all = all.unwrap_or_default();
+        all.retain(|it| it.is_plain || is_money(&it.transfer.token));
+        all
+    }
+
+    /// Replaces the movements that the payment shows.
+    pub(super) fn show(&mut self, viewer: &Viewer<'_>, all: &[Movement]) {
         let write = |Movement { call, transfer, .. }: &Movement| {
             let asset = viewer.book.asset_of(&transfer.token);
             wire::Movement {
@@ -127,15 +161,13 @@ impl Found {
                 chain_memo: transfer.memo.clone(),
             }
         };
-        let moved = self.moved.insert(merge(signed, logged));
-        self.payment.movements = moved.iter().map(write).collect();
-        Ok(details)
+        self.payment.movements = all.iter().map(write).collect();
     }
 
     /// The payment's movements in their order, with exact units.
     pub(super) fn transfers(&self, viewer: &Viewer<'_>) -> Vec<Transfer> {
-        let signed = || Some(viewer.rules.movements(&self.action(viewer)?));
-        let all = self.moved.clone().or_else(signed).unwrap_or_default();
+        let signed = || self.signed(viewer, &[]);
+        let all = self.moved.clone().unwrap_or_else(signed);
         all.into_iter().map(|it| it.transfer).collect()
     }
 }

@@ -7,7 +7,7 @@ mod payments;
 mod period;
 mod tally;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_chain::history::{History, Movement};
@@ -102,6 +102,10 @@ struct Making<'a> {
     tally: Tally,
     /// An approved transaction may have moved tokens that its lines do not show.
     lacks_logs: bool,
+    /// The payment that an outflow may belong to, by the outflow's hash, token and payee.
+    doubted: BTreeMap<[String; 3], String>,
+    /// The assets with an outflow that no payment can explain.
+    lost: BTreeSet<Token>,
     /// Some movements are not listed.
     has_gaps: bool,
     has_outside_spend: bool,
@@ -155,6 +159,8 @@ async fn make(
         tokens: tokens.clone(),
         tally,
         lacks_logs: false,
+        doubted: BTreeMap::new(),
+        lost: BTreeSet::new(),
         has_gaps: false,
         has_outside_spend: false,
         plausible_fees: 0,
@@ -278,12 +284,9 @@ impl Making<'_> {
                     let time_ms = patiently!(self.past.time_ms(it.block));
                     dated = (it.block, time_ms.unwrap_or(0));
                 }
-                self.send(AccountLine {
-                    time_ms: dated.1,
-                    transaction_hash: hash,
-                    ..self.movement(&it, entry)
-                })
-                .await?;
+                let mut line = self.movement(&it, hash, entry);
+                line.time_ms = dated.1;
+                self.send(line).await?;
             }
             self.has_outside_spend |= stretch.has_outside_spend;
             if let Some(missing) = stretch.missing {
@@ -296,22 +299,29 @@ impl Making<'_> {
     }
 
     /// The line of a movement that is no payment.
-    fn movement(&self, it: &Movement, (kind, units): Entry) -> AccountLine {
-        let description = match kind {
-            "outflow" if self.lacks_logs && it.token.is_some() => {
-                "NOT APPROVED, unless it belongs to a payment that a pending or missing line names"
-            }
-            "outflow" => "NOT APPROVED: this money has left outside any approved transaction",
-            _ => "",
-        };
+    fn movement(&mut self, it: &Movement, hash: String, (kind, units): Entry) -> AccountLine {
         let other = it.counterparty.iter();
-        AccountLine {
+        let mut line = AccountLine {
             counterparty_name: other.clone().map(|it| name_of(&self.viewer, it)).collect(),
             counterparty: other.map(ToString::to_string).collect(),
             block_number: it.block,
-            description: description.into(),
+            transaction_hash: hash,
             ..self.line(kind, &it.token, Some(units).filter(|it| it.1 < u128::MAX))
-        }
+        };
+        let key = [&line.transaction_hash, &line.token, &line.counterparty].map(String::clone);
+        let unless = "NOT APPROVED, unless it belongs to";
+        line.description = match self.doubted.get(&key) {
+            _ if kind != "outflow" => String::new(),
+            Some(id) => format!("{unless} the payment {id}, which an unknown contract delivered"),
+            None if self.lacks_logs && it.token.is_some() => {
+                format!("{unless} a payment that a pending or missing line names")
+            }
+            None => {
+                self.lost.insert(it.token.clone());
+                "NOT APPROVED: this money has left outside any approved transaction".into()
+            }
+        };
+        line
     }
 
     /// Compares an asset's lines with its closing balance.
@@ -383,7 +393,7 @@ impl Making<'_> {
             closing: plain(closing),
             incomplete: match sums.outflows {
                 0 => incomplete,
-                _ => rest.is_none() || self.lacks_logs && token.is_some(),
+                _ => rest.is_none() || !self.lost.contains(token),
             },
             reconciled: rest.is_some_and(|it| it.1 == 0) && !self.has_gaps && sums.outflows == 0,
         };

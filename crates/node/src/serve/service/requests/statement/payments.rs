@@ -143,6 +143,10 @@ impl Making<'_> {
         self.viewer
             .add_people(std::slice::from_mut(&mut payment))
             .await?;
+        for it in payment.movements.iter().skip(transfers.len()) {
+            let key = [&payment.transaction_hash, &it.token, &it.payee].map(String::clone);
+            self.doubted.insert(key, payment.tx_id.clone());
+        }
         for it in lines::of(&payment) {
             let mut line = AccountLine {
                 time_ms,
@@ -151,7 +155,7 @@ impl Making<'_> {
                 description: it.description,
                 ..line_of("call", &payment)
             };
-            let Some((at, movement)) = it.movement else {
+            let Some((at, movement)) = it.movement.filter(|it| it.0 < transfers.len()) else {
                 let part = it
                     .call
                     .and_then(|it| action.parts().get(it.number as usize - 1));

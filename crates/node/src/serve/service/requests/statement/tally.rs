@@ -86,12 +86,15 @@ impl Tally {
             return None;
         }
         for hash in [hash, ""].into_iter().filter(|_| it.flow == Flow::Out) {
-            for approved in self.expected.get_mut(hash).into_iter().flatten() {
-                // Without a hash, only the same amount shows that it is the same payment.
-                let fits = |other| {
-                    approved.payee == other && (!hash.is_empty() || approved.units == units)
-                };
-                if approved.token == it.token && other.cloned().is_none_or(fits) {
+            let all = self.expected.get_mut(hash).into_iter().flatten();
+            let all =
+                Vec::from_iter(all.filter(|own| {
+                    own.token == it.token && other.is_none_or(|it| own.payee == *it)
+                }));
+            let is_sum = all.iter().map(|it| it.units).fold(0, u128::saturating_add) == units;
+            for approved in all {
+                // Without a hash, only the same amount or sum shows that it is the same payment.
+                if !hash.is_empty() || is_sum || approved.units == units {
                     let covered = units.min(approved.units);
                     (units, approved.units) = (units - covered, approved.units - covered);
                 }

@@ -51,6 +51,27 @@ fn listed(moved: &[payment::Movement], calls: u32) -> Vec<Transfer> {
 }
 
 #[test]
+fn a_pending_payment_hides_no_other_amount() {
+    for (units, outflows) in [(60, 60), (110, 110), (100, 0), (30, 0), (130, 0)] {
+        let (mut tally, pending) = (
+            Tally::default(),
+            [100, 30].map(|it| transfer(0, "acme", it)),
+        );
+        let it = Movement {
+            flow: Flow::Out,
+            token: pending[0].token.clone(),
+            units,
+            counterparty: None,
+            transaction: Vec::new(),
+            block: 1,
+        };
+        tally.expect("", pending.into());
+        tally.count("hash", &it);
+        assert_eq!(tally.of(&it.token).outflows, outflows);
+    }
+}
+
+#[test]
 fn the_opening_balance_and_the_lines_give_the_closing_balance() {
     for seed in 0..2_000 {
         let mut random = StdRng::seed_from_u64(seed);
