@@ -37,8 +37,8 @@ fn main() -> ExitCode {
     let args = remote::node_options_last(std::env::args_os());
     let cli = cli::Cli::try_parse_from(&args).unwrap_or_else(|error| {
         // clap reports --help as an error. Only then is it worth laying out the groups.
-        let again = help::grouped(cli::Cli::command()).try_get_matches_from(&args);
-        again.err().unwrap_or(error).exit()
+        let explained = help::explain(cli::Cli::command(), &args);
+        explained.unwrap_or(error).exit()
     });
     let out = output::Out::new(cli.json);
     let done = tokio::runtime::Builder::new_multi_thread()

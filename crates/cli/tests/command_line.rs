@@ -518,6 +518,32 @@ fn one_node_from_its_configuration_and_nothing_else() {
 }
 
 #[test]
+fn the_short_help_fits_one_screen() {
+    let home = Home::new();
+    let short = home.run(&["-h"]).expect(0).stdout;
+    assert_eq!(home.run(&[]).expect(2).stderr, short);
+    // The command and the next prompt take two of the 24 lines.
+    assert!(short.lines().count() <= 22, "{short}");
+    assert!(short.lines().all(|it| it.len() <= 80), "{short}");
+    assert!(short.contains("commands:\n  request "), "{short}");
+    let long = home.run(&["--help"]).expect(0).stdout;
+    assert_eq!(home.run(&["help"]).expect(0).stdout, long);
+    let (_, last) = long.rsplit_once("Commands for ").expect("groups");
+    assert!(last.contains("\n  test-byzantine "), "{long}");
+}
+
+#[test]
+fn balance_suggests_addresses() {
+    let home = Home::new();
+    for word in ["balance", "balances"] {
+        let told = home.run(&[word]).expect(2).stderr;
+        assert!(told.contains("'quorate addresses'"), "{told}");
+        assert!(!told.contains("'ban'"), "{told}");
+    }
+    assert!(home.run(&["aprove"]).expect(2).stderr.contains("'approve'"));
+}
+
+#[test]
 fn the_manual_has_the_exit_codes_of_the_help() {
     let home = Home::new();
     let help = home.run(&["--help"]).expect(0).stdout;

@@ -14,6 +14,7 @@ pub mod devnet;
 #[cfg(feature = "regtest")]
 mod http;
 mod log;
+pub mod manual;
 mod multisig;
 pub mod ops;
 #[cfg(feature = "regtest")]

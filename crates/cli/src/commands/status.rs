@@ -31,7 +31,7 @@ no ballot, the JSON field `state` is UNSPECIFIED, and `requests` says where it s
 After a failure or an abort, `failure` is PROVEN, OBSERVED or UNPROVEN, and `advice` says how the
 payment may be repeated. `undone_ms` is set if the chain has undone the confirmed payment.";
 
-/// Show a transaction: who approved and voted, what it is waiting for, and its outcome
+/// Show a transaction's approvals, votes and outcome, or why it waits
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct StatusArgs {

@@ -20,7 +20,7 @@ The server listens on 127.0.0.1 only. It calls the node with the context's opera
 or with the client certificate if the context has no operator certificate. The printed link
 works only once. Use the printed token for curl or for a second browser.";
 
-/// Show the cluster in a browser, and serve its HTTP API on this machine
+/// Show the cluster in a browser, and serve its HTTP API locally
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct UiArgs {

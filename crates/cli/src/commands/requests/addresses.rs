@@ -26,7 +26,7 @@ again when it changes. Each trustee keeps its own, and checks every address itse
   address = \"0xA0b86991c6218b36c1d19D4a2e9Eb0cE3606eB48\"
   decimals = 6";
 
-/// Show this trustee's names for payees and tokens, and the account's balances
+/// Show the balances, and this trustee's names for payees and tokens
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, mut_arg("all_accounts", |it| it.conflicts_with("import")))]
 pub(crate) struct AddressesArgs {
