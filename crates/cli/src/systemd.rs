@@ -5,6 +5,8 @@ use sd_notify::NotifyState;
 
 fn tell(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
+        // Manual: The node could not write to the socket in `NOTIFY_SOCKET`, so systemd does not
+        // learn that it has started or is ready.
         tracing::warn!(%error, "systemd.not_notified");
     }
 }

@@ -252,6 +252,8 @@ pub(crate) async fn admit(
     let response = next.run(request).await;
     if let Some(uri) = acts {
         // Several callers may stand for one certificate: the node cannot tell them apart.
+        // Manual: A caller sent a POST request to `quorate gateway`. The event gives the caller,
+        // the URI and the HTTP status.
         tracing::info!(caller = caller.name, %uri, status = response.status().as_u16(), "gateway.called");
     }
     Ok(response)

@@ -164,6 +164,8 @@ impl Gateway {
                         connections.spawn(connect(stream, self.tls.clone(), router.clone()));
                     }
                     Err(error) => {
+                        // Manual: The gateway could not accept a connection, because the operating
+                        // system returned an error.
                         tracing::warn!(%error, "gateway.accept_failed");
                         tokio::time::sleep(Duration::from_secs(1)).await;
                     }

@@ -129,6 +129,7 @@ fn serve(file: &LogFile, jobs: &Receiver<Job>, notice: &watch::Sender<u64>) {
             }
             Ok(_) => {}
             // The next look tries again, and whoever asks hears of it.
+            // Manual: The node could not read the file of the embedded store. It tries again.
             Err(error) => tracing::debug!(%error, "log_store.not_read"),
         }
         let is_idle = changed.elapsed() >= Duration::from_secs(1);

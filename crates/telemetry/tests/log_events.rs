@@ -1,10 +1,53 @@
-//! Checks that every log event in the source has a stable name, and that `docs/reference/logs.md`
-//! lists exactly those events with their levels.
+//! Generates the tables of `docs/reference/logs.md` from the source.
+//!
+//! A `tracing` call gives an event's name and level. Directly above one of the event's calls, a
+//! comment that begins with `// Manual:` gives its meaning. Links there count from the repository's
+//! root.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-type Events = BTreeMap<String, BTreeSet<String>>;
+/// The page's headings, each with prefixes of event names. The longest matching prefix decides.
+const SECTIONS: [(&str, &str); 11] = [
+    (
+        "Alerts and readiness",
+        "alert strangers claims notify peer.not_reached node.not_ready node.ready node.signing \
+         node.failed node.no_room node.room",
+    ),
+    (
+        "Ballots and trustees",
+        "ballot vote request violation member rules board",
+    ),
+    ("Policy", "policy watcher payment"),
+    (
+        "Operators and the gateway",
+        "operator message watch people gateway",
+    ),
+    (
+        "Start, shutdown and configuration",
+        "node cluster systemd config rules.low_threshold rules.two_halves",
+    ),
+    (
+        "Connections, calls and peers",
+        "connection call exchange stream peer network certificates health server prewarm",
+    ),
+    (
+        "The replicated log",
+        "coordinator log store feed snapshot kept_log",
+    ),
+    ("etcd and PBFT", "etcd pbft"),
+    ("The audit record", "audit"),
+    ("The chain", "approval chain account"),
+    ("Traces", "telemetry"),
+];
+
+const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
+
+#[derive(Default)]
+struct Event {
+    levels: BTreeSet<&'static str>,
+    meanings: Vec<String>,
+}
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -58,7 +101,29 @@ fn name(literal: &str) -> Option<&str> {
     (word(area) && word(event)).then_some(name)
 }
 
-fn in_source() -> Events {
+/// The marked comment directly above the line in which `before` ends.
+fn meaning(before: &str) -> Option<String> {
+    let above = before.rsplit('\n').skip(1);
+    let mut comment: Vec<_> = above
+        .map_while(|it| it.trim().strip_prefix("// "))
+        .collect();
+    comment.reverse();
+    let comment = comment.join(" ").replace("](docs/", "](../");
+    Some(comment.split_once("Manual: ")?.1.to_owned())
+}
+
+fn heading(name: &str) -> &'static str {
+    let matches = SECTIONS.iter().flat_map(|(heading, prefixes)| {
+        let matching = prefixes.split(' ').filter(|it| name.starts_with(it));
+        matching.map(|it| (it.len(), *heading))
+    });
+    let longest = matches.max();
+    longest
+        .unwrap_or_else(|| panic!("add {name} to SECTIONS"))
+        .1
+}
+
+fn in_source() -> BTreeMap<String, Event> {
     let mut files = Vec::new();
     sources(&root().join("crates"), &mut files);
     files.retain(|it| {
@@ -67,52 +132,40 @@ fn in_source() -> Events {
             .iter()
             .any(|part| part == "src")
     });
-    let mut events = Events::new();
+    let mut events = BTreeMap::<_, Event>::new();
     for file in files {
         let text = std::fs::read_to_string(&file).unwrap();
-        for level in ["error", "warn", "info", "debug", "trace"] {
+        for level in LEVELS {
             for (at, call) in text.match_indices(&format!("tracing::{level}!(")) {
                 let literals = literals(&text[at + call.len()..]);
                 let named = literals.iter().find_map(|literal| name(literal));
                 let named = named.unwrap_or_else(|| {
                     panic!("{}: an event without a name: {literals:?}", file.display())
                 });
-                let levels = events.entry(named.to_owned()).or_default();
-                levels.insert(level.to_owned());
+                let event = events.entry(named.to_owned()).or_default();
+                event.levels.insert(level);
+                event.meanings.extend(meaning(&text[..at]));
             }
         }
     }
     events
 }
 
-fn in_docs() -> Events {
-    let page = std::fs::read_to_string(root().join("docs/reference/logs.md")).unwrap();
-    let mut events = Events::new();
-    for line in page.lines().filter(|line| line.starts_with("| `")) {
-        let mut cells = line.split('|').map(str::trim).skip(1);
-        let (event, levels) = (cells.next().unwrap(), cells.next().unwrap());
-        let levels = levels.split(", ").map(str::to_owned).collect();
-        let before = events.insert(event.trim_matches('`').to_owned(), levels);
-        assert!(before.is_none(), "{event} is listed twice");
-    }
-    events
-}
-
 #[test]
 fn the_page_lists_what_the_source_logs() {
-    let (source, docs) = (in_source(), in_docs());
-    assert!(source.len() > 50, "the source was not found");
-    for (event, levels) in &source {
-        assert_eq!(
-            docs.get(event),
-            Some(levels),
-            "{event} in docs/reference/logs.md"
-        );
-    }
-    for event in docs.keys() {
-        assert!(
-            source.contains_key(event),
-            "nobody logs {event} of docs/reference/logs.md"
-        );
-    }
+    let events = in_source();
+    assert!(events.len() > 50, "the source was not found");
+    let tables = SECTIONS.map(|(section, _)| {
+        let mut table = "| Event | Level | Meaning |\n|---|---|---|\n".to_owned();
+        for (name, event) in events.iter().filter(|(name, _)| heading(name) == section) {
+            let [meaning] = &event.meanings[..] else {
+                panic!("exactly one call that logs {name} needs a `// Manual:` comment above it");
+            };
+            let levels = LEVELS.into_iter().filter(|it| event.levels.contains(it));
+            let levels = levels.collect::<Vec<_>>().join(", ");
+            table += &format!("| `{name}` | {levels} | {meaning} |\n");
+        }
+        (section, table)
+    });
+    quorate_testkit::manual::check_tables("docs/reference/logs.md", &tables).unwrap();
 }

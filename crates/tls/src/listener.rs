@@ -206,6 +206,8 @@ async fn accept_all(tcp: TcpListener, shared: Arc<Shared>, ready: Ready, stop: C
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
+                // Manual: The node could not accept a connection, because the operating system
+                // returned an error.
                 tracing::warn!(%error, "connection.failed: could not accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
@@ -227,6 +229,8 @@ async fn accept_all(tcp: TcpListener, shared: Arc<Shared>, ready: Ready, stop: C
                 Ok(connection) => {
                     shared.counters.accepted.fetch_add(1, Ordering::Relaxed);
                     let peer = connection.peer();
+                    // Manual: The node accepted a TLS connection. The event gives the remote
+                    // address and the identity in the certificate.
                     tracing::debug!(%from, identity = %peer.identity, "connection.accepted");
                     // Nobody takes it when the server has ended; then it is closed.
                     let _ = ready.send(Ok(connection)).await;
@@ -242,6 +246,9 @@ impl Shared {
         self.counters.count(refused);
         let (label, reason) = (refused.label(), story(refused));
         if refused.is_noise() || !self.told.is_due(label, Instant::now()) {
+            // Manual: The node refused a TLS connection. The event gives the remote address and the
+            // reason. Repeated refusals, broken connections, and refusals during overload or
+            // shutdown are logged at debug level.
             tracing::debug!(%from, label, reason, "connection.refused");
         } else {
             tracing::warn!(%from, label, reason, "connection.refused");

@@ -95,6 +95,8 @@ impl Link {
             }
             None => {
                 if !is_local(&config) {
+                    // Manual: The connection to a remote PostgreSQL server is not encrypted. Set
+                    // `storage.postgres_ca_path`.
                     tracing::warn!(server = %name, "audit.no_tls: the connection to PostgreSQL is \
                         not encrypted, so anyone on the network path can read the password \
                         exchange and every row; set postgres_ca_path");
@@ -147,9 +149,11 @@ impl Link {
         let changed = self.with_breaker(|breaker| breaker.came_back(answered, Instant::now()));
         match (changed, &done) {
             (Some(BreakerState::Closed), _) => {
+                // Manual: PostgreSQL answers again, and the circuit breaker lets requests through.
                 tracing::info!(server = %self, "audit.breaker_closed: PostgreSQL answers again");
             }
             (Some(_), Err(why)) => {
+                // Manual: PostgreSQL does not answer, so the circuit breaker pauses requests to it.
                 tracing::warn!(server = %self, %why, "audit.breaker_open: PostgreSQL does not answer");
             }
             _ => {}

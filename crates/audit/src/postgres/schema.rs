@@ -115,6 +115,7 @@ async fn apply(all: &Transaction<'_>, migrations: &[&str]) -> Result<u32, AuditE
         .map_err(refused)?;
     add_unversioned(all).await?;
     grant_again(all).await?;
+    // Manual: The audit tables were migrated to a new schema version.
     tracing::info!(from = found, to = known, "audit.schema_migrated");
     Ok(known)
 }

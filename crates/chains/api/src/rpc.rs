@@ -162,6 +162,8 @@ impl Pool {
             match checked {
                 Err(error @ RpcError::OtherNetwork { .. }) => return Err(error),
                 Err(why) => {
+                    // Manual: An Ethereum endpoint did not answer when the node started. The node
+                    // asks it again.
                     tracing::warn!(%why, "chain.endpoint_away: the endpoint is unavailable and will be retried");
                 }
                 Ok(()) => {}

@@ -145,10 +145,14 @@ fn reread(log: &LogHandle, path: Option<&Path>, flags: &[(String, String)]) {
             Ok(config.logging.level)
         });
     match level {
+        // Manual: The node read its configuration again after SIGHUP, and applied the log level.
+        // Other settings need a restart.
         Ok(level) => tracing::warn!(
             level,
             "config.read_again: the configuration was read again, and its log level now applies"
         ),
+        // Manual: The node could not load its configuration after SIGHUP, so nothing changed. The
+        // event says what is wrong.
         Err(error) => tracing::error!(%error, "config.not_read_again: the configuration could \
              not be read again, so the log level is unchanged"),
     }

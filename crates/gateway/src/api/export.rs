@@ -56,6 +56,8 @@ pub(super) async fn serve(
     });
     // A later error breaks the connection, so that nobody takes a part for the whole file.
     let rest = rest.map_err(|problem: Problem| {
+        // Manual: An export failed after its download had begun. The gateway broke the connection,
+        // so that nobody takes the partial file for a complete one. Repeat the download.
         tracing::warn!(error = problem.message, "gateway.export_failed");
         io::Error::other(problem.message)
     });

@@ -65,6 +65,8 @@ impl Miner {
                 if let Err(error) = saved.tick()
                     && goes_on
                 {
+                    // Manual: `quorate dev` could not mine a block on its Bitcoin development
+                    // chain.
                     tracing::error!(%error, "chain.not_mined");
                 }
             }

@@ -67,6 +67,7 @@ pub(super) async fn open_account(
         requests: Default::default(),
     };
     let made = create_account(&options).await.map_err(Failure::failed)?;
+    // Manual: The paying account of a local development cluster exists on the chain.
     tracing::info!(account = %safe.account, ?made, "account.made");
     Ok(())
 }

@@ -133,6 +133,8 @@ async fn look_after(
             }
             status = running.child.wait() => {
                 let how = status.map_or_else(|e| e.to_string(), |status| status.to_string());
+                // Manual: Under `quorate dev --processes`, a node's process exited. It is started
+                // again.
                 tracing::warn!(node = %node.dir.display(), how, "node.ended: it is started again");
             }
         }
@@ -143,6 +145,8 @@ async fn look_after(
             }
             match spawn(&node) {
                 Ok(running) => break running,
+                // Manual: Under `quorate dev --processes`, a node's process could not be started
+                // again.
                 Err(failure) => tracing::error!(%failure, "node.not_started"),
             }
         };
@@ -165,6 +169,8 @@ async fn end(Running { mut child, stdin }: Running, how: End) {
         let _ = send(pid, Signal::CONT);
     }
     if tokio::time::timeout(DRAIN, child.wait()).await.is_err() {
+        // Manual: Under `quorate dev --processes`, a node's process was killed because it did not
+        // shut down in time.
         tracing::error!("node.killed: it did not drain in time");
         let _ = child.kill().await;
     }

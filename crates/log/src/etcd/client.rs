@@ -173,6 +173,7 @@ impl Member {
             }
             // Authentication is disabled in etcd.
             Err(status) if status.code() == Code::FailedPrecondition => {
+                // Manual: `storage.etcd_user` is set, but etcd has authentication turned off.
                 tracing::warn!(endpoint = self.at, "etcd.auth_is_off");
                 None
             }

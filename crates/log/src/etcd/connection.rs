@@ -154,6 +154,7 @@ impl Connection {
     /// Records a member's failure and switches to the next member.
     fn failed(&self, member: usize, error: impl fmt::Display) -> StoreError {
         let at = self.endpoint(member);
+        // Manual: A request to a member of etcd failed. The node tries the next member.
         tracing::debug!(endpoint = at, %error, "etcd.trouble");
         let told = format!("{at}: {error}");
         // Many requests may fail at once, but only the first one switches.

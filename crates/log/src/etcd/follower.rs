@@ -164,6 +164,7 @@ pub(super) async fn follow(connection: Arc<Connection>, recent: Arc<Recent>) {
         let begun = tokio::time::Instant::now();
         let member = connection.current();
         if let Err(error) = listen(&connection, &recent).await {
+            // Manual: The watch on etcd ended, and the node starts a new watch.
             tracing::debug!(%error, "etcd.followed_anew");
         }
         connection.leave(member);

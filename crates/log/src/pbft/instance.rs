@@ -121,6 +121,7 @@ impl Instance {
             .name("quorate-pbft".to_owned())
             .spawn(move || {
                 if let Err(error) = host.run(&inputs) {
+                    // Manual: The replica stopped, because it cannot write to `data_dir/pbft`.
                     tracing::error!(%error, "pbft.stopped: cannot write to the disk");
                     host.show.send_modify(|shown| {
                         (shown.is_current, shown.status.active) = (false, false);
@@ -245,6 +246,8 @@ impl Host {
         (self.ports.observer)(notices, &status);
         self.show.send_modify(|shown| {
             if (status.view, status.active) != (shown.status.view, shown.status.active) {
+                // Manual: The view or the [state](docs/operate/stores.md#pbft) of this node's PBFT
+                // replica changed.
                 tracing::info!(status = status.summary, "pbft.status");
             }
             shown.status = status;
@@ -264,10 +267,15 @@ impl Host {
                             .map(|answer| answer.send(*number));
                     }
                     Notice::Equivocation(member) => {
+                        // Manual: A member signed two different segments for the same position. The
+                        // node writes the evidence to the replicated log.
                         tracing::error!(node_id = %self.members[*member], "pbft.equivocation: a \
                             member signed conflicting PBFT messages; the evidence will be added \
                             to the replicated log")
                     }
+                    // Manual: The replica left its view. `cause` is `slow` (it timed out), `turn`
+                    // (the primary's turn ended), `lie` (the primary lied or is banned) or
+                    // `followed` (other replicas left first).
                     Notice::Left(cause) => tracing::info!(cause = cause.word(), "pbft.view_left"),
                     _ => {}
                 }

@@ -335,6 +335,8 @@ impl Pbft {
             Ok(messages) => messages
                 .into_iter()
                 .for_each(|it| self.ports.links.send(peer, base, it)),
+            // Manual: A peer asked for data that it is missing, and this node could not read the
+            // data from `data_dir/pbft`.
             Err(error) => tracing::warn!(%error, %peer, "pbft.not_served"),
         }
         // A peer that keeps requesting whole files gets at most half of a thread's time.

@@ -168,49 +168,80 @@ mod tests {
 
     use super::*;
 
-    /// What the manual says about each key.
-    fn told() -> BTreeMap<String, String> {
-        let page = include_str!("../../../../docs/reference/configuration.md");
-        let rows = page.lines().filter(|line| line.starts_with("| `"));
-        let cells = rows.filter_map(|row| {
-            let mut cells = row.split(" | ");
-            Some((cells.next()?.to_owned(), cells.next()?.trim().to_owned()))
-        });
-        cells
-            .flat_map(|(keys, default)| {
-                let keys = keys.split('`').skip(1).step_by(2).map(str::to_owned);
-                keys.map(move |key| (key, default.clone()))
-                    .collect::<Vec<_>>()
-            })
-            .filter(|(key, _)| key.contains('.'))
-            .collect()
+    /// The manual's heading for each section of default.toml.
+    const HEADINGS: [(&str, &str); 12] = [
+        ("node", "Node"),
+        ("keys", "Keys"),
+        ("mtls", "TLS"),
+        ("network", "Network"),
+        ("storage", "Storage"),
+        ("pbft", "PBFT"),
+        ("consensus", "Cluster id and rules"),
+        ("chain", "Chain"),
+        ("notify", "Notifications"),
+        ("accounts", "Accounts"),
+        ("logging", "Logging"),
+        ("telemetry", "Telemetry"),
+    ];
+
+    /// Turns a word into a link if it is the path of a page.
+    fn linked(word: &str) -> String {
+        let Some(rest) = word.strip_prefix("docs/") else {
+            return word.to_owned();
+        };
+        let (path, stop) = rest.split_at(rest.trim_end_matches(['.', ',']).len());
+        let name = path.trim_end_matches(".md").rsplit(['/', '#']).next();
+        format!("[{}](../{path}){stop}", name.unwrap())
+    }
+
+    /// Turns a paragraph of default.toml into a row, and removes its keys from `left`. The default
+    /// comes from the code, unless the paragraph describes it in a line `# Default:`.
+    fn row(section: &str, paragraph: &str, left: &mut Vec<Setting>) -> String {
+        let (mut names, mut words, mut default) = (Vec::new(), Vec::new(), None);
+        for line in paragraph.lines() {
+            let text = line.trim_start_matches("# ");
+            if let Some(described) = text.strip_prefix("Default: ") {
+                default = Some(described.to_owned());
+            } else if let Some((key, example)) = text.split_once(" = ") {
+                let at = left
+                    .iter()
+                    .position(|it| (it.section, it.key) == (section, key));
+                let setting = left.remove(at.expect(line));
+                names.push(format!("`{section}.{key}`"));
+                default.get_or_insert_with(|| match (setting.origin, setting.value) {
+                    (Origin::Written(_), _) => "required".to_owned(),
+                    (_, Some(value)) if !value.is_empty() => {
+                        let example = example.trim_matches('"').trim_end_matches(".0");
+                        assert_eq!(example, value, "{line} does not show the default");
+                        format!("`{value}`")
+                    }
+                    _ => "–".to_owned(),
+                });
+            } else {
+                words.extend(text.split(' ').map(linked));
+            }
+        }
+        assert!(!words.is_empty(), "{paragraph} has no description");
+        let cells = [names.join(", "), default.expect(paragraph), words.join(" ")];
+        format!("| {} |\n", cells.join(" | "))
     }
 
     #[test]
     fn the_manual_lists_every_key_and_its_default() {
-        let told = told();
-        let file = Some(("n", super::super::DEFAULT_TOML));
-        let config = Config::from_parts(file, &BTreeMap::new(), &[]).unwrap();
-        for (key, setting) in keys().zip(Explained::of(config).settings) {
-            let name = key.name.to_owned();
-            let default = told
-                .get(&name)
-                .unwrap_or_else(|| panic!("{name} is not in docs/reference/configuration.md"));
-            // A default in words is explained there, and not compared.
-            let plain = default.trim_matches('`');
-            let is_value = default.starts_with('`') || default.parse::<f64>().is_ok();
-            if !is_value || key.field() == "etcd_prefix" || default.contains("data_dir") {
-                continue;
-            }
-            let shown = setting.value.unwrap_or_default();
-            let number = |text: &str| text.parse::<f64>().ok();
-            let equal = number(&shown).is_some_and(|shown| number(plain) == Some(shown));
-            let same = shown == plain || equal;
-            assert!(
-                same && setting.origin == Origin::Default,
-                "{name}: {shown} is not {default}"
-            );
-        }
+        let file = super::super::DEFAULT_TOML;
+        let config = Config::from_parts(Some(("n", file)), &BTreeMap::new(), &[]).unwrap();
+        let mut left = Explained::of(config).settings;
+        let tables = HEADINGS.map(|(section, heading)| {
+            let (_, rest) = file.split_once(&format!("\n[{section}]\n")).unwrap();
+            let paragraphs = rest.split("\n\n").take_while(|it| !it.starts_with('['));
+            let rows: String = paragraphs.map(|it| row(section, it, &mut left)).collect();
+            (
+                heading,
+                format!("| Key | Default | Meaning |\n|---|---|---|\n{rows}"),
+            )
+        });
+        assert!(left.is_empty(), "the manual would lack {left:?}");
+        quorate_testkit::manual::check_tables("docs/reference/configuration.md", &tables).unwrap();
     }
 
     #[test]

@@ -100,6 +100,8 @@ impl Watch {
         let blocks = match after(self.chain.as_ref(), from, head).await {
             Ok(blocks) => blocks,
             Err(error) => {
+                // Manual: The node could not read new blocks to check them for unexpected
+                // transactions. It requests them again.
                 tracing::warn!(%error, from, head, "strangers.unread: cannot read new blocks to \
                      check for unexpected transactions, retrying");
                 return Ok(from);
@@ -143,6 +145,8 @@ impl Watch {
             return Ok(told);
         }
         let account = &self.rules.chain().account;
+        // Manual: The paying account sent a transaction that matches no reservation. [Its keys may
+        // be stolen](docs/alerts.md#quorateorphansubmission).
         tracing::error!(%account, nonce = last, "alert.orphan_submission");
         let detail = format!(
             "account {account} has used nonce {last}, which no reservation explains: t of its \
@@ -255,6 +259,8 @@ async fn after(chain: &dyn Chain, from: u64, head: u64) -> Result<Vec<Block>, Ch
         }
         newest = first.number;
         if limit == MOST_BLOCKS {
+            // Manual: Too many new blocks arrived at once, so the node did not check all of them
+            // for unexpected transactions.
             tracing::warn!(
                 from,
                 head = newest,

@@ -159,6 +159,8 @@ impl Notifier {
             // A receiver that refused everything and has recovered gets the events in their order.
             self.retry(aside, false).await;
             let Err(why) = self.deliver(&message, tries, aside).await else {
+                // Manual: The webhook has accepted a notification. `events` counts the events in
+                // it.
                 tracing::debug!(events = part.count(), "notify.delivered");
                 continue;
             };
@@ -167,6 +169,8 @@ impl Notifier {
                 Some(first) => parts.extend([part, first]),
                 None => {
                     let name = part.name();
+                    // Manual: The receiver has refused one event. The node sends later events, and
+                    // keeps trying this one.
                     tracing::warn!(name, why, "notify.set_aside");
                     aside.push(Aside { name, why, message });
                 }
@@ -278,6 +282,8 @@ impl Notifier {
         if self.trouble.send_replace(trouble.clone()) != trouble
             && let Some(why) = trouble
         {
+            // Manual: The node could not deliver a
+            // [notification](docs/build/notifications.md#when-the-receiver-fails). It keeps trying.
             tracing::warn!(%why, "notify.not_delivered");
         }
     }
@@ -296,6 +302,8 @@ impl Notifier {
             Err(error) if error.kind() == ErrorKind::NotFound => return None,
             Err(error) => error.to_string(),
         };
+        // Manual: The file `notify.cursor` could not be read, so events from before this start are
+        // not announced. Check `quorate inbox`.
         tracing::warn!(%why, "notify.cursor_unreadable: earlier events are not announced");
         None
     }
@@ -309,6 +317,8 @@ impl Notifier {
         );
         let write = move || file::write_atomic(&path, text.as_bytes(), file::SECRET);
         if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+            // Manual: The file `notify.cursor` could not be written, so the node may repeat
+            // notifications after a restart.
             tracing::warn!(%error, "notify.cursor_not_saved: a restart may repeat notifications");
         }
     }

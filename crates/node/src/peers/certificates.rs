@@ -90,6 +90,7 @@ impl Certificates {
         // An engine that has stopped needs no news.
         let _ = engine.event(Event::Trust(trust(&self.tls))).await;
         if ended > 0 {
+            // Manual: The node closed connections whose TLS certificates it no longer accepts.
             tracing::warn!(ended, "certificates.connections_ended");
         }
         result.map_err(|error| NotTaken {
@@ -100,6 +101,8 @@ impl Certificates {
 
     fn tell(&self, why: &str) {
         self.meter.certificate_reload_failures.inc();
+        // Manual: The TLS files on disk are not usable. The node keeps using the certificates that
+        // it loaded before.
         tracing::warn!(error = %why, "certificates.reload_failed");
         let about = self.alerts.this_node();
         self.alerts.raise(Name::CertificatesNotTaken, about, why);
@@ -131,6 +134,7 @@ pub(crate) async fn watch(certificates: Arc<Certificates>, (beats, faults): (Arc
             Ok(()) => {
                 if changed || doubtful {
                     let own = certificates.tls.own();
+                    // Manual: The TLS files on disk changed, and the node now uses the new files.
                     tracing::info!(serial = %own.serial, "certificates.reloaded");
                 }
                 doubtful = false;

@@ -203,6 +203,8 @@ impl PeerClocks {
     async fn look(&self, tls: &Arc<ClientTls>, peer: &PeerAddress) -> bool {
         match tokio::time::timeout(READING, self.read(tls, peer)).await {
             Ok(Ok(())) => return true,
+            // Manual: The node could not read a peer's clock. The event gives the reason, unless
+            // the request timed out.
             Ok(Err(why)) => tracing::debug!(%peer, why, "peer.clock_unread"),
             Err(_) => tracing::debug!(%peer, "peer.clock_unread"),
         }

@@ -203,6 +203,7 @@ impl Streams {
                     calls.entry(address.to_string()).or_insert_with(|| {
                         tokio::spawn(async move {
                             if let Err(error) = this.call(address.clone()).await {
+                                // Manual: The node could not reach a PBFT peer at this address.
                                 tracing::debug!(%address, %error, "pbft.not_reached");
                             }
                             tokio::time::sleep(EVERY).await;
@@ -271,6 +272,7 @@ impl Streams {
             Ok::<_, Error>(())
         };
         if let Some(Err(error)) = over.run_until_cancelled(talk).await {
+            // Manual: A PBFT stream to a peer ended. The event gives the reason.
             tracing::debug!(%peer, %error, "pbft.stream_ended");
         }
     }

@@ -60,6 +60,8 @@ impl People {
             tokio::time::sleep(LOOK_EVERY).await;
             let failure = self.catch_up().await.err();
             if let Some(error) = failure.as_ref().filter(|_| was_read) {
+                // Manual: The node cannot read `people.db`, so nobody can sign in or approve with a
+                // passkey.
                 tracing::warn!(?error, "people.unreadable");
             }
             was_read = failure.is_none();

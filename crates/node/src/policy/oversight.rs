@@ -88,6 +88,8 @@ impl Oversight {
     pub(super) fn read(&self, error: Option<&String>) {
         let mut state = self.state.lock();
         if let Some(why) = error.filter(|_| state.error.as_ref() != error) {
+            // Manual: The policy file is missing or has a mistake. The event gives the line and the
+            // cause.
             tracing::error!(why, "policy.invalid");
         }
         state.error = error.cloned();
@@ -111,6 +113,8 @@ impl Oversight {
             state.misfit = (!state.fingerprint.is_empty()).then(|| stopped.to_owned());
             return;
         };
+        // Manual: The node has read its [policy](docs/operate/policy.md). The event gives the
+        // fingerprint, and says whether the policy is enforced.
         tracing::info!(
             fingerprint,
             enforced = !policy.only_reports,
@@ -147,6 +151,8 @@ impl Oversight {
                 .get(&name)
                 .is_none_or(|it| it.trouble.is_empty())
         {
+            // Manual: A watcher or a callback has begun to fail. The event gives the reason, and
+            // the node tries again.
             tracing::warn!(program = name, why = trouble, "policy.program_stopped");
         }
         state.programs.insert(
@@ -170,6 +176,8 @@ impl Oversight {
 
     /// A watcher has found an event that it cannot request a payment for.
     pub(super) fn unpaid(&self, watcher: &str, tx_id: &TxId, why: &str) {
+        // Manual: A watcher found a final event that [it cannot
+        // pay](docs/alerts.md#quorateeventunpaid).
         tracing::warn!(watcher, %tx_id, why, "watcher.unpaid");
         self.raise(
             Name::EventUnpaid,
@@ -180,6 +188,8 @@ impl Oversight {
     /// A watcher approves an event again, because an earlier request for it has ended unpaid.
     pub(super) fn pursued(&self, watcher: &str, ended: &Request) {
         let (tx_id, requested_by) = (&ended.tx_id, &ended.requested_by);
+        // Manual: A request for an event has ended unpaid, and the watcher [approves a new
+        // one](docs/alerts.md#quorateeventunpaid).
         tracing::warn!(watcher, tx_id, requested_by, "watcher.pursued");
         let detail = format!(
             "the request of {requested_by} for the event {tx_id} was cancelled or has expired, so \
@@ -224,6 +234,8 @@ impl Oversight {
             message,
             enforced,
         } = ruling;
+        // Manual: The policy gave a result for a request, an approval or a vote. The event names
+        // the rule and the client.
         tracing::info!(%tx_id, occasion, client, result, rule, enforced, "policy.ruled");
         self.meter
             .policy_results
@@ -276,6 +288,7 @@ impl Oversight {
             for signal in engine.signals(&engine.state().action(&tx_id, &value)) {
                 self.meter.payment_signals.of([signal.reason]).inc();
                 if ALARMING.contains(&signal.reason) {
+                    // Manual: A request has a look-alike payee or an unusually large amount.
                     tracing::warn!(%tx_id, signal = signal.reason, "payment.unusual");
                     self.raise(Name::PaymentAnomaly, format!("{tx_id}: {}", signal.message));
                 }

@@ -127,6 +127,8 @@ impl Switch {
             && past.booted(engine.position())
             && let Err(error) = first_start::write(&self.pbft.options().dir, engine.position())
         {
+            // Manual: The node could not write its [first-start
+            // record](docs/recover/data.md#lost-pbft-votes), and tries again at its next start.
             tracing::warn!(%error, "pbft.not_recorded: the node tries again at its next start");
         }
         *past
@@ -210,6 +212,8 @@ impl Switch {
             self.seed(store.as_ref(), base.number).await?;
         }
         if kind != self.storage.coordinator {
+            // Manual: The replicated log has moved to another store than the one that
+            // `storage.coordinator` names. Update that setting before you remove the old store.
             tracing::warn!(coordinator = %kind, "log.moved: set storage.coordinator to the new store before you shut the old store down");
         }
         Ok(store)

@@ -48,12 +48,15 @@ impl Collector {
         }
         let Archived { submissions, votes } = round.archived;
         if submissions + votes > 0 {
+            // Manual: The node moved old submissions and votes to the archive tables.
             tracing::info!(submissions, votes, "audit.archived");
         }
         if let Err(error) = some {
             let detail = format!(
                 "cannot archive old rows of the audit record, retrying within an hour: {error}"
             );
+            // Manual: Old rows of the audit record could not be archived. The node tries again
+            // later.
             tracing::warn!(detail, "alert.collection_failed");
             self.meter.collection_failures.inc();
             let about = self.alerts.this_node();

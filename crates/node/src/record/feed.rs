@@ -93,6 +93,8 @@ impl Feed {
         let mut known = self.known.lock();
         for entry in entries {
             if entry.revision != known.last() + 1 {
+                // Manual: The node applied entries of the replicated log out of order. This is a
+                // bug.
                 tracing::error!(
                     revision = entry.revision,
                     known = known.last(),

@@ -123,6 +123,8 @@ pub(crate) async fn project(
             }
             Err(Halt::Away(why)) => {
                 if !std::mem::replace(&mut away, true) {
+                    // Manual: The audit store does not answer. Votes go on. Payments wait only if
+                    // `chain.audit_first` is on.
                     tracing::warn!(%why, "audit.away: votes are still accepted, and payments \
                          wait if chain.audit_first is on");
                 }
@@ -131,6 +133,8 @@ pub(crate) async fn project(
                 continue;
             }
             Err(Halt::Broken(why)) => {
+                // Manual: The node cannot continue the audit record, and [an operator must
+                // act](docs/alerts.md#quorateauditlag).
                 tracing::error!(%why, "audit.broken: this node writes nothing to the audit \
                      record until this is fixed");
                 projector.cursor = None;
@@ -140,6 +144,7 @@ pub(crate) async fn project(
             }
         }
         if std::mem::take(&mut away) {
+            // Manual: The audit store answers again.
             tracing::info!("audit.back");
         }
     }
@@ -338,6 +343,10 @@ impl Projector {
         match self.audit.store().exclude_older().await {
             Ok(()) => {}
             Err(AuditError::Unavailable(_)) => return,
+            // Manual: The cluster has switched from protocol 3 to a later version, but this node
+            // may not raise the schema version that keeps older nodes from writing wrong rows. The
+            // owner of the tables must [migrate
+            // them](docs/operate/upgrading.md#migrate-the-audit-tables).
             Err(error) => tracing::warn!(%error, "audit.open_to_older: a node of an earlier \
                  version could still write wrong rows; run `quorate audit migrate` as the owner \
                  of the tables"),
@@ -379,6 +388,9 @@ impl Projector {
         // None: others have done it; or it was projected before stores kept digests.
         let fork = self.without(found).await?;
         Ok(fork.map_or(Progress::Others, |fork| {
+            // Manual: The replicated log continued without some revisions that the audit record
+            // already had. This node has [quarantined their
+            // rows](docs/operate/audit.md#quarantined-rows).
             tracing::error!(
                 past = fork.id,
                 parted_at = fork.parted_at,
@@ -494,6 +506,8 @@ impl Projector {
             let was_apart = std::mem::replace(&mut self.apart, why.is_some());
             if let Some(why) = why {
                 if !was_apart {
+                    // Manual: This node cannot reach the replicated log, or has been behind it for
+                    // too long. It leaves writing the audit record to the other nodes.
                     tracing::warn!(%why, "audit.apart: this node is not following the log, so \
                          it leaves the audit record to other nodes");
                 }
@@ -503,6 +517,7 @@ impl Projector {
         }
         let leads = self.audit.store().lease(&self.own.node_id, LEASE).await?;
         if leads && self.prolonged.is_none() {
+            // Manual: This node now holds the lease to write the audit record.
             tracing::debug!(node_id = %self.own.node_id, "audit.projects: this node has the lease");
         }
         self.prolonged = leads.then_some(asked);

@@ -63,6 +63,8 @@ impl<T> Queue<T> {
         let (_, before) = &mut *self.0.lock();
         match (&failure, &before) {
             (None, _) => rows.clear(),
+            // Manual: The node could not write to the table `vote_requests`, `passkey_approvals` or
+            // `policy_results`. It tries again every second.
             (Some(why), None) => tracing::warn!(why, "audit.vote_requests_unrecorded"),
             (Some(_), Some(_)) => {}
         }
@@ -78,6 +80,8 @@ impl VoteRequests {
             Handed::Statement(signed) => parse::<VoteBody>(&signed.statement)
                 .map_or_else(|_| String::new(), |(_, vote)| words(&vote.choice)),
         };
+        // Manual: A client asked this node for a vote. `client` and `serial` identify its TLS
+        // certificate. The node may still refuse the vote.
         tracing::info!(%tx_id, client = client.identity.to_string(), serial = client.serial.to_string(), "vote.requested");
         self.queue((client, false), tx_id, choice, now_ms);
     }
@@ -95,6 +99,9 @@ impl VoteRequests {
             .as_str_name()
             .trim_start_matches("REQUEST_ACT_")
             .to_lowercase();
+        // Manual: A client asked this node to make requests, or to approve, decline, withdraw or
+        // cancel. `act` says which, and `client` and `serial` identify its TLS certificate. The
+        // node may still refuse.
         tracing::info!(%tx_id, act, client = client.identity.to_string(), serial = client.serial.to_string(), "request.asked");
         self.queue(
             (client, is_session),

@@ -104,6 +104,8 @@ impl SeenAudit {
             return;
         }
         if at.fork > seen.reached.fork {
+            // Manual: This node noticed that a node has quarantined rows of the audit record, and
+            // that the record continues without them.
             tracing::warn!(
                 cursor,
                 past = at.fork,
@@ -138,6 +140,8 @@ impl SeenAudit {
             }
             seen.stands = Stands::Well;
             if before == Stands::Behind {
+                // Manual: An audit store that was restored from an older copy has again reached the
+                // revision that this node saw before.
                 tracing::warn!(
                     cursor,
                     "audit.caught_up: the audit store has recovered from the rollback"
@@ -163,6 +167,8 @@ impl SeenAudit {
             .journal
             .run(move |journal| journal.keep_audit_seen(reached));
         if let Err(error) = kept.await {
+            // Manual: The node could not save in its journal which revision the audit store has
+            // reached. After a restart, it may miss a rollback of the audit store.
             tracing::warn!(%error, "audit.not_kept: a rollback may go unnoticed after a restart");
         }
     }

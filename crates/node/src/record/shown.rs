@@ -103,6 +103,8 @@ pub(crate) async fn show(store: Arc<dyn LogStore>, mailbox: Mailbox, feed: Arc<F
             ]);
         }
         if let Err(error) = store.show(keys).await {
+            // Manual: The node could not write the human-readable status keys to the store. No node
+            // reads these keys.
             tracing::debug!(%error, "store.not_shown");
         }
     }

@@ -163,6 +163,8 @@ impl Follower {
         loop {
             let entries = match earlier.behind(&state, last.as_ref()).await {
                 Err(error) if error.is_passing() => {
+                    // Manual: The node cannot yet read the log entries that precede the first
+                    // segment. The event gives the reason, and the node tries again.
                     tracing::warn!(%error, "log.waits: cannot read the log of an earlier \
                          version yet, retrying");
                     tokio::time::sleep(PAUSE).await;
@@ -183,6 +185,8 @@ impl Follower {
         let kept = self.kept.clone();
         tokio::task::spawn_blocking(move || kept.begin_after(revision)).await??;
         if revision > 0 {
+            // Manual: The node has read the log entries that precede the first segment. The
+            // segments continue after this revision.
             tracing::info!(revision, "log.begins: segments continue after this entry");
         }
         Ok(revision)
@@ -232,6 +236,7 @@ impl Follower {
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut away, true) {
+                        // Manual: The store of the replicated log does not answer.
                         tracing::warn!(%error, "coordinator.away");
                     }
                     tokio::time::sleep(PAUSE).await;
@@ -239,6 +244,7 @@ impl Follower {
                 }
             };
             if std::mem::take(&mut away) {
+                // Manual: The store of the replicated log answers again.
                 tracing::info!("coordinator.back");
             }
             self.lacks.send_if_modified(|lacks| lacks.take().is_some());
@@ -353,6 +359,8 @@ impl Follower {
              {how}"
         );
         if self.lacks.send_replace(Some(detail.clone())).is_none() {
+            // Manual: This node is missing segments that the store does not provide, so it requests
+            // them from its peers. `/ready` shows the progress.
             tracing::warn!(detail, "log.fetching: /ready shows the progress");
         }
     }
@@ -408,6 +416,8 @@ impl Follower {
                 segments.drain(..(next - from) as usize);
             }
         }
+        // Manual: The node has fetched missing segments from its peers. The event gives their
+        // number.
         tracing::info!(segments = all, "log.fetched");
         Ok(next)
     }

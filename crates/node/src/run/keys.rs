@@ -82,6 +82,8 @@ pub(crate) fn tolerate_outage<T>(
             return Err(StartError::Signer(error.of(&name).into()));
         }
         Err(why) => {
+            // Manual: A [signer](docs/operate/keys.md#when-a-signer-fails) did not sign when the
+            // node started. The node keeps asking it.
             tracing::warn!(key = name, %why, "chain.signer_away: the node keeps asking the signer")
         }
     }

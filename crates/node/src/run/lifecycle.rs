@@ -100,6 +100,7 @@ impl Node {
         }
         match parts.advertised() {
             Some(address) => engine = engine.advertising(address),
+            // Manual: The node has no address to announce to its peers. Set `node.advertise_addr`.
             None => tracing::warn!(
                 "network.not_advertised: set node.advertise_addr, so that peers learn this \
                  node's address"
@@ -145,6 +146,7 @@ impl Node {
             }
         };
         starting.done();
+        // Manual: The node has started. The event gives the address on which it listens.
         tracing::info!(%node_id, addr = %running.addr, "node.started");
         Ok(NodeHandle::of(node_id, running, threads, ended.subscribe()))
     }

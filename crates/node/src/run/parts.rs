@@ -308,7 +308,11 @@ impl Parts {
         let (total, threshold) = (rules.total(), rules.threshold());
         if let Some(warning) = quorate_protocol::words::weak_threshold(threshold, total) {
             match 2 * threshold <= total {
+                // Manual: The threshold t is at most half of the members, so two separate groups of
+                // trustees can each reach it.
                 true => tracing::warn!(total, threshold, "rules.two_halves: {warning}"),
+                // Manual: The threshold t is below two thirds of the members, which is the
+                // [recommended minimum](docs/design/security.md).
                 false => tracing::warn!(total, threshold, "rules.low_threshold: {warning}"),
             }
         }

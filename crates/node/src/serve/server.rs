@@ -66,6 +66,7 @@ pub(crate) async fn serve(
         .into_iter()
         .flatten()
     {
+        // Manual: The gRPC reflection service could not be started.
         tracing::error!(%error, "server.no_reflection");
     }
     let server = Server::builder()
@@ -96,6 +97,7 @@ pub(crate) async fn serve(
         .serve_with_incoming_shutdown(incoming, stopping.cancelled_owned())
         .await;
     if let Err(error) = served {
+        // Manual: The gRPC server stopped with an error.
         tracing::error!(%error, "server.failed");
     }
 }

@@ -97,6 +97,8 @@ impl Prewarmer {
         let work = move || this.here(shared.iter(), collect);
         // Even if that thread failed, the engine verifies for itself.
         if let Err(error) = tokio::task::spawn_blocking(work).await {
+            // Manual: Batch verification of signatures failed to run. The node verifies those
+            // signatures one by one, which is slower.
             tracing::warn!(%error, "prewarm.failed");
         }
         Arc::unwrap_or_clone(things)

@@ -255,6 +255,8 @@ impl From<ApiError> for Status {
             E::Rejected(reject) => rejected(reject),
             E::Internal(what) => {
                 let id = error_id();
+                // Manual: A call failed because of a bug. `error_id` is the id that the caller
+                // received.
                 tracing::error!(error_id = %id, error = %what, "node.internal_error");
                 Row::new(Code::Internal, "INTERNAL")
                     .with("error_id", &id)

@@ -229,6 +229,8 @@ impl Sender {
                 Err(_) => (format!("no answer in {:?}", pace.answer), true),
             };
             if !std::mem::replace(&mut self.away, true) {
+                // Manual: The trace collector does not accept spans. The node queues them, and
+                // drops them if the queue fills up or the collector stays unavailable.
                 tracing::warn!(
                     %error,
                     "telemetry.collector_away: the trace collector does not accept spans; they \
@@ -241,6 +243,7 @@ impl Sender {
             tokio::time::sleep(pace.pause).await;
         };
         if exported > 0 && std::mem::take(&mut self.away) {
+            // Manual: The trace collector accepts spans again.
             tracing::info!("telemetry.collector_back");
         }
         let counts = &self.counts;

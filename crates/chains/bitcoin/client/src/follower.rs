@@ -253,6 +253,8 @@ impl Follower {
         for height in self.scan.view.height + 1..=tip.height {
             if since.elapsed() >= PROGRESS {
                 self.keep().await?;
+                // Manual: On Bitcoin, the node is searching blocks for deposits. It signs no
+                // transaction until it has reached the latest block.
                 tracing::info!(height, latest = tip.height, "chain.scanning");
                 let why = format!(
                     "this node is searching for deposits, and is at block {height} of {}: wait",
@@ -309,6 +311,8 @@ impl Follower {
                 let found = self.rpc.unspent(at).await?;
                 let Some(it) = found.filter(|it| self.scan.scripts.contains(&it.script)) else {
                     if self.settings.coins.contains(&at) {
+                        // Manual: An entry of `chain.coins` is not an unspent coin of the account.
+                        // Correct or remove it.
                         tracing::warn!(coin = %at, "chain.coin_unknown: an entry of chain.coins is not an unspent coin of the account");
                     }
                     continue;

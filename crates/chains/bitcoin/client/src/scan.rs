@@ -117,6 +117,8 @@ impl Scan {
         let is_asked_for = settings.scan_from.is_some() && settings.scan_from != self.scan_from;
         if self.from == 0 || start < self.from || start > height + 1 {
             if start > wanted {
+                // Manual: The endpoints lack blocks that the node has not read. The node searches
+                // for their deposits, and `/ready` says if that fails.
                 tracing::warn!(
                     wanted,
                     start,

@@ -372,6 +372,7 @@ impl Maker {
             .err()
             .filter(|it| !is_known(it));
         if let Some(error) = &error {
+            // Manual: An endpoint refused the transaction that creates the paying account.
             tracing::warn!(what, %error, "account.not_taken");
             let refusal = Refusal::of(error);
             let may_rise =

@@ -212,6 +212,7 @@ impl Worker {
             let (from, until) = done.carries;
             let gone = head.nonce.clamp(from, until) - from;
             self.short = (gone < until - from).then_some((until - from, gone));
+            // Manual: The transaction with a bundle was included in a block.
             tracing::info!(
                 nonce = done.nonce,
                 from,
@@ -275,6 +276,8 @@ impl Worker {
             return;
         };
         let answer = self.terms.wallet.send(&sent.signed.raw).await;
+        // Manual: No endpoint knew the transaction with a bundle any more, so the node sent the
+        // same bytes again.
         tracing::info!(nonce = sent.nonce, ?answer, "chain.bundle_repeated");
         sent.repeated(head.step, answer.err().as_ref());
     }
@@ -316,11 +319,15 @@ impl Worker {
         let (nonce, hash) = (wallet.nonce, hex::encode(signed.hash));
         match &answer {
             Ok(()) => {
+                // Manual: The node sent a bundle of signed payments, as one transaction from its
+                // gas wallet.
                 tracing::info!(nonce, from, until, gas, ?fees, hash, "chain.bundle_sent");
                 self.most_payments = self.most_payments.saturating_mul(2);
             }
             // It may have been taken all the same. The next blocks show that.
             Err(error) => {
+                // Manual: An endpoint refused the transaction with a bundle. The transaction may
+                // have been accepted anyway, which the next blocks will show.
                 tracing::warn!(nonce, from, until, gas, ?fees, hash, %error, "chain.bundle_refused");
                 let may_be_size = !matches!(
                     Refusal::of(error),

@@ -563,16 +563,21 @@ impl View {
         match &now.unsure {
             _ if kind(self) == kind(now) => {}
             Some(Trouble { kind, detail }) => {
+                // Manual: The node cannot rely on its view of the chain at the moment, so it
+                // confirms no payment. The event gives the reason.
                 tracing::warn!(
                     ?kind,
                     why = detail,
                     "chain.unsure: no payment is observed until the chain can be read reliably"
                 );
             }
+            // Manual: The node can rely on its view of the chain again.
             None => tracing::info!("chain.sure: the chain can be read reliably again"),
         }
         match &now.account {
             Some(Err(why)) if self.account != now.account => {
+                // Manual: The paying account does not match the rules, so the node signs and sends
+                // no payment.
                 tracing::warn!(
                     why,
                     "chain.account_wrong: the paying account does not match the rules, so nothing \
@@ -580,6 +585,7 @@ impl View {
                 );
             }
             Some(Ok(())) if self.account != now.account => {
+                // Manual: The paying account matches the rules, so the node signs payments.
                 tracing::info!(
                     "chain.account_good: the paying account matches the rules, so payments are \
                      approved"

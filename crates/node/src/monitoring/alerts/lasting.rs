@@ -75,6 +75,7 @@ impl Lasting {
         let over = self.known.extract_if(.., |_, since| !since.seen);
         for ((name, about), since) in over {
             if since.told.is_some() {
+                // Manual: The condition that `alert.lasting` reported has ended.
                 tracing::info!(alert = name.word(), ?about, "alert.over");
                 let over = Some(SystemTime::now());
                 let detail = "the condition has ended".to_owned();
@@ -87,6 +88,8 @@ impl Lasting {
 fn begins(found: &Found) {
     let (alert, about, detail) = (found.name.word(), &found.about, &found.detail);
     match found.name.severity() {
+        // Manual: A condition that raises an alert has begun and still holds. The field `alert`
+        // names the [alert](docs/alerts.md), and the level follows its severity.
         Severity::Critical => tracing::error!(alert, ?about, %detail, "alert.lasting"),
         Severity::Warning => tracing::warn!(alert, ?about, %detail, "alert.lasting"),
         Severity::Info => tracing::info!(alert, ?about, %detail, "alert.lasting"),

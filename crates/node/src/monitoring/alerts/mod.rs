@@ -271,10 +271,14 @@ impl Alerts {
                 kind,
                 detail,
             } => {
+                // Manual: A trustee was caught misbehaving. `node_id` names the trustee, and `kind`
+                // names the violation.
                 tracing::warn!(%node_id, kind = violation_word(*kind), %detail, "alert.misbehaviour");
                 self.misbehaviour(node_id, *kind, detail);
             }
             Alert::StoreTampering { detail } => {
+                // Manual: A store holds data that no node wrote. The event names the entry, the key
+                // or the rows.
                 tracing::error!(%detail, "alert.store_tampering");
                 self.raise(
                     Name::StoreTampering,
@@ -283,10 +287,14 @@ impl Alerts {
                 );
             }
             Alert::StoreRollback { detail } => {
+                // Manual: The replicated log or the audit store is older than what this node has
+                // already seen, for example because it was restored from a backup.
                 tracing::error!(%detail, "alert.store_rollback");
                 self.raise(Name::StoreRollback, vec![("store", "board".into())], detail);
             }
             Alert::NewerSelf { generation } => {
+                // Manual: Another process is running with this trustee's keys. This process has
+                // stopped signing.
                 tracing::error!(generation, "alert.newer_self");
                 let detail = format!(
                     "another process with this trustee's keys has started (generation \
@@ -296,6 +304,8 @@ impl Alerts {
                 self.raise(Name::NewerSelf, self.this_node(), detail);
             }
             Alert::Quarantine { until_ms } => {
+                // Manual: The node's journal was lost or restored from a backup. The node signs
+                // nothing until the time in `until_ms`, so that it cannot vote twice.
                 tracing::warn!(until_ms, "alert.quarantine");
                 let until = crate::shared::human::utc(*until_ms);
                 let detail = format!(
@@ -307,6 +317,7 @@ impl Alerts {
             }
             Alert::NonceTaken { tx_id, nonce } => {
                 let trace_id = trace_of(&self.cluster_id, tx_id.as_str());
+                // Manual: An unexpected transaction used a nonce that was reserved for a payment.
                 tracing::error!(%tx_id, trace_id, nonce, "alert.nonce_taken");
                 let detail = format!(
                     "nonce {nonce}, reserved for {tx_id}, was taken by an unexpected transaction"
@@ -315,16 +326,22 @@ impl Alerts {
             }
             Alert::Submission { tx_id, detail } => {
                 let trace_id = trace_of(&self.cluster_id, tx_id.as_str());
+                // Manual: A submission failed, was undone by the chain, or is not getting through.
+                // [It may still be paid](docs/alerts.md#quoratesubmissionfailed), so do not vote
+                // for it under a new `tx_id` yet.
                 tracing::error!(%tx_id, trace_id, %detail, "alert.submission");
                 let about = vec![("tx_id", tx_id.to_string())];
                 self.raise(Name::SubmissionFailed, about, detail);
             }
             Alert::NoCommonVersion { node_id, detail } => {
+                // Manual: A peer and this node have no protocol version in common. The event gives
+                // both version ranges.
                 tracing::warn!(%node_id, %detail, "alert.no_common_version");
                 let about = vec![("node_id", node_id.to_string())];
                 self.raise(Name::NoCommonVersion, about, detail);
             }
             Alert::Clock { detail } => {
+                // Manual: The time of the replicated log is ahead of this node's clock.
                 tracing::warn!(%detail, "alert.clock");
                 self.raise(Name::Clock, self.this_node(), detail);
             }

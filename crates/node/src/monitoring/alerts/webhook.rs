@@ -98,6 +98,7 @@ pub(super) async fn send(
         let mut pause = FIRST_PAUSE;
         while let Err((mut left, why)) = sender.hand_over(together).await {
             if pause == FIRST_PAUSE {
+                // Manual: The node could not deliver alerts to the webhook. It sends them again.
                 tracing::warn!(webhook = %sender.webhook, %why, "alerts.not_delivered: retrying");
             }
             let old = left.extract_if(.., |alert| alert.detected.elapsed() >= TOO_OLD);
@@ -148,6 +149,7 @@ impl Sender {
             Failed::Away(why) => Err((alerts, why)),
             Failed::Refused(why) if alerts.len() == 1 => {
                 self.meter.alerts_dropped.inc();
+                // Manual: Alertmanager rejected an alert. The node does not send that alert again.
                 tracing::error!(webhook = %self.webhook, %why, "alerts.refused");
                 Ok(())
             }

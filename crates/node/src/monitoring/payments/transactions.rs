@@ -79,6 +79,8 @@ impl Payments {
             match &why {
                 None => waiting.clear(),
                 Some(why) if self.seen.lock().unrecorded.is_none() => {
+                    // Manual: The node could not write the hashes of Ethereum transactions to the
+                    // audit record. It writes them again later.
                     tracing::warn!(why, "audit.transactions_unrecorded: the node will retry");
                 }
                 Some(_) => {}

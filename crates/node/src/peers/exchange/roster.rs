@@ -27,6 +27,7 @@ impl Roster {
 
     /// A member has said where it is reached.
     pub(crate) fn learn(&self, node_id: NodeId, address: Address) {
+        // Manual: The node learned the address that a member has announced.
         tracing::info!(%node_id, %address, "peer.address");
         self.state.lock().learned.insert(node_id, address);
         self.changed();

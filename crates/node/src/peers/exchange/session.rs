@@ -63,6 +63,8 @@ async fn run(sessions: &Arc<Sessions>, stream: StreamId, peer: PeerInfo, ends: E
     let mut challenge = [0; 32];
     if let Err(error) = getrandom::fill(&mut challenge) {
         // Without a fresh challenge a replayed hello would pass.
+        // Manual: The operating system provided no random bytes for the handshake's challenge, so
+        // the node could not open a stream.
         tracing::error!(%error, "exchange.no_randomness");
         return;
     }
@@ -84,6 +86,7 @@ async fn run(sessions: &Arc<Sessions>, stream: StreamId, peer: PeerInfo, ends: E
     {
         return;
     }
+    // Manual: A stream to a peer was opened.
     tracing::debug!(from = %peer.remote_addr, outgoing = peer.outgoing, "exchange.up");
 
     let writer =
@@ -92,6 +95,8 @@ async fn run(sessions: &Arc<Sessions>, stream: StreamId, peer: PeerInfo, ends: E
     let read = read(sessions, stream, &mut incoming);
     tokio::select! {
         () = closing.cancelled() => {}
+        // Manual: The node receives nothing more on a stream from a peer. The event gives the
+        // reason.
         ended = read => tracing::debug!(why = %ended, "exchange.read_ended"),
     }
     // This end is done: whatever waits, a goodbye above all, may still leave, and the
@@ -110,6 +115,7 @@ async fn run(sessions: &Arc<Sessions>, stream: StreamId, peer: PeerInfo, ends: E
     }
     // A driver that is gone has no streams to forget.
     let _ = sessions.mailbox.event(Event::StreamDown { stream }).await;
+    // Manual: A stream to a peer ended.
     tracing::debug!("exchange.down");
 }
 
@@ -186,6 +192,7 @@ async fn read(
             Some(Ended::Status(status)) => return status.to_string(),
             Some(Ended::Bad(bad)) => {
                 sessions.meter.gossip_messages_malformed.inc();
+                // Manual: A peer sent bytes that are not a valid frame.
                 tracing::warn!(why = %bad.why, "exchange.bad_frame");
                 let event = Event::BadFrame {
                     stream,
@@ -236,6 +243,7 @@ fn trace_vote(vote: &quorate_protocol::wire::TracedVote) {
         .ok()
         .filter(|c: &TraceContext| c.trace_id == derived.trace_id)
         .unwrap_or(derived);
+    // Manual: A vote arrived on the stream from a peer.
     tracing::debug!(
         trace_id = %context.trace_id, parent_span_id = %context.span_id,
         tx_id = %body.tx_id, node_id = %header.node_id, "vote.receive"
@@ -273,6 +281,7 @@ async fn write(
             () = sessions.admission.linger() => {}
         }
         if waiting.has_drained() {
+            // Manual: The send queue of a stream was full, and has room again.
             tracing::info!("exchange.drained");
             let drained = sessions.mailbox.event(Event::Drained { stream });
             if drained.await.is_err() {

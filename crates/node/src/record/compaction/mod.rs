@@ -49,12 +49,16 @@ pub(crate) async fn compact(store: Arc<dyn LogStore>, journal: SharedJournal, ma
                 .await?;
             if first > compacted {
                 store.compact(first).await?;
+                // Manual: The node removed old segments from the store. `first` is the oldest
+                // segment that remains.
                 tracing::debug!(first, "log.compacted: the store begins at this segment");
             }
             Ok::<_, LogError>(first)
         };
         match round.await {
             Ok(first) => compacted = first,
+            // Manual: The node could not remove old segments from the store. The event gives the
+            // reason, and the node tries again.
             Err(error) => tracing::warn!(%error, "log.not_compacted: the node will retry"),
         }
         tokio::time::sleep(EVERY).await;

@@ -73,6 +73,8 @@ impl StoredVetoes for VetoReader {
         let select = connection.prepare_cached("SELECT * FROM veto WHERE key = ?1");
         let found = select.and_then(|mut it| it.query_row([digest], message).optional());
         found.unwrap_or_else(|error| {
+            // Manual: The journal could not say whether a person has declined a request before, so
+            // only a person may approve it. Check the disk.
             tracing::error!(%error, "policy.veto_unreadable");
             Some(Veto::default())
         })

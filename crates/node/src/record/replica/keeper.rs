@@ -35,6 +35,8 @@ pub(crate) async fn keep(feed: Arc<Feed>, kept: Arc<Replica>) {
             Ok(()) => failing = false,
             Err(error) => {
                 if !std::mem::replace(&mut failing, true) {
+                    // Manual: The node cannot write its local replica of the replicated log. It
+                    // continues when the cause is fixed.
                     tracing::warn!(%error, "kept_log.behind: cannot write log.db; the node \
                          keeps retrying");
                 }

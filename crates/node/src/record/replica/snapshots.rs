@@ -41,6 +41,8 @@ impl Replica {
                 self.whole.send_replace(log_state.revision());
                 return Ok(Some(log_state));
             }
+            // Manual: The snapshot in `log.db` does not match this node's replicated log, or comes
+            // from another version. The node reads all segments during this start.
             tracing::warn!(
                 "snapshot.discarded: the snapshot belongs to another log or version, so the \
                  node replays all segments"

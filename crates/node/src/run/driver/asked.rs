@@ -39,6 +39,8 @@ pub(super) async fn approved(
     match approval {
         Ok(approval) => Ok(SignedStatement { approval, ..signed }),
         Err(error) => {
+            // Manual: The node withheld its Safe signature for a payment. The event gives the
+            // reason, and the node tries again.
             tracing::warn!(%error, "approval.withheld: the node will retry");
             Err(error)
         }

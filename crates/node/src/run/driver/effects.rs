@@ -100,6 +100,7 @@ impl Driver {
                 self.traces.closes(stream, &goodbye);
                 if let Some(queue) = self.streams.remove(&stream) {
                     let reason = goodbye_word(goodbye.reason());
+                    // Manual: This node closed a stream to a peer. The event gives the reason.
                     tracing::info!(stream = stream.0, reason, detail = %goodbye.detail, "stream.closed");
                     queue.close(goodbye);
                 }
@@ -125,6 +126,7 @@ impl Driver {
             Effect::Message { from, data } => {
                 let bytes = data.len();
                 // Log at debug level, so that a flooding peer cannot fill the log output.
+                // Manual: A direct message arrived from another trustee's node.
                 tracing::debug!(node_id = %from, bytes, "message.received");
                 // It is not an error if nobody is watching.
                 let _ = self.ports.messages.send(MessageReceived {
@@ -223,6 +225,8 @@ impl Driver {
             }
             Enqueued::NowFull => {
                 self.ports.meter.gossip_messages_dropped.inc();
+                // Manual: The send queue for a peer is full, because the peer does not keep up. The
+                // node drops frames, and resynchronises the peer later.
                 tracing::warn!(stream = stream.0, "stream.queue_full");
                 self.own.push_back((Event::QueueFull { stream }, span));
             }

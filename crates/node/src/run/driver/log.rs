@@ -41,11 +41,16 @@ impl PuttingBack {
         tokio::spawn(async move {
             match put_back(store.as_ref(), journal, held).await {
                 Ok(0) => {}
+                // Manual: The store was missing segments, and this node has restored them from its
+                // own copy. The event gives their number.
                 Ok(segments) => tracing::warn!(
                     segments,
                     "log.put_back: restored segments that the store had lost"
                 ),
                 // The engine asks again when it matters.
+                // Manual: The node could not compare the store with its own copy, or could not
+                // restore the missing segments. The event gives the reason, and the node tries
+                // again.
                 Err(error) => tracing::warn!(%error, "log.not_put_back"),
             }
             under_way.store(false, Ordering::Release);

@@ -29,6 +29,8 @@ impl Driver {
         match stored.await.unwrap_or_else(|error| Err(error.into())) {
             Ok(state) => self.engine.resume(state),
             Err(error) => {
+                // Manual: The node could not write a snapshot. The event gives the reason. Memory
+                // use grows until a snapshot succeeds.
                 tracing::warn!(%error, "snapshot.failed: memory use grows until a snapshot \
                      succeeds")
             }

@@ -239,6 +239,7 @@ async fn drain(node_id: &NodeId, running: &Running, threads: &Threads) {
     if *drained {
         return;
     }
+    // Manual: The node was asked to stop, and has begun to shut down.
     tracing::info!(%node_id, "node.draining");
     let clients = async {
         while let Ok(1..) = running.mailbox.ask(Message::Waiting).await {
@@ -257,6 +258,8 @@ async fn drain(node_id: &NodeId, running: &Running, threads: &Threads) {
         running.kept.reaches(head).await;
     };
     if tokio::time::timeout(FAREWELL_TIME, farewell).await.is_err() {
+        // Manual: The node's shutdown ran out of time to wait. `open` counts the connections that
+        // had not closed by themselves.
         tracing::debug!(open = running.registry.len(), "node.connections_cut");
     }
     running.registry.cancel_where(|_| true);
@@ -265,6 +268,7 @@ async fn drain(node_id: &NodeId, running: &Running, threads: &Threads) {
     }
     threads.end().await;
     *drained = true;
+    // Manual: The node has shut down.
     tracing::info!(%node_id, "node.stopped");
 }
 

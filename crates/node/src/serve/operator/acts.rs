@@ -44,6 +44,8 @@ impl Operators {
 pub(super) async fn ban(node: &Operators, by: &str, whom: NodeId) -> Result<BanResponse, ApiError> {
     let node_id = whom.clone();
     node.act(OperatorAct::Ban { node_id }, SHOWN_WITHIN).await?;
+    // Manual: An operator asked to ban a trustee. This node now refuses that trustee and accuses
+    // it.
     tracing::warn!(operator = by, node_id = %whom, "operator.ban");
     let wanted = whom.clone();
     let shown = move |engine: &Engine| {
@@ -105,6 +107,7 @@ pub(super) async fn unban(
     }
     node.act(act, SHOWN_WITHIN).await?;
     if was_banned {
+        // Manual: An operator agreed to lift a trustee's ban.
         tracing::warn!(operator = by, node_id = %whom, "operator.unban");
     }
     let undelivered = !is_delivered(node, whom.clone()).await?;
@@ -182,6 +185,7 @@ pub(super) async fn propose(
     }
     node.act(OperatorAct::Propose { document }, SHOWN_WITHIN)
         .await?;
+    // Manual: An operator proposed new rules.
     tracing::warn!(operator = by, "operator.propose_rules");
     let shown = node.until(4 * SHOWN_WITHIN, shown).await?;
     shown.ok_or_else(|| {
@@ -207,6 +211,7 @@ pub(super) async fn send(
     };
     node.act(act, limit).await?;
     let round_trip_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+    // Manual: An operator sent a direct message to another node, and that node acknowledged it.
     tracing::info!(operator = by, node_id = %to, bytes, "operator.send");
     Ok(SendResponse { round_trip_ms })
 }

@@ -27,6 +27,8 @@ pub(super) async fn give_up(
         tx_id: tx_id.clone(),
     };
     node.act(act, SHOWN_WITHIN).await?;
+    // Manual: An operator agreed to cancel a payment. The fields `also` and `let_pay` hold a choice
+    // for related payments.
     tracing::warn!(operator = by, %tx_id, "operator.give_up");
     let wanted = tx_id.clone();
     let said = move |engine: &Engine| {

@@ -30,6 +30,7 @@ pub(super) async fn move_log(
         check(node, store).await?;
     }
     node.act(OperatorAct::Move { store }, SHOWN_WITHIN).await?;
+    // Manual: An operator agreed to move the replicated log to the store that `coordinator` names.
     tracing::warn!(operator = by, coordinator = %store, "operator.move_log");
     let shown = move |engine: &Engine| {
         let (custody, agreed) = (engine.state().custody(), engine.state().wishing(store));

@@ -30,11 +30,14 @@ pub(super) fn set_log_level(
     log.set_level(&settings)
         .map_err(|error| invalid("level", error))?;
     let level = log.level();
+    // Manual: An operator changed the log level. The event gives the new level and the previous
+    // level.
     tracing::warn!(operator = by, level, previous, "operator.log_level");
     Ok(SetLogLevelResponse { level, previous })
 }
 
 pub(super) fn drain(node: &Operators, by: &str) -> DrainResponse {
+    // Manual: An operator told the node to drain and shut down.
     tracing::warn!(operator = by, "operator.drain");
     node.drain.cancel();
     DrainResponse {

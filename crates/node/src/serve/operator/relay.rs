@@ -28,6 +28,7 @@ pub(super) async fn to_peers(node: &Operators, act: &SignedStatement) -> bool {
     let calls = peers.iter().map(async |peer| {
         let sent = tokio::time::timeout(ANSWER, send(node, &tls, peer, act)).await;
         let sent = sent.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
+        // Manual: This node is banned, and it could not pass its operator's `unban` on to one peer.
         sent.inspect_err(|why| tracing::debug!(%peer, why, "peer.unban_not_relayed"))
             .is_ok()
     });

@@ -91,6 +91,8 @@ pub(super) async fn violations(
             found.violations.extend(lacking);
         }
         // The violations from the log are useful on their own. `from_record` tells the caller.
+        // Manual: The audit store did not answer, so the node listed only the violations that it
+        // knows from the replicated log.
         Ok(Err(error)) => tracing::debug!(%error, "operator.no_record"),
         Err(_) => tracing::debug!(error = "no answer", "operator.no_record"),
     }

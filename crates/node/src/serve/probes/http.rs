@@ -69,6 +69,8 @@ impl Server {
             let stream = match listener.accept().await {
                 Ok((stream, _)) => TokioIo::new(stream),
                 Err(error) => {
+                    // Manual: The node could not accept a connection on the port for health checks
+                    // and metrics.
                     tracing::debug!(%error, "health.not_accepted");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;

@@ -122,7 +122,10 @@ impl Monitor {
             if old.is_ready() != readiness.is_ready() {
                 let causes: Vec<_> = readiness.findings.iter().map(|f| f.cause.word()).collect();
                 match readiness.is_ready() {
+                    // Manual: `/ready` reports that the node is ready.
                     true => tracing::info!("node.ready"),
+                    // Manual: `/ready` has begun to report that the node is not ready. `causes`
+                    // lists the [reasons](docs/operate/monitoring.md#health).
                     false => tracing::warn!(causes = causes.join(","), "node.not_ready"),
                 }
             }

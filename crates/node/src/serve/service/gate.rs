@@ -360,6 +360,8 @@ where
             let reason = status.message();
             span.in_scope(|| match too_many {
                 // Logging each call of a flood would flood the log output. A metric counts them.
+                // Manual: The node refused a gRPC call. The level is info for a wrong role or a
+                // missing identity, and debug for a rate limit.
                 true => tracing::debug!(code = ?status.code(), reason, "call.refused"),
                 false => tracing::info!(code = ?status.code(), reason, "call.refused"),
             });
@@ -390,8 +392,10 @@ where
             meter.called(method, code);
             match status {
                 Some(status) if status.code() != tonic::Code::Ok => {
+                    // Manual: The node answered a gRPC call with an error, which the event gives.
                     tracing::debug!(micros, code = ?status.code(), message = status.message(), "call.failed");
                 }
+                // Manual: The node answered a gRPC call successfully.
                 _ => tracing::debug!(micros, "call.answered"),
             }
             Ok(response)

@@ -106,6 +106,7 @@ impl PeopleService for Api {
                  `quorate people remove {name}`, which also drops their pending approvals"
             ))
         })?;
+        // Manual: An operator has invited a [person](docs/operate/people.md).
         tracing::info!(name, role, by, "people.invited");
         Ok(Response::new(InvitePersonResponse {
             person: Some(self.person(&name)?.view(now_ms)),
@@ -139,6 +140,8 @@ impl PeopleService for Api {
         }
         self.people.store.activate(&person, now_ms)?;
         self.people.catch_up().await?;
+        // Manual: An operator has activated a passkey. `key` is the SHA-256 of its public key, so
+        // keep this event for audits.
         tracing::warn!(
             name,
             by,
@@ -156,6 +159,7 @@ impl PeopleService for Api {
         let person = self.person(&request.get_ref().name)?;
         self.people.store.remove(&person)?;
         self.people.catch_up().await?;
+        // Manual: An operator has removed a person, whose pending approvals no longer count.
         tracing::warn!(
             name = person.name,
             by = name_of(request.extensions().get()),
@@ -171,6 +175,7 @@ impl PeopleService for Api {
     ) -> Answer<EndSessionsResponse> {
         let person = self.person(&request.get_ref().name)?;
         self.people.store.end_sessions(&person)?;
+        // Manual: An operator has ended all of a person's sessions.
         tracing::info!(
             name = person.name,
             by = name_of(request.extensions().get()),
@@ -229,6 +234,7 @@ impl PeopleService for Api {
         {
             return Err(refused("it is already registered").into());
         }
+        // Manual: A person has registered a passkey.
         tracing::info!(name, "people.registered");
         Ok(Response::new(RegisterPasskeyResponse {
             person: Some(self.person(&name)?.view(now_ms)),
@@ -268,6 +274,7 @@ impl PeopleService for Api {
         );
         let (person, _) = self.people.verify(Action::SignIn, &assertion, now_ms)?;
         let session = self.people.store.start_session(&person, now_ms)?;
+        // Manual: A person has started a session.
         tracing::info!(name = person.name, "people.signed_in");
         Ok(Response::new(SignInResponse {
             session,
