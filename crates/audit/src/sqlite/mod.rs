@@ -5,13 +5,13 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_protocol::settlement::ChainTransaction;
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId};
+use quorate_sqlite::{Durability, open_shared};
 use rusqlite::{Connection, ErrorCode, OptionalExtension, params};
 use tokio::sync::Mutex;
 
@@ -40,9 +40,6 @@ mod schema;
 mod tests;
 mod write;
 
-/// How long to wait while another process holds the file.
-const BUSY_WAIT: Duration = Duration::from_secs(5);
-
 /// A handle on the SQLite audit store.
 #[derive(Clone)]
 pub struct SqliteAudit {
@@ -65,7 +62,7 @@ impl SqliteAudit {
     /// [`AuditError::Unavailable`].
     pub fn open(path: impl AsRef<Path>, lineage: impl Into<Lineage>) -> Result<Self, AuditError> {
         let (path, lineage) = (path.as_ref(), lineage.into());
-        let mut connection = connect(path).map_err(|error| {
+        let mut connection = open_shared(path, Durability::Full).map_err(|error| {
             AuditError::Unavailable(format!("{} cannot be opened: {error}", path.display()))
         })?;
         schema::migrate(&mut connection)
@@ -111,25 +108,6 @@ fn in_file(path: &Path, error: AuditError) -> AuditError {
         AuditError::Corrupt(why) => AuditError::Corrupt(format!("{at}: {why}")),
         error => error,
     }
-}
-
-fn connect(path: &Path) -> rusqlite::Result<Connection> {
-    let connection = Connection::open(path)?;
-    connection.busy_timeout(BUSY_WAIT)?;
-    // Turning the log on needs the whole file for a moment, and SQLite does not always
-    // wait for that by itself.
-    let begun = Instant::now();
-    while let Err(error) = connection.pragma_update(None, "journal_mode", "WAL") {
-        let busy = error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy);
-        if !busy || begun.elapsed() > BUSY_WAIT {
-            return Err(error);
-        }
-        thread::sleep(Duration::from_millis(10));
-    }
-    connection.pragma_update(None, "synchronous", "FULL")?;
-    // On macOS a plain fsync leaves the data in the drive's cache.
-    connection.pragma_update(None, "fullfsync", true)?;
-    Ok(connection)
 }
 
 /// Binds the store to the cluster and gives every member its row.

@@ -4,6 +4,7 @@
 use std::env;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
+use std::thread;
 
 use async_trait::async_trait;
 use proptest::prelude::*;
@@ -185,7 +186,9 @@ fn many_processes_may_make_the_store_at_once() {
 #[test]
 fn commits_reach_the_disk() {
     let directory = tempfile::tempdir().unwrap();
-    let connection = connect(&directory.path().join("audit.db")).unwrap();
+    let rules = Arc::clone(Cluster::new(5, 4).rules());
+    let store = SqliteAudit::open(directory.path().join("audit.db"), rules).unwrap();
+    let connection = store.connection.try_lock().unwrap();
     let ask = |pragma: &str| {
         let sql = format!("PRAGMA {pragma}");
         connection.query_row(&sql, [], |row| row.get::<_, rusqlite::types::Value>(0))

@@ -9,6 +9,7 @@ use prost::Message;
 use quorate_engine::Written;
 use quorate_protocol::ClusterId;
 use quorate_protocol::wire::{BoardEntry, BoardOp};
+use quorate_sqlite::{Durability, while_busy};
 use rusqlite::{
     Connection, ErrorCode, OptionalExtension, Transaction, TransactionBehavior, params,
 };
@@ -65,18 +66,9 @@ impl LogFile {
             has_earlier: false,
             whole: Cell::new(0),
         };
-        let deadline = Instant::now() + options.busy_wait;
-        // While another process switches the journal mode or recovers the file,
-        // SQLite says "busy" without asking the busy handler.
-        loop {
-            match file.prepare(cluster_id, options.only_looks) {
-                Err(StoreError::Busy) if Instant::now() < deadline => {
-                    thread::sleep(Duration::from_millis(1));
-                }
-                Ok(()) => return Ok(file),
-                Err(error) => return Err(error),
-            }
-        }
+        let is_busy = |it: &Result<(), StoreError>| matches!(it, Err(StoreError::Busy));
+        let once = || file.prepare(cluster_id, options.only_looks);
+        while_busy(options.busy_wait, Duration::from_millis(1), is_busy, once).map(|()| file)
     }
 
     fn prepare(&mut self, cluster_id: &ClusterId, only_looks: bool) -> Result<(), StoreError> {
@@ -86,18 +78,15 @@ impl LogFile {
             true => 0,
             false => self.check(cluster_id)?,
         };
+        Durability::Full.apply(&self.connection)?;
         let mode: String = self
             .connection
-            .query_row("PRAGMA journal_mode = WAL", [], |row| row.get(0))?;
+            .query_row("PRAGMA journal_mode", [], |row| row.get(0))?;
         if mode != "wal" {
             return Err(StoreError::Unavailable(format!(
                 "this file system cannot share the log between processes (journal mode {mode})"
             )));
         }
-        // With FULL a commit is on the disk before it is answered.
-        self.connection.pragma_update(None, "synchronous", "FULL")?;
-        // On macOS a plain fsync leaves the data in the drive's cache.
-        self.connection.pragma_update(None, "fullfsync", true)?;
         if is_new || (version < SCHEMA_VERSION && !only_looks) {
             self.make(cluster_id)?;
             version = self.check(cluster_id)?;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_protocol::wire::{self, PersonState};
+use quorate_sqlite::Durability;
 use rusqlite::types::FromSqlError;
 use rusqlite::{Connection, Row, ToSql, params};
 
@@ -111,11 +112,9 @@ pub(crate) struct Store {
     connection: SharedFile<(Connection, bool)>,
 }
 
-fn prepare(connection: Connection) -> Sql<Connection> {
-    connection.busy_timeout(Duration::ZERO)?;
-    connection.execute_batch(
-        "PRAGMA foreign_keys = 1; PRAGMA fullfsync = 1; PRAGMA trusted_schema = 0",
-    )?;
+fn connect(path: &Path) -> Sql<Connection> {
+    let connection = quorate_sqlite::open(path, Durability::Rollback, Duration::ZERO)?;
+    connection.execute_batch("PRAGMA foreign_keys = 1; PRAGMA trusted_schema = 0")?;
     connection.execute_batch(TABLES).map(|()| connection)
 }
 
@@ -126,7 +125,7 @@ impl Store {
         let (path, earlier) = (dir.join(PEOPLE_FILE), earlier_dir.join(PEOPLE_FILE));
         if earlier.exists() && earlier_dir.canonicalize().ok() != dir.canonicalize().ok() {
             let merge = |(): &mut ()| {
-                let db = prepare(Connection::open(&path)?)?;
+                let db = connect(&path)?;
                 db.execute("ATTACH ?1 AS earlier", [earlier.to_string_lossy()])?;
                 db.execute_batch("INSERT OR IGNORE INTO main.person SELECT * FROM earlier.person")
             };
@@ -135,7 +134,7 @@ impl Store {
                 .map_err(|it| it.to_string())?;
             std::fs::remove_file(&earlier).map_err(|it| it.to_string())?;
         }
-        let empty = Connection::open_in_memory().and_then(prepare);
+        let empty = connect(Path::new(":memory:"));
         let connection = SharedFile::new((empty.map_err(|it| it.to_string())?, false));
         Ok(Self { path, connection })
     }
@@ -143,7 +142,7 @@ impl Store {
     fn run<T>(&self, creates: bool, work: impl Fn(&Connection) -> Sql<T>) -> Result<T, ApiError> {
         let result = self.connection.run(PATIENCE, |open| {
             if !open.1 && (creates || self.path.exists()) {
-                *open = (prepare(Connection::open(&self.path)?)?, true);
+                *open = (connect(&self.path)?, true);
             }
             work(&open.0)
         });

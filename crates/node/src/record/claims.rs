@@ -17,13 +17,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_engine::{ClaimedIds, Holder, Record, Reject};
 use quorate_protocol::{TxId, Value};
+use quorate_sqlite::{Durability, is_busy};
 use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior, params};
 use tokio::sync::Notify;
 
 pub(crate) use self::rebuild::Sources;
 use crate::config::AccountsSection;
 use crate::record::journal::JournalError;
-use crate::shared::locks::{PATIENCE, SharedFile, claims_locked, is_busy};
+use crate::shared::locks::{PATIENCE, SharedFile, claims_locked};
 use crate::shared::rules::InForce;
 
 /// The file's name in `accounts.claims_dir`.
@@ -81,14 +82,9 @@ impl Claims {
         approved: &[TxId],
     ) -> Result<Self, Failure> {
         let path = section.claims_dir.join(CLAIMS_FILE);
-        let connection = Connection::open(&path)?;
-        connection.busy_timeout(Duration::ZERO)?;
-        let file = SharedFile::new(connection);
-        let own = file.run(PATIENCE, |db| {
-            db.pragma_update(None, "journal_mode", "WAL")?;
-            db.execute_batch(
-                "PRAGMA synchronous = NORMAL; PRAGMA fullfsync = 1; PRAGMA trusted_schema = 0",
-            )?;
+        let (file, own) = SharedFile::new(()).run(PATIENCE, |()| {
+            let db = quorate_sqlite::open(&path, Durability::Deferred, Duration::ZERO)?;
+            db.pragma_update(None, "trusted_schema", false)?;
             db.execute_batch(TABLES)?;
             db.query_row(
                 "INSERT INTO account (cluster_id, name) VALUES (?1, ?2)
@@ -96,6 +92,7 @@ impl Claims {
                 [&rules.get().cluster_id().to_string(), &section.name],
                 |row| row.get(0),
             )
+            .map(|own| (SharedFile::new(db), own))
         })?;
         let mut wal = path.canonicalize()?.into_os_string();
         wal.push("-wal");
@@ -283,6 +280,9 @@ impl Claims {
         if let Err(error) = &result {
             self.wanted.notify_one();
             if !is_busy(&result) {
+                // Manual: The node could not release the
+                // [claims](docs/operate/accounts.md#an-id-is-paid-on-one-account) of withdrawn
+                // approvals. It keeps trying.
                 tracing::warn!(%error, "claims.not_released: the node keeps trying");
             }
         }

@@ -23,6 +23,7 @@ use prost::Message as _;
 use quorate_protocol::payment::PaymentFormat;
 use quorate_protocol::wire::{BoardEntry, BoardOp};
 use quorate_protocol::{TxId, log};
+use quorate_sqlite::{BUSY_WAIT, Durability};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OptionalExtension as _, Params, Row, params};
 use tokio::sync::{Notify, watch};
@@ -119,13 +120,13 @@ impl Replica {
         path: &Path,
         format: Option<Arc<dyn PaymentFormat>>,
     ) -> Result<Self, JournalError> {
-        let mut connection = Connection::open(path)?;
-        // This affects only a new file. Each page costs system calls, and most rows are large.
-        connection.pragma_update(None, "page_size", PAGE_BYTES)?;
-        connection.pragma_update(None, "journal_mode", "WAL")?;
+        // Each page costs system calls, and most rows are large. An older file keeps its page size.
+        let durability = Durability::Replaceable {
+            page_bytes: PAGE_BYTES,
+        };
+        let mut connection = quorate_sqlite::open(path, durability, BUSY_WAIT)?;
         let page_bytes: u32 = connection.pragma_query_value(None, "page_size", |r| r.get(0))?;
         connection.pragma_update(None, "wal_autocheckpoint", WAL_BYTES / page_bytes)?;
-        connection.pragma_update(None, "synchronous", "NORMAL")?;
         connection.pragma_update(None, "trusted_schema", false)?;
         let transaction = connection.transaction()?;
         let version: i64 = transaction.pragma_query_value(None, "user_version", |r| r.get(0))?;

@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use quorate_engine::Reject;
-use rusqlite::{Error, ErrorCode, ffi};
+use quorate_sqlite::is_busy;
+use rusqlite::{Error, ffi};
 use tokio::sync::Semaphore;
 
 /// How long a task other than the driver waits for a lock.
@@ -20,10 +21,6 @@ const MOST_WAITING: usize = 64;
 pub(crate) struct SharedFile<C> {
     connection: Mutex<C>,
     waiting: Semaphore,
-}
-
-pub(crate) fn is_busy<T>(result: &Result<T, Error>) -> bool {
-    matches!(result, Err(it) if it.sqlite_error_code() == Some(ErrorCode::DatabaseBusy))
 }
 
 impl<C> SharedFile<C> {

@@ -15,18 +15,15 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
 use quorate_ledger_rules::Assets;
 use quorate_protocol::payment::Token;
 use quorate_protocol::wire::ChainTarget;
+use quorate_sqlite::{Durability, open_shared};
 use rusqlite::config::DbConfig;
-use rusqlite::{
-    Connection, ErrorCode, OptionalExtension, Transaction as Sql, TransactionBehavior, params,
-};
+use rusqlite::{Connection, OptionalExtension, Transaction as Sql, TransactionBehavior, params};
 use tokio::sync::Mutex;
 
 use quorate_chain::history::{History, Kept};
@@ -47,9 +44,6 @@ pub use key::ChainKey;
 pub use settings::CLIENT;
 use store::{Identity, Wide};
 use transaction::Transaction;
-
-/// How long to wait while another process holds the file.
-const BUSY_WAIT: Duration = Duration::from_secs(5);
 
 /// So many looks take less time than waking another thread. Readers never wait for writers.
 const FEW_LOOKS: usize = 16;
@@ -256,23 +250,9 @@ impl Ledger {
 }
 
 fn connect(path: &Path) -> rusqlite::Result<Connection> {
-    let connection = Connection::open(path)?;
-    connection.busy_timeout(BUSY_WAIT)?;
+    let connection = open_shared(path, Durability::Full)?;
     // Else SQLite plans a statement anew for each value that is bound to it.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
-    // Turning the log on needs the whole file for a moment, and SQLite does not always
-    // wait for that by itself.
-    let begun = Instant::now();
-    while let Err(error) = connection.pragma_update(None, "journal_mode", "WAL") {
-        let busy = error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy);
-        if !busy || begun.elapsed() > BUSY_WAIT {
-            return Err(error);
-        }
-        thread::sleep(Duration::from_millis(10));
-    }
-    connection.pragma_update(None, "synchronous", "FULL")?;
-    // On macOS a plain fsync leaves the data in the drive's cache.
-    connection.pragma_update(None, "fullfsync", true)?;
     connection.pragma_update(None, "foreign_keys", true)?;
     Ok(connection)
 }

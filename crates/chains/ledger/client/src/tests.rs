@@ -3,6 +3,7 @@
 
 use std::env;
 use std::process::{Child, Command, Stdio};
+use std::thread;
 
 use quorate_engine::Sighting;
 use quorate_protocol::wire::Reservation;
