@@ -1,9 +1,10 @@
-//! Sets keys in a node's configuration file, and keeps everything else that its operator wrote.
+//! Sets keys in a configuration file or an address book, and keeps everything else in the file.
 
 use std::path::Path;
 
 use quorate_crypto::file;
 use toml::Value;
+use toml_edit::{DocumentMut, Item};
 
 use crate::failure::{Failure, Outcome};
 use crate::files;
@@ -31,56 +32,51 @@ pub fn get(config: &Path, key: &str) -> Option<Value> {
 /// Changes the file.
 ///
 /// # Errors
-/// Fails without a change if the file cannot be read, or if the result would not be valid TOML.
+/// Fails without a change if the file cannot be read or written, and as [`with`] does.
 pub fn set(config: &Path, settings: &[Setting]) -> Outcome {
-    let text = with(&files::read_text(config)?, settings);
-    text.parse::<toml::Table>().map_err(|error| {
-        let lines: Vec<_> = settings
-            .iter()
-            .map(|(key, value)| format!("{key} = {value}"))
-            .collect();
-        Failure::usage(format!(
-            "{} was not changed, because the result would not be valid TOML: {}",
-            config.display(),
-            error.message()
-        ))
-        .hint(format!("set these keys by hand: {}", lines.join(", ")))
-    })?;
+    let text = edited(config, &files::read_text(config)?, settings)?;
     files::write_atomically(config, text.as_bytes())
 }
 
-/// Returns a TOML text with these settings. Every other line stays as it is, comments included.
-pub fn with(text: &str, settings: &[Setting]) -> String {
-    let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
+/// Like [`with`], for the text that was read from `path`. It restores a UTF-8 byte order mark.
+///
+/// # Errors
+/// Fails as [`with`] does, and names the file and the settings.
+pub fn edited(path: &Path, text: &str, settings: &[Setting]) -> Outcome<String> {
+    let text = with(text, settings).map_err(|why| {
+        let keys = Vec::from_iter(settings.iter().map(|(key, it)| format!("{key} = {it}")));
+        Failure::usage(format!("{} was not changed: {why}", path.display()))
+            .hint(format!("set these keys by hand: {}", keys.join(", ")))
+    })?;
+    let has_mark = file::read(path).is_ok_and(|it| it.starts_with("\u{feff}".as_bytes()));
+    Ok(format!("{}{text}", if has_mark { "\u{feff}" } else { "" }))
+}
+
+/// Returns a TOML text with these settings, and keeps its comments, order and line endings.
+///
+/// # Errors
+/// Fails if the text is not valid TOML, or if a setting's section is not a table.
+pub fn with(text: &str, settings: &[Setting]) -> Result<String, String> {
+    // The whole error would quote the line, which may hold a password.
+    let invalid = |it: toml_edit::TomlError| format!("it is not valid TOML: {}", it.message());
+    let mut all: DocumentMut = text.replace("\r\n", "\n").parse().map_err(invalid)?;
     for (name, value) in settings {
         let (section, key) = name.split_once('.').unwrap_or_default();
-        let heading = format!("[{section}]");
-        let is_heading =
-            |line: &String| line.split('#').next().unwrap_or_default().trim() == heading;
-        let start = lines.iter().position(is_heading).unwrap_or_else(|| {
-            lines.extend([String::new(), heading]);
-            lines.len() - 1
-        }) + 1;
-        let length = lines[start..]
-            .iter()
-            .take_while(|it| !it.trim_start().starts_with('['))
-            .count();
-        let body = &lines[start..start + length];
-        let is_key = |line: &String| {
-            line.split_once('=')
-                .is_some_and(|(name, _)| name.trim() == key)
-        };
-        let end = body
-            .iter()
-            .rposition(|it| !it.trim().is_empty())
-            .map_or(0, |last| last + 1);
-        let line = format!("{key} = {value}");
-        match body.iter().position(is_key) {
-            Some(index) => lines[start + index] = line,
-            None => lines.insert(start + end, line),
+        if !all.contains_key(section) {
+            // An inserted table would come before the comments that end the previous section.
+            let longer = format!("{}\n\n[{section}]\n", all.to_string().trim_end());
+            all = longer.trim_start().parse().map_err(invalid)?;
         }
+        let table = all.get_mut(section).and_then(Item::as_table_like_mut);
+        let table = table.ok_or_else(|| format!("{section} is not a table"))?;
+        let mut new: toml_edit::Value = value.to_string().parse().map_err(invalid)?;
+        if let Some(old) = table.get(key).and_then(Item::as_value) {
+            *new.decor_mut() = old.decor().clone();
+        }
+        *table.entry(key).or_insert(Item::None) = new.into();
     }
-    lines.join("\n") + "\n"
+    let ending = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    Ok(all.to_string().replace('\n', ending))
 }
 
 #[cfg(test)]
@@ -96,9 +92,37 @@ mod tests {
             text("node.node_id", "a"),
         ];
         assert_eq!(
-            with(before, &settings),
+            with(before, &settings).unwrap(),
             "# mine\n[consensus] # who\ncluster_id = \"new\"\nthreshold = 4\nrules_path = \"r\"\n\n\
              [chain]\ncluster_id = \"not this\"\n\n[node]\nnode_id = \"a\"\n"
         );
+    }
+
+    #[test]
+    fn every_form_of_a_section_is_edited_in_place() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (before, after) in [
+            ("a.threshold = 1\n", "a.threshold = 1\na.k = 2\n"),
+            ("# above\na.k  = 1 # why\n", "# above\na.k  = 2 # why\n"),
+            ("a = { k = 1, b = 1 }\n", "a = { k = 2, b = 1 }\n"),
+            ("a = {b = 1}\n", "a = {b = 1, k = 2 }\n"),
+            ("[ 'a' ]\n'k' = [\n[1],\n]\n", "[ 'a' ]\n'k' = 2\n"),
+            ("[a.b]\nk = 1\n", "[a]\nk = 2\n[a.b]\nk = 1\n"),
+            ("[b]\n# k = 1", "[b]\n# k = 1\n\n[a]\nk = 2\n"),
+            ("b = '''\n[a]\n'''\n", "b = '''\n[a]\n'''\n\n[a]\nk = 2\n"),
+        ] {
+            for (mark, ending) in [("", "\n"), ("\u{feff}", "\r\n")] {
+                let saved = |text: &str| mark.to_owned() + &text.replace('\n', ending);
+                std::fs::write(file.path(), saved(before)).unwrap();
+                set(file.path(), &[("a.k".into(), 2.into())]).unwrap();
+                assert_eq!(std::fs::read_to_string(file.path()).unwrap(), saved(after));
+            }
+        }
+        for wrong in ["a = 1", "[[a]]", "password = secret"] {
+            std::fs::write(file.path(), wrong).unwrap();
+            let failure = set(file.path(), &[text("a.k", "new")]).unwrap_err();
+            assert!(!format!("{failure:?}").contains("secret"));
+            assert_eq!(std::fs::read_to_string(file.path()).unwrap(), wrong);
+        }
     }
 }

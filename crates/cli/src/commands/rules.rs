@@ -168,7 +168,8 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
     ];
     let Some(config) = &args.config else {
         out.line("the cluster id matches. Put this into the node's configuration:");
-        out.line(config_file::with("", &settings).trim_end());
+        let text = config_file::with("", &settings).map_err(Failure::failed)?;
+        out.line(format!("\n{}", text.trim_end()));
         return Ok(());
     };
     config_file::set(config, &settings)?;

@@ -165,10 +165,8 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
     if is_new {
         settings.extend(keys.into_iter().chain(joining.defaults()));
         settings.extend(joining.create_policy()?);
-        files::write_atomically(
-            &home.config(),
-            config_file::with(HEADER, &settings).as_bytes(),
-        )?;
+        let config = config_file::edited(&home.config(), HEADER, &settings)?;
+        files::write_atomically(&home.config(), config.as_bytes())?;
     } else {
         config_file::set(&home.config(), &settings)?;
     }

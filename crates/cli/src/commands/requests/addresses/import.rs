@@ -18,6 +18,7 @@ use serde_json::json;
 
 use crate::client::{Client, current};
 use crate::commands::requests::{count, file};
+use crate::config_file;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;
@@ -107,7 +108,7 @@ pub(super) async fn run(path: &Path, args: &ImportArgs, remote: &RemoteArgs, out
         return Err(Failure::usage(format!("{} has no payee for chain {chain_id}{only}", path.display()))
             .hint("add --chain-id only if each payee has confirmed that its address works on this chain too"));
     }
-    let (mut entries, mut present) = (Vec::new(), 0);
+    let (mut entries, mut settings, mut present) = (String::new(), Vec::new(), 0);
     for (key, rows) in &named {
         let addresses: BTreeSet<_> = rows
             .iter()
@@ -125,16 +126,24 @@ pub(super) async fn run(path: &Path, args: &ImportArgs, remote: &RemoteArgs, out
         } else if known.contains_key(key) {
             present += 1;
         } else {
-            entries.push(entry(&first.name, address));
+            entries += &entry(&first.name, address);
+            let key = format!("payees.{}", first.name);
+            settings.push(config_file::text(&key, address));
         }
     }
 
-    let (added, entries) = (entries.len(), entries.concat());
+    let added = settings.len();
     match &args.into {
         None => out.line(format!("[payees]\n{}", entries.trim_end())),
         Some(book) => {
             if added > 0 {
-                save(book, &extended(&text, &entries, &format)?)?;
+                let text = config_file::edited(book, &text, &settings)?;
+                payees_in(&text, format).map_err(|why| {
+                    Failure::usage(format!(
+                        "the entries cannot be added to the address book: {why}"
+                    ))
+                })?;
+                save(book, &text)?;
             }
             out.line(format!(
                 "{} added to {}, {present} already there",
@@ -158,27 +167,6 @@ pub(super) async fn run(path: &Path, args: &ImportArgs, remote: &RemoteArgs, out
         ))
         .hint("correct them and repeat the command, which is safe")),
     }
-}
-
-/// Inserts entries below the line `[payees]`, which keeps the book's comments and layout.
-fn extended(text: &str, entries: &str, format: &Arc<dyn PaymentFormat>) -> Outcome<String> {
-    let mut lines: Vec<_> = text.lines().collect();
-    let heading = lines
-        .iter()
-        .position(|it| it.replace([' ', '\t'], "").starts_with("[payees]"));
-    match heading {
-        Some(at) => lines.insert(at + 1, entries.trim_end()),
-        None => lines.extend(["[payees]", entries.trim_end()]),
-    }
-    let text = lines.join("\n") + "\n";
-    payees_in(&text, format.clone())
-        .map(|_| text)
-        .map_err(|why| {
-            Failure::usage(format!(
-                "the entries cannot be added to the address book: {why}"
-            ))
-            .hint("put its payees below a line [payees]. Nothing was changed")
-        })
 }
 
 /// Replaces the book in one step. It keeps its owner and its mode, so the node can still read it.
