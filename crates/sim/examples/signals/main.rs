@@ -1,15 +1,13 @@
-//! Tunes the anomaly signals on one set of simulator seeds, measures them on another, and compares
-//! them with an isolation forest. `make bench-signals` runs this.
+//! Tunes the anomaly signals on one set of simulator seeds, and measures them on another.
+//! `make bench ONLY=signals` runs this.
 
-mod forest;
 mod scene;
 
 use std::ops::Range;
 
 use quorate_engine::signals::{Habits, PAYMENT_SIGNALS, Shift};
 
-use crate::forest::Forest;
-use crate::scene::{LIES, MEASURED, Sample, Subject, THEFTS};
+use crate::scene::{LIES, MEASURED, Subject, THEFTS};
 
 const TUNING: Range<u64> = 0..100;
 const MEASURING: Range<u64> = 1_000..1_200;
@@ -37,10 +35,8 @@ impl Set {
         self.0.iter().filter(move |it| it.truth == truth)
     }
 
-    fn scores(&self, truth: Option<usize>, score: &dyn Fn(&Sample) -> f64) -> Vec<Vec<f64>> {
-        self.of(truth)
-            .map(|it| it.samples.iter().map(score).collect())
-            .collect()
+    fn scores(&self, truth: Option<usize>) -> Vec<Vec<f64>> {
+        self.of(truth).map(|it| it.scores.clone()).collect()
     }
 
     /// Each rise of an honest subject's score to the threshold is one false alarm.
@@ -53,8 +49,8 @@ impl Set {
         honest.iter().map(rises).sum::<usize>() as f64 / self.1
     }
 
-    fn tuned(&self, score: &dyn Fn(&Sample) -> f64) -> f64 {
-        let honest = self.scores(None, score);
+    fn tuned(&self) -> f64 {
+        let honest = self.scores(None);
         let mut bars = honest.concat();
         bars.sort_by(|a, b| b.total_cmp(a));
         let allowed = bars
@@ -64,43 +60,31 @@ impl Set {
     }
 }
 
-fn compare(tuning: &Set, measuring: &Set, shipped: f64, kinds: &[(usize, &str)]) {
-    let honest = tuning.of(None).flat_map(|it| &it.samples);
-    let forest = Forest::of(&honest.map(|it| &it.features).collect::<Vec<_>>());
-    let plain: &dyn Fn(&Sample) -> f64 = &|it| it.score;
-    let isolated: &dyn Fn(&Sample) -> f64 = &|it| forest.score(&it.features);
-    println!(
-        "  tuning gives the plain statistic a threshold of {:.2}",
-        tuning.tuned(plain)
-    );
-    for (name, score, bar) in [
-        ("plain statistic", plain, shipped),
-        ("isolation forest", isolated, tuning.tuned(isolated)),
-    ] {
-        let false_alarms = measuring.false_alarms(&measuring.scores(None, score), bar);
-        println!("  {name}, threshold {bar:.2}: {false_alarms:.1} false alarms in 1,000 ballots");
-        for (kind, what) in kinds {
-            let all = measuring.scores(Some(*kind), score);
-            let found = all
-                .iter()
-                .filter(|it| it.iter().any(|score| *score >= bar))
-                .count();
-            println!("    {what}: {found} of {} detected", all.len());
-        }
+fn measure(tuning: &Set, measuring: &Set, bar: f64, kinds: &[(usize, &str)]) {
+    println!("  tuning gives a threshold of {:.2}", tuning.tuned());
+    let false_alarms = measuring.false_alarms(&measuring.scores(None), bar);
+    println!("  threshold {bar:.2}: {false_alarms:.1} false alarms in 1,000 ballots");
+    for (kind, what) in kinds {
+        let all = measuring.scores(Some(*kind));
+        let found = all
+            .iter()
+            .filter(|it| it.iter().any(|score| *score >= bar))
+            .count();
+        println!("    {what}: {found} of {} detected", all.len());
     }
 }
 
 fn main() {
     let (tuning, [trustees, payments]) = (simulate(TUNING), simulate(MEASURING));
     println!("Trustees (simulated data)");
-    compare(
+    measure(
         &tuning[0],
         &trustees,
         Shift::UNUSUAL,
         &(0..).zip(LIES).collect::<Vec<_>>(),
     );
     println!("Amounts (simulated data)");
-    compare(&tuning[1], &payments, Habits::UNUSUAL, &[(3, THEFTS[3])]);
+    measure(&tuning[1], &payments, Habits::UNUSUAL, &[(3, THEFTS[3])]);
     println!("Payments (simulated data)");
     for (kind, signal) in PAYMENT_SIGNALS.iter().enumerate() {
         let shown = |truth| {

@@ -37,20 +37,11 @@ pub(crate) const THEFTS: [&str; 5] = [
     "a repeated payment",
 ];
 
-/// What a detector sees at one moment.
-#[derive(Clone)]
-pub(crate) struct Sample {
-    /// The score of the plain statistic.
-    pub(crate) score: f64,
-    /// The same inputs for the isolation forest.
-    pub(crate) features: Vec<f64>,
-}
-
-/// The samples of one trustee over time, or the one sample of a payment.
+/// The scores of one trustee over time, or the one score of a payment.
 pub(crate) struct Subject {
     /// The index of its lie or theft. It is `None` for an honest subject.
     pub(crate) truth: Option<usize>,
-    pub(crate) samples: Vec<Sample>,
+    pub(crate) scores: Vec<f64>,
     /// The signals of a payment.
     pub(crate) signals: Vec<&'static str>,
 }
@@ -118,7 +109,7 @@ pub(crate) fn run(seed: u64) -> [Vec<Subject>; 2] {
     let manners = [(); TRUSTEES].map(|()| (400.0 * log_normal(rng, 0.5), 0.05 * rng.f64()));
     let subject = |truth| Subject {
         truth,
-        samples: Vec::new(),
+        scores: Vec::new(),
         signals: Vec::new(),
     };
     let mut trustees: Vec<_> = (0..=TRUSTEES)
@@ -189,30 +180,23 @@ pub(crate) fn run(seed: u64) -> [Vec<Subject>; 2] {
             let score = habits.excess(&action).map_or(1.0, |(times, _)| times);
             payments.push(Subject {
                 truth: theft,
-                samples: vec![Sample {
-                    score,
-                    features: vec![score.ln()],
-                }],
+                scores: vec![score],
                 signals,
             });
             for (i, (_, shifts)) in patterns.shifts().enumerate() {
-                let rate = |(hits, count): (usize, usize)| hits as f64 / count as f64;
                 trustees[if i == liar && number >= HONEST {
                     TRUSTEES
                 } else {
                     i
                 }]
-                .samples
-                .push(Sample {
-                    score: shifts
+                .scores
+                .push(
+                    shifts
                         .iter()
                         .flatten()
                         .map(|it| it.score())
                         .fold(0.0, f64::max),
-                    features: shifts
-                        .map(|it| it.map_or(0.0, |it| rate(it.recent) - rate(it.before)))
-                        .into(),
-                });
+                );
             }
         }
         // The baseline stays honest, as if every theft had been caught.
