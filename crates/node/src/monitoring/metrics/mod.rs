@@ -117,7 +117,7 @@ impl Meter {
         self.start_time.set(seconds(self.started_ms));
     }
 
-    pub(crate) fn members(&self) -> parking_lot::MutexGuard<'_, BTreeSet<NodeId>> {
+    pub(crate) fn members(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
         self.members.lock()
     }
 
