@@ -6,7 +6,7 @@ use std::ops::Range;
 use quorate_invoice::amount::is_sat;
 use quorate_invoice::{listed, quoted};
 use quorate_protocol::wire::request_item::What;
-use quorate_protocol::wire::{Asset, ChainKind, ChainTarget, ItemReview};
+use quorate_protocol::wire::{Asset, ChainTarget, ItemReview};
 
 use crate::labels::{ACCOUNT, Label, NETWORK, Topic};
 use crate::names::{
@@ -147,9 +147,12 @@ impl<'a> Judge<'a> {
             payer,
             units,
             networks: names::networks()
-                .filter(|_| payer.chain.kind() != ChainKind::None)
+                .filter(|_| !payer.chain.chain_id.is_empty())
                 .collect(),
-            network: names::network_of(&payer.chain),
+            network: names::network_of(
+                &payer.chain,
+                payer.assets.first().map_or("", |it| &it.symbol),
+            ),
             rows: numbers,
             payees,
             has_accounts: rows.iter().any(|it| it.account.is_some()),
@@ -437,9 +440,7 @@ impl<'a> Judge<'a> {
             if let Ok(id) = number {
                 let is_id = topic == Topic::Network && word.follows("eip155")
                     || has("chain chainid id", before) && mentions(text, NETWORK);
-                return is_id
-                    && chain.kind() != ChainKind::None
-                    && id.to_string() != chain.chain_id;
+                return is_id && !chain.chain_id.is_empty() && id.to_string() != chain.chain_id;
             }
             let is_unit = self.units.contains_key(lower)
                 && (lower != "bitcoin" || !is_cell && topic != Topic::Prose);
@@ -470,9 +471,8 @@ impl<'a> Judge<'a> {
                 }
             };
             // By themselves, these two are Ethereum's own networks.
-            let is_ethereum = words.len() == 1
-                && has("mainnet sepolia", lower)
-                && chain.kind() == ChainKind::Ethereum;
+            let is_ethereum =
+                words.len() == 1 && has("mainnet sepolia", lower) && names::is_numbered(chain);
             is_meant
                 && self.networks.contains(&**lower)
                 && (!is_ours(word) || is_ethereum && !has(&self.network, "ethereum"))

@@ -1,7 +1,7 @@
 //! Recognises addresses, and the words with which people name units and networks. Words are compared
 //! in lower case.
 
-use quorate_protocol::wire::{ChainKind, ChainTarget};
+use quorate_protocol::wire::ChainTarget;
 
 /// In the lists of units, slashes join the names of one unit. `¤` stands for any currency.
 pub(crate) const CURRENCIES: &str = "usd/$/us$/dollar/dollars/dólares/美元 eur/€/euro/euros/欧元 \
@@ -96,25 +96,35 @@ pub(crate) fn networks() -> impl Iterator<Item = &'static str> {
     NETWORKS.iter().flat_map(|it| it.1.split(' '))
 }
 
-/// The words for the network of a cluster.
-pub(crate) fn network_of(chain: &ChainTarget) -> String {
+/// The words for the network of a cluster, whose native asset has this symbol.
+pub(crate) fn network_of(chain: &ChainTarget, native: &str) -> String {
     let id = &*chain.chain_id;
     if let Some((_, known)) = NETWORKS.iter().find(|it| it.0 == id) {
         return (*known).to_owned();
     }
-    let family = match chain.kind() {
-        ChainKind::Ethereum if has("1337 31337", id) => "ethereum eth anvil hardhat",
-        ChainKind::Ethereum => "mainnet sepolia",
-        ChainKind::Bitcoin => "bitcoin btc",
-        ChainKind::Cosmos if id.contains("test") => "cosmos atom",
-        ChainKind::Cosmos => "cosmos mainnet",
-        ChainKind::Solana => "solana sol",
-        _ => "ledger",
+    let kind = chain
+        .kind()
+        .as_str_name()
+        .trim_start_matches("CHAIN_KIND_")
+        .to_lowercase();
+    let family = match id {
+        "1337" | "31337" => "ethereum eth anvil hardhat".into(),
+        // A network with a number has a name of its own, as Base has.
+        _ if is_numbered(chain) => "mainnet sepolia".into(),
+        _ if id.contains("test") || !id.contains('-') => format!("{kind} {native}"),
+        // An id such as `juno-1` can be a main network that the list lacks.
+        _ => format!("{kind} {native} mainnet"),
     };
     format!(
         "{family} local localhost localnet devnet testnet test {}",
-        words(id).join(" ").to_lowercase()
+        words(id).join(" ")
     )
+    .to_lowercase()
+}
+
+/// Whether the chain's id is a number, as on Ethereum.
+pub(crate) fn is_numbered(chain: &ChainTarget) -> bool {
+    chain.chain_id.parse::<u64>().is_ok()
 }
 
 /// Splits a text into words and signs, in their own letter case. `amountUSD` has two words.

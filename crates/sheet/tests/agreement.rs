@@ -24,7 +24,15 @@ pub(crate) fn reviewed(bytes: &[u8], options: &Options, chain: &str) -> Result<S
         _ => (ChainKind::Ethereum, chain),
     };
     let assets = [
-        ("ETH", "", 18),
+        (
+            if kind == ChainKind::Bitcoin {
+                "BTC"
+            } else {
+                "ETH"
+            },
+            "",
+            18,
+        ),
         ("USDC", USDC, 6),
         ("SAFE", "0x5afe", 18),
         ("TIA", "utia", 6),
