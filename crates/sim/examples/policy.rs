@@ -1,6 +1,6 @@
 //! Measures what a policy with 10,000 payees and 100 rules adds to a vote in the engine. Only the
 //! last rule matches, and each earlier one must search all payees. The second figure also has a rule
-//! that needs the anomaly signals, with a full baseline. `make bench-policy` runs this.
+//! that needs the anomaly signals, with a full baseline. `make bench ONLY=policy` runs this.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `make bench-accounts` measures the inbox of four accounts, and the memory of an idle account.
+//! `make bench ONLY=accounts` measures the inbox of four accounts, and the memory of an idle account.
 
 use std::time::{Duration, Instant};
 
@@ -28,7 +28,7 @@ fn times(act: impl Fn()) -> [Duration; 2] {
 }
 
 #[test]
-#[ignore = "make bench-accounts"]
+#[ignore = "make bench ONLY=accounts"]
 fn the_joint_inbox_is_quick_and_an_idle_account_is_small() {
     let home = &Home::new();
     let dev = Dev::start(

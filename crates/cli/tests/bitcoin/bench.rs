@@ -1,4 +1,4 @@
-//! `make bench-bitcoin` measures the size of a batch of payments, and the memory for full blocks.
+//! `make bench ONLY=bitcoin` measures the size of a batch of payments, and the memory for full blocks.
 
 use std::time::Instant;
 
@@ -43,7 +43,7 @@ fn mine_full_block(chain: &Bitcoin, script: &Script, account: &str) {
 }
 
 #[test]
-#[ignore = "make bench-bitcoin"]
+#[ignore = "make bench ONLY=bitcoin"]
 fn batches_are_small_and_full_blocks_fit_in_memory() {
     let chain = &Bitcoin::start();
     let members = NAMES.map(|it| (Trustee::new(it), String::new()));

@@ -1,4 +1,4 @@
-//! `make bench-chains` measures the rate of payments, a node's memory, and an idle node's requests.
+//! `make bench ONLY=chains` measures the rate of payments, a node's memory, and an idle node's requests.
 
 use std::time::{Duration, Instant};
 
@@ -51,13 +51,13 @@ fn measure(kind: fn(u16) -> Devnet) {
 }
 
 #[test]
-#[ignore = "make bench-chains"]
+#[ignore = "make bench ONLY=chains"]
 fn cosmos_is_fast_and_frugal() {
     measure(Devnet::Cosmos);
 }
 
 #[test]
-#[ignore = "make bench-chains"]
+#[ignore = "make bench ONLY=chains"]
 fn solana_is_fast_and_frugal() {
     measure(Devnet::Solana);
 }

@@ -1,4 +1,4 @@
-//! `make bench-history` compares an idle node's CPU time before and after many payments, while one
+//! `make bench ONLY=history` compares an idle node's CPU time before and after many payments, while one
 //! earlier payment waits. It runs a single trustee, whose node does the same idle work as any other.
 
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ fn idle_cpu(node: &Running) -> f64 {
 }
 
 #[test]
-#[ignore = "make bench-history"]
+#[ignore = "make bench ONLY=history"]
 fn later_payments_do_not_slow_a_node_whose_first_payment_waits() {
     let (server, mut alice) = (
         DevnetNode::start(Devnet::Solana, 400, ""),

@@ -1,4 +1,4 @@
-//! `make bench-provider` pays invoices under the limits of free plans. Two of three trustees decide,
+//! `make bench ONLY=provider` pays invoices under the limits of free plans. Two of three trustees decide,
 //! and their nodes have the timers that they would have on a public network.
 
 use std::time::{Duration, Instant};
@@ -80,14 +80,14 @@ fn start_solana() -> DevnetNode {
 }
 
 #[test]
-#[ignore = "make bench-provider"]
+#[ignore = "make bench ONLY=provider"]
 fn ethereum_at_ten_a_second() {
     let anvil = start_anvil(Duration::from_secs(12));
     measure("ethereum", Chain::Ethereum(&anvil), TEN_A_SECOND, &[]);
 }
 
 #[test]
-#[ignore = "make bench-provider"]
+#[ignore = "make bench ONLY=provider"]
 fn bitcoin_at_ten_a_second() {
     let chain = Bitcoin::start();
     let nodes = [(); 3].map(|()| BitcoinProxy::plain(&chain));
@@ -101,7 +101,7 @@ fn bitcoin_at_ten_a_second() {
 }
 
 #[test]
-#[ignore = "make bench-provider"]
+#[ignore = "make bench ONLY=provider"]
 fn cosmos_at_ten_a_second() {
     let node = DevnetNode::start(Devnet::Cosmos, 6_000, "");
     measure_idle(&measure(
@@ -113,7 +113,7 @@ fn cosmos_at_ten_a_second() {
 }
 
 #[test]
-#[ignore = "make bench-provider"]
+#[ignore = "make bench ONLY=provider"]
 fn solana_at_ten_a_second() {
     let node = start_solana();
     measure_idle(&measure(
@@ -125,7 +125,7 @@ fn solana_at_ten_a_second() {
 }
 
 #[test]
-#[ignore = "make bench-provider"]
+#[ignore = "make bench ONLY=provider"]
 fn solana_with_the_limits_of_its_public_endpoints() {
     let plan = Plan {
         seconds: 10,
@@ -143,7 +143,7 @@ fn solana_with_the_limits_of_its_public_endpoints() {
 }
 
 #[test]
-#[ignore = "make bench-provider"]
+#[ignore = "make bench ONLY=provider"]
 fn solana_with_five_accounts_in_a_call() {
     let plan = Plan {
         accounts: Some(5),

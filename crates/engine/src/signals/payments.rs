@@ -56,7 +56,7 @@ impl Habits {
     /// How many payments form the baseline.
     pub const RECENT: usize = 2_000;
 
-    /// An amount is unusual from this [`Habits::excess`] on. `make bench-signals` tunes it.
+    /// An amount is unusual from this [`Habits::excess`] on. `make bench ONLY=signals` tunes it.
     pub const UNUSUAL: f64 = 4.0;
 
     /// Adds a confirmed payment to the baseline.

@@ -90,7 +90,7 @@ pub struct Shift {
 }
 
 impl Shift {
-    /// A shift is a signal from this score on. `make bench-signals` tunes it.
+    /// A shift is a signal from this score on. `make bench ONLY=signals` tunes it.
     pub const UNUSUAL: f64 = 9.0;
 
     /// The log-likelihood ratio of a higher rate against the baseline's rate.

@@ -523,7 +523,7 @@ async fn an_idle_node_stays_below_ten_thousand_requests_a_day_on_the_fastest_net
 }
 
 #[test]
-#[ignore = "make bench-idle"]
+#[ignore = "make bench ONLY=idle"]
 fn idle_requests_of_every_profile() {
     std::thread::scope(|scope| {
         for profile in Profile::ALL {
