@@ -31,6 +31,26 @@ async fn bad_requests_are_typed_errors_and_change_nothing() {
         vote: Some(submit_request::Vote::Data(vec![7; bytes])),
         ..number("t", 0)
     };
+    for (prefix, rows, is_valid) in [
+        ("march", 20_000, true),
+        ("march", 20_001, false),
+        ("", 1, false),
+    ] {
+        let request = wire::MatchRowsRequest {
+            id_prefix: prefix.into(),
+            items: vec![wire::RequestItem::default(); rows],
+        };
+        let answer = crate::notify::requests(&cluster, 0, "client")
+            .match_rows(request)
+            .await;
+        let answer = answer
+            .map(|it| it.get_ref().matches.len())
+            .map_err(|it| it.code());
+        assert_eq!(
+            answer,
+            is_valid.then_some(rows).ok_or(Code::InvalidArgument)
+        );
+    }
     // Names and values.
     for request in [
         number("", 1),

@@ -26,7 +26,7 @@ const TOKEN: &str = concat!(
 
 /// Answers `pull(token, to, amount)` with a `transferFrom` out of its caller, and accepts other calls.
 const PULLER: &str =
-    concat!("3660641461000957005b6323b872dd5f5233602052604060246040375f5f6064601c5f6004355af100",);
+    "3660641461000957005b6323b872dd5f5233602052604060246040375f5f6064601c5f6004355af100";
 
 /// Logs a `transferFrom` as an ERC-721 contract does.
 const NFT: &str =

@@ -75,6 +75,21 @@ pub(super) fn another_spelling_pays_nothing_twice(stage: &Stage) {
     stage.run("decline s-globex-tok --reason forged; cancel s-globex-tok");
     check(request, "@,0.7,TOK @,0.8,TOK", "s-globex-tok", "forged");
 
+    // A rounded row matches the request for its rounded amount.
+    stage.write("file", file("@,0.7000009,TOK"));
+    let said = stage
+        .home
+        .vote(&[
+            "request",
+            "--file",
+            "file",
+            "--id-prefix",
+            "s",
+            "--round-down",
+        ])
+        .stdout;
+    assert!(said.contains("1 already requested"), "{said}");
+
     // Another trustee has its own names, and a longer prefix is another file.
     stage.run(
         "request t-globex-corp-eth --pay globex --amount 0.63ETH -y -n node3; \
