@@ -24,7 +24,7 @@ SLOW := gossip_network:: two_hundred_members
 #: For changes to the protocol: hunt soak fuzz limits mutants spec spec-full spec-mutants load-test
 #: For changes to payments: invoices spreadsheet libreoffice bridge-load solana-validator
 #: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate vectors descriptor
-#: For changes to pages, monitoring and packaging: browser trace scrape deploy-test
+#: For changes to pages, monitoring and packaging: browser trace scrape deploy-test boot-test
 #: For maintainers who make a release: test-outside test-full upgrade-test deny sbom release
 .PHONY: help help-all
 help:
@@ -118,7 +118,7 @@ limits: ## Check that PBFT orders 10,000 notes a second, and that a member catch
 
 .PHONY: nightly
 nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
-	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 limits scrape deploy-test spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
+	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 limits scrape deploy-test boot-test spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
 		bench-bitcoin bench-chains bench-provider upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
@@ -290,6 +290,11 @@ deploy-test-package:
 deploy-test-withdrawal:
 	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH $(TOOLS)/withdraw/bin/python -B tools/deploy/test_withdrawal.py $(QUORATE) $(TOOLS)
 	python3 -B tools/deploy/test_setup.py
+
+.PHONY: boot-test
+boot-test: build ## Run the Debian package under real systemd in QEMU, with two accounts, a gateway and a reboot
+	@tools/setup boot
+	tools/boot/run $(QUORATE) $(TOOLS)
 
 .PHONY: trace
 trace: build ## Run four transactions with a real Jaeger, and check their traces

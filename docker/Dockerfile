@@ -18,8 +18,9 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 
 FROM debian:bookworm-slim
 # The base image trusts no public CA, so a node could reach no provider, key service or webhook.
+# age encrypts and decrypts backups.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates \
+    && apt-get install -y --no-install-recommends ca-certificates age \
     && rm -rf /var/lib/apt/lists/*
 RUN groupadd --gid 10001 quorate \
     && useradd --uid 10001 --gid quorate --no-create-home --home-dir /var/lib/quorate quorate \

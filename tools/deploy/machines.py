@@ -59,6 +59,8 @@ class Machine:
 
     def spawn(self, command: str, output: int) -> "subprocess.Popen[str]":
         """Starts a shell command in a process group of its own."""
+        # The machines reach no mirror, and have the host's age.
+        command = command.replace("apt install ./quorate_*.deb age", "dpkg -i quorate_*.deb")
         for old, new in self.replacements.items():
             command = command.replace(old, new)
         return subprocess.Popen(
@@ -73,7 +75,7 @@ class Machine:
 
     def run(self, command: str) -> tuple[int, str]:
         process = self.spawn(command, subprocess.PIPE)
-        if command.startswith(("systemctl enable", "systemctl restart")):
+        if command.startswith(("systemctl enable", "systemctl start", "systemctl restart")):
             self.stack.callback(kill_group, process)
         said, _ = process.communicate(timeout=300)
         return process.returncode, said

@@ -25,12 +25,22 @@ from ports import free_port
 ROOT = Path(__file__).resolve().parents[2]
 QUORATE = Path(sys.argv[1]).resolve()
 HEALTH = free_port()
+PORTS = {9000: free_port(), 9100: free_port(), 8443: free_port()}
 ACCOUNTS = "Several accounts"
-MORE = {
-    "policy": (ROOT / "crates/node/config/policy.toml").read_text(),
-    "addressBook": '[payees]\nacme = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"\n',
-    "config": {"chain": {"max_requests_per_day": 3_000_000, "audit_first": False}},
+GATEWAY = "The gateway"
+UPGRADE = "helm upgrade quorate packaging/helm/quorate --reuse-values"
+# Stands in for kubectl. Each container is a directory, below which its absolute paths are.
+KUBECTL = """set -o pipefail
+kubectl() {
+    case $1 in
+    get) echo node node-base ;;
+    cp) cp "${4/#quorate-0:/$3}" "${5/#quorate-0:/$3}" ;;
+    exec) local root=$PWD/$4/; shift 5; env -u QUORATE_SETUP_DIR HOME="$root" "${@/#\\//$root}" ;;
+    *) return 1 ;;
+    esac
 }
+"""
+MORE = {"config": {"chain": {"max_requests_per_day": 3_000_000, "audit_first": False}}}
 
 
 def shell(command):
@@ -42,11 +52,16 @@ def from_page(start, section="Install"):
     return re.search(rf"^ *{start} (.*)", page, re.MULTILINE)[1]
 
 
+def blocks(section: str) -> list[str]:
+    page = (ROOT / "docs/operate/kubernetes.md").read_text().replace("\\\n", "").partition(f"## {section}\n")[2]
+    return re.findall(r"```sh\n(.*?)\s*```", page.partition("\n## ")[0], re.DOTALL)
+
+
 def render():
-    shell("quorate setup invite --cluster treasury --trustees bob -t 1 --chain-id 1 --rpc-url none")
+    shell("quorate setup invite --cluster treasury --trustees bob -t 1 --on ethereum:1 --rpc-url none")
     shell(f"RPC_URL=http://127.0.0.1:{free_port()}; quorate setup join {from_page('quorate setup join')}")
-    cluster_id = json.loads(shell("quorate setup finish bob.enrolment --json"))["cluster_id"]
-    shell(f"CLUSTER_ID={cluster_id}; quorate setup accept {from_page('quorate setup accept')}")
+    fingerprint = json.loads(shell("quorate setup finish bob.enrolment --json"))["fingerprint"]
+    shell(f"FINGERPRINT={fingerprint}; quorate setup accept {from_page('quorate setup accept')}")
     Path("more.json").write_text(json.dumps(MORE))
     Path("packaging").symlink_to(ROOT / "packaging")
     release, arguments = from_page("helm install").split(" ", 1)
@@ -78,10 +93,10 @@ def get(path, health=HEALTH):
 
 
 @contextmanager
-def running(config, is_as_wanted, health=HEALTH, peers="peers"):
+def running(config, is_as_wanted, health=HEALTH, peers="peers", port=0):
     # A log outside the volume stands in for the peers, who would remember the node's earlier start.
     settings = [f"node.health_addr=127.0.0.1:{health}", "storage.coordinator=embedded", f"storage.embedded_dir={peers}"]
-    command = [QUORATE, "run", "--config", config, "--listen-addr", "127.0.0.1:0", "--log-level", "off"]
+    command = [QUORATE, "run", "--config", config, "--listen-addr", f"127.0.0.1:{port}", "--log-level", "off"]
     node, deadline, ready = subprocess.Popen(command + [f"--set={it}" for it in settings]), time.monotonic() + 120, ""
     try:
         while not ('"cause"' in ready and is_as_wanted(ready)):
@@ -121,7 +136,7 @@ class ApiServer(BaseHTTPRequestHandler):
 def check_values() -> None:
     def template(release: str, flags: str = "", **values: object) -> str:
         Path("values.json").write_text(json.dumps(values))
-        arguments = from_page("helm install quorate")
+        arguments = re.sub(r"policy=\S+,", "", from_page("helm install quorate"))
         return shell(f"helm template {release} {arguments} -f values.json {flags} 2>&1 || true")
 
     with ThreadingHTTPServer(("127.0.0.1", 0), ApiServer) as server:
@@ -144,7 +159,7 @@ def check_image() -> None:
     """The image needs whatever the Debian package depends on and the base image lacks."""
     depends = re.search("^Depends:(.*)", (ROOT / "packaging/debian/control").read_text(), re.MULTILINE)[1]
     last_stage = (ROOT / "docker/Dockerfile").read_text().rpartition("\nFROM ")[2]
-    for package in {it.split()[0] for it in depends.split(",")} - {"libc6", "libgcc-s1", "passwd"}:
+    for package in {it.split()[0] for it in depends.split(",") + ["age"]} - {"libc6", "libgcc-s1", "passwd"}:
         assert re.search(f"apt-get install .* {package}", last_stage), f"the image lacks {package}"
 
 
@@ -152,11 +167,11 @@ def add_account() -> str:
     """Follows the page's section on several accounts, and returns the arguments for `helm template`."""
     Path("workstation").rename("bob")
     shutil.copy("bob/config.toml", "stale.toml")
-    shell("quorate setup invite --account base --chain-id 8453 --rpc-url none")
+    shell("quorate setup invite --on base=ethereum:8453 --rpc-url none")
     shell(f"BASE_URL=http://127.0.0.1:{free_port()}; quorate setup join {from_page('quorate setup join', ACCOUNTS)}")
-    cluster_id = json.loads(shell("quorate setup finish bob.base.enrolment --json"))["cluster_id"]
-    shell(f"CLUSTER_ID={cluster_id}; quorate setup accept {from_page('quorate setup accept', ACCOUNTS)}")
-    added = from_page("helm upgrade quorate packaging/helm/quorate --reuse-values", ACCOUNTS)
+    fingerprint = json.loads(shell("quorate setup finish bob.enrolment --json"))["fingerprint"]
+    shell(f"FINGERPRINT={fingerprint}; quorate setup accept {from_page('quorate setup accept', ACCOUNTS)}")
+    added = from_page(UPGRADE, ACCOUNTS)
     return f"{from_page('helm install quorate')} {added}"
 
 
@@ -173,6 +188,8 @@ def check_account_values(arguments: str) -> None:
         "--set accounts.base.existingSecret=": "set accounts.base.existingSecret",
         "--set accounts.base.existingSecret=quorate-bob": "give each account its own Secret",
         "--set accounts.base.config.node.advertise_addr=bob.example.org:9000": "both advertise port 9000",
+        "--set gateway.existingSecret=quorate-bob-base": "give the gateway its own Secret",
+        "--set gateway.existingSecret=other": "pass --set-file gateway.config",
         "--set accounts.base.polcy=text": "accounts.base.polcy is not a value of an account",
     }.items():
         said = refusal(flags)
@@ -180,9 +197,11 @@ def check_account_values(arguments: str) -> None:
     print("the chart refuses accounts that do not match the configurations, or that share a Secret or a port")
 
 
-def mount_one_of_several(container, volumes, files) -> Path:
-    """Gives a container its own root, in which only the data volume is shared, and returns that root."""
+def mount_one_of_several(container, volumes, files) -> None:
+    """Gives a container its own root, in which only the data volume is shared."""
     root = Path(container["name"]).resolve()
+    shutil.rmtree(root, ignore_errors=True)
+    (root / "dev/shm").mkdir(parents=True)
     for it in container["volumeMounts"]:
         path, volume = Path(f"{root}{it['mountPath']}"), volumes.get(it["name"])
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -190,59 +209,133 @@ def mount_one_of_several(container, volumes, files) -> Path:
             path.symlink_to(Path("volume").resolve())
             continue
         path.mkdir()
-        if "configMap" in volume:
-            for name, text in files[volume["configMap"]["name"]].items():
+        projected = volume.get("projected", {}).get("sources", [])
+        for source in (it["configMap"] for it in [volume, *projected] if "configMap" in it):
+            for name, text in files[source["name"]].items():
                 (path / name).write_text(text.replace('= "/', f'= "{root}/'))
         sources = [{"name": volume["secret"]["secretName"]}] if "secret" in volume else []
-        for source in sources + [it["secret"] for it in volume.get("projected", {}).get("sources", [])]:
+        for source in sources + [it["secret"] for it in projected if "secret" in it]:
             secret = files[source["name"]]
             for item in source.get("items", [{"key": name, "path": name} for name in secret]):
                 (path / item["path"]).write_bytes(secret[item["key"]])
                 (path / item["path"]).chmod((volume.get("secret") or volume["projected"])["defaultMode"])
-    return root
+
+
+def add_gateway() -> str:
+    """Follows the page's section on the gateway, with one more caller, and returns the arguments for Helm."""
+    config = re.search(r"<<END\n(.*?)END", (ROOT / "docs/operate/people.md").read_text(), re.DOTALL)[1]
+    Path("bob/gateway").mkdir()
+    Path("bob/gateway/gateway.toml").write_text(config + '[callers.shop]\ntoken_path = "shop.token"\ncontext = "gateway"\n')
+    site = "bob/gateway/pay.example.org"
+    shell(f"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -keyout {site}.key -out {site}.crt 2>&1")
+    shell(f"quorate certs issue {from_page('quorate certs issue', GATEWAY)}")
+    return from_page(UPGRADE, GATEWAY)
+
+
+def install(arguments: str):
+    """Gives every container a new root with the page's Secrets, and returns the objects by kind and name."""
+    rendered = yaml.safe_load_all(shell(f"helm template quorate {arguments} -f more.json"))
+    objects = {(it["kind"], it["metadata"]["name"]): it for it in rendered}
+    files = {name: it["data"] for (kind, name), it in objects.items() if kind == "ConfigMap"}
+    for section in ("Install", ACCOUNTS, GATEWAY):
+        name, words = shell(f"echo {from_page('kubectl create secret generic', section)}").split(" ", 1)
+        files[name] = {Path(it).name: Path(it).read_bytes() for it in re.findall(r"--from-file=(\S+)", words)}
+    for owner in (("StatefulSet", "quorate"), ("Deployment", "quorate-gateway")):
+        pod = objects[owner]["spec"]["template"]["spec"]
+        for container in pod["containers"]:
+            mount_one_of_several(container, {it["name"]: it for it in pod["volumes"]}, files)
+    return objects
 
 
 def check_accounts() -> None:
     arguments = add_account()
     check_account_values(arguments)
-    Path("more.json").write_text(json.dumps(MORE | {"accounts": {"base": {"addressBook": "[payees]\n"}}}))
+    without_policy = re.sub(r"--set-file accounts.base.policy=\S+", "", arguments)
+    assert shell(f"helm template quorate {without_policy}").count("policy.toml: ") == 1, "a policy is not inherited"
+    arguments += f" {add_gateway()}"
     shell(f"helm lint --strict --kube-version 1.30.0 {arguments}")
-    rendered = list(yaml.safe_load_all(shell(f"helm template quorate {arguments} -f more.json")))
-    objects = {it["kind"]: it for it in rendered}
-    files = {it["metadata"]["name"]: it["data"] for it in rendered if it["kind"] == "ConfigMap"}
-    for section in ("Install", ACCOUNTS):
-        name, words = shell(f"echo {from_page('kubectl create secret generic', section)}").split(" ", 1)
-        files[name] = {Path(it).name: Path(it).read_bytes() for it in re.findall(r"--from-file=(\S+)", words)}
-    shutil.rmtree("bob")
     Path("volume").mkdir()
+    objects = install(arguments)
 
-    pod = objects["StatefulSet"]["spec"]["template"]["spec"]
+    pod = objects["StatefulSet", "quorate"]["spec"]["template"]["spec"]
     ports = {port["name"]: port["containerPort"] for it in pod["containers"] for port in it["ports"]}
     assert len(set(ports.values())) == 4, ports
-    targets = {it["port"]: ports[it["targetPort"]] for it in objects["Service"]["spec"]["ports"]}
-    volumes, configs, secrets = {it["name"]: it for it in pod["volumes"]}, [], []
+    targets = {it["port"]: ports[it["targetPort"]] for it in objects["Service", "quorate"]["spec"]["ports"]}
+    configs, secrets = [], []
     for container, advertised in zip(pod["containers"], (9000, 9100), strict=True):
-        root = mount_one_of_several(container, volumes, files)
+        root = Path(container["name"]).resolve()
         configs.append(Path(f"{root}{container['args'][-1]}"))
         secrets.append({it.name: it.read_bytes() for it in (root / "etc/quorate/secret").iterdir()})
         text = configs[-1].read_text()
         assert f'listen_addr = "0.0.0.0:{targets[advertised]}"' in text and 'format = "json"' in text, text
         for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
             assert f'health_addr = "0.0.0.0:{ports[container[probe]["httpGet"]["port"]]}"' in text, text
-        assert ("3000000" in text) == ("policy.toml" in text) == (advertised == 9000), "these are not inherited"
+        assert ("3000000" in text) == (advertised == 9000), "this is not inherited"
     shared = {name for name, _ in secrets[0].items() & secrets[1].items()}
     assert shared == {"ca.crt", "bob.crt", "bob.key", "bob-clients-ca.crt", "bob-clients-ca.crl"}, shared
 
+    Path("bob").rename("workstation")
     with ExitStack() as stack:
-        stack.enter_context(running(configs[0], lambda ready: "ids_unchecked" in ready, peers="peers-ethereum"))
-        stack.enter_context(running(configs[1], has_checked_ids, free_port(), "peers-base"))
+        stack.enter_context(running(configs[0], lambda ready: "ids_unchecked" in ready, HEALTH, "peers-ethereum", PORTS[9000]))
+        stack.enter_context(running(configs[1], has_checked_ids, free_port(), "peers-base", PORTS[9100]))
         deadline = time.monotonic() + 60
         while not has_checked_ids(ready := get("/ready")[1]):
             assert time.monotonic() < deadline, ready
             time.sleep(0.1)
+        check_gateway(objects, secrets)
+        Path("workstation").rename("bob")
+        shell("age-keygen -o backup.key 2>&1; age-keygen -y backup.key >backup.pub")
+        assert shell(KUBECTL + blocks("Back up")[0]).count("The backup is intact") == 2
     databases = {str(it.relative_to("volume")) for it in Path("volume").rglob("*.db")}
     assert {"claims.db", "data/journal.db", "accounts/base/journal.db"} <= databases, databases
     print("the nodes of two accounts share their claims and TLS files, and no signing key")
+    check_restore(arguments, configs)
+
+
+def check_gateway(objects, secrets) -> None:
+    pod = objects["Deployment", "quorate-gateway"]["spec"]["template"]
+    assert "serviceAccountName" not in pod["spec"] and not pod["spec"]["automountServiceAccountToken"]
+    for service in ("quorate", "quorate-gateway"):
+        selects = objects["Service", service]["spec"]["selector"].items() <= pod["metadata"]["labels"].items()
+        assert selects == (service == "quorate-gateway")
+    (container,) = pod["spec"]["containers"]
+    (mounted,) = (Path("gateway" + it["mountPath"]) for it in container["volumeMounts"])
+    own = {it.read_bytes() for it in mounted.iterdir()}
+    assert {name for it in secrets for name, content in it.items() if content in own} == {"ca.crt"}
+    for file in mounted.glob("*.toml"):
+        text = file.read_text().replace("0.0.0.0", "127.0.0.1").replace("bob.example.org", "localhost")
+        file.write_text(re.sub(r'(?<=:)\d+(?=")', lambda it: str(PORTS[int(it[0])]), text))
+    shell(f"umask 077; openssl rand -hex 24 >{mounted}/shop.token")
+    env = {it["name"]: "gateway" + it["value"] for it in container["env"]}
+    command = [QUORATE, *(re.sub("^/", "gateway/", it) for it in container["args"])]
+    with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as gateway:
+        try:
+            assert "people with passkeys" in gateway.stdout.readline()
+            curl = f'curl -fsS --cacert {mounted}/pay.example.org.crt -H "Authorization: Bearer $(cat {mounted}/shop.token)"'
+            rules = {shell(f"{curl} https://localhost:{PORTS[8443]}/accounts/{it}/v1/rules") for it in ("ethereum", "base")}
+            assert len(rules) == 2
+        finally:
+            gateway.kill()
+    print("the gateway serves both accounts, and has only ca.crt in common with the nodes")
+
+
+def check_restore(arguments: str, configs: list[Path]) -> None:
+    """Loses the volume and the workstation's directory, and follows the page's section on a restore."""
+    shell("rm -r bob volume/*; age -d -i backup.key workstation.age | tar -x")
+    stop, restore, start, confirm = (it.replace(UPGRADE, arguments) for it in blocks("Restore"))
+    for container in install(stop)["StatefulSet", "quorate"]["spec"]["template"]["spec"]["containers"]:
+        assert "sleep" in container["command"][-1] and not any("Probe" in it or it == "args" for it in container)
+    shell(KUBECTL + restore)
+    install(start)
+    with ExitStack() as stack:
+        for config, account, port in zip(configs, ("ethereum", "base"), (PORTS[9000], PORTS[9100]), strict=True):
+            data_dir, recorded_dir = re.findall(r"^(?:data|recorded)_dir = (.*)", config.read_text(), re.MULTILINE)
+            assert data_dir == recorded_dir
+            stack.enter_context(running(config, lambda ready: "signing_stopped" in ready, free_port(), f"peers-{account}", port))
+            shell(f"quorate config set-context treasury-bob --account {account} --endpoint localhost:{port}")
+        assert "has resumed" not in shell("! quorate resume --all-accounts 2>&1")
+        assert shell(KUBECTL + confirm).count("has resumed") == 2
+    print("the page's backup restores both accounts, each paused and in quarantine")
 
 
 def has_checked_ids(ready: str) -> bool:
@@ -273,7 +366,7 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as home:
         path = f"{QUORATE.parent}:{os.environ['PATH']}"
         os.environ.clear()
-        os.environ.update(HOME=home, PATH=path)
+        os.environ.update(HOME=home, PATH=path, QUORATE_SETUP_DIR=f"{home}/bob")
         os.chdir(home)
         check()
         check_accounts()

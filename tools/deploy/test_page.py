@@ -67,12 +67,15 @@ grace# quorate setup finish *.deeds.enrolment
 ```console
 grace,heidi# quorate setup accept notary.deeds.cluster --cluster-id $CLUSTER_ID
 …systemctl enable --now quorate@deeds
-grace,heidi# systemctl restart quorate
-grace,heidi# systemctl enable --now quorate@deeds
+grace# systemctl restart quorate.target
+heidi# systemctl restart quorate
+heidi# systemctl enable --now quorate@deeds
 grace,heidi# systemctl status quorate
 Status: "ready"
 grace,heidi# systemctl status quorate@deeds
 Status: "ready"
+grace,heidi# for it in wills deeds; do quorate policy init $it.toml --account $it; quorate policy apply $it.toml --account $it; done
+grace,heidi# quorate backup --config /etc/quorate/config.toml --encrypt-to "$(age-keygen | age-keygen -y)" first.age
 grace,heidi# quorate doctor
 0 bad, 0 with a warning, …
 grace# quorate doctor --config /etc/quorate/config.toml --all-accounts
@@ -121,6 +124,8 @@ class Reader:
         self.said[server.name] += said
         if found := re.search(r"^cluster id +(\w+)", said, re.MULTILINE):
             self.tell_all(CLUSTER_ID=found[1])
+        if found := re.search(r"^fingerprint +(\w+)", said, re.MULTILINE):
+            self.tell_all(FINGERPRINT=found[1])
 
     def act(self, server, verb, rest):
         if verb == "funds":
@@ -155,11 +160,11 @@ def check_restore(server):
     server.must("sed -i -E 's/^quorate:x:[0-9]+/quorate:x:4321/' /etc/passwd; dpkg -i quorate_*.deb")
     server.must("quorate restore first.age --identity backup.key")
     assert server.must(listing) == before
-    server.must("systemctl enable --now quorate")
+    server.must("systemctl enable --now quorate.target")
 
 
 def check_installation(server):
-    server.must("systemd-analyze verify --recursive-errors=no --man=no quorate.service")
+    server.must("systemd-analyze verify --recursive-errors=no --man=no /lib/systemd/system/quorate[.-]*")
     as_node = "setpriv --reuid quorate --regid quorate --init-groups"
     server.must(f"{as_node} test -r /etc/quorate/$NAME-vote.key")
     for private in ("$NAME-clients-ca.key", "clients/operator.key"):
@@ -187,7 +192,7 @@ def check_accounts(server):
     assert differing.pop("EnvironmentFile").endswith("=-/etc/quorate/accounts/%i/environment")
     assert set(differing) == {"Description", "Documentation", "AssertPathExists", "ExecStart", "StateDirectory"}
     server.must("systemd-analyze verify --recursive-errors=no --man=no quorate@deeds.service")
-    assert "systemctl restart 'quorate@*'" in server.must("dpkg-query --control-show quorate postinst | sh -s configure")
+    assert "systemctl try-restart 'quorate*.service'" in server.must("dpkg-query --control-show quorate postinst | sh -s configure")
     assert "/var/lib/quorate-accounts were kept" in server.must("dpkg --purge quorate")
     server.must("test -s /etc/quorate/accounts/deeds/$NAME-vote.key -a -s /var/lib/quorate-accounts/claims.db")
 

@@ -1,4 +1,4 @@
-//! Tells systemd how the node is. Without `NOTIFY_SOCKET` nothing is sent.
+//! Tells systemd how the node or the gateway is. Without `NOTIFY_SOCKET` nothing is sent.
 
 use quorate_node::{NodeHandle, Readiness};
 use sd_notify::NotifyState;
@@ -37,6 +37,11 @@ pub(crate) async fn report(node: &NodeHandle) {
         tell(&[NotifyState::Status(&told)]);
     }
     std::future::pending().await
+}
+
+/// Reports that the gateway listens.
+pub(crate) fn serving() {
+    tell(&[NotifyState::Ready, NotifyState::Status("ready")]);
 }
 
 /// Reports that the node has begun to shut down.

@@ -43,6 +43,20 @@ accounts: {}
 #    # The default is the first account's resources.
 #    resources: {}
 
+# The pages and the HTTP API of all accounts, in a pod that has none of the nodes' volumes.
+gateway: {}
+#  # Required. Pass it with --set-file gateway.config=gateway.toml. The chart sets listen_addr.
+#  config: ""
+#  # Required. A Secret with ca.crt, the files that gateway.toml names, and NAME.crt and NAME.key
+#  # for each context NAME.
+#  existingSecret: ""
+#  service: {type: LoadBalancer, annotations: {}, loadBalancerSourceRanges: []}
+#  # The default is the first account's resources.
+#  resources: {}
+
+# Starts the containers without their nodes, so that you can restore a backup.
+maintenance: false
+
 service:
   # The other trustees must reach this Service by plain TCP, because the node terminates TLS itself.
   type: LoadBalancer

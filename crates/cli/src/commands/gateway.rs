@@ -21,7 +21,7 @@ use crate::files::read_text;
 use crate::operator::as_operator;
 use crate::output::Out;
 use crate::remote::Target;
-use crate::signals;
+use crate::{signals, systemd};
 
 const EXAMPLES: &str = r#"Example:
   quorate gateway --config gateway.toml
@@ -175,6 +175,7 @@ pub(crate) async fn run(args: GatewayArgs, out: Out) -> Outcome {
         "serving {url} for {}",
         Vec::from_iter(callers.into_iter().chain(people)).join(", ")
     ));
+    systemd::serving();
     tokio::select! {
         never = gateway.serve(listener) => match never {},
         _ = told_to_stop => Ok(()),

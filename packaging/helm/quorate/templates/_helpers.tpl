@@ -15,6 +15,36 @@ labels:
   app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
+{{/* What the nodes and the gateway have in common. */}}
+{{- define "quorate.pod" -}}
+automountServiceAccountToken: false
+# A Service named quorate-node would set QUORATE_NODE_PORT, which looks like a setting.
+enableServiceLinks: false
+imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+{{- end }}
+
+{{- define "quorate.container" -}}
+{{- with $.Values.image }}
+{{- if kindIs "float64" .tag }}{{ fail "image.tag must be a string: put it in quotes, or use --set-string" }}{{ end -}}
+image: "{{ required "set image.repository" .repository }}{{ if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}"
+{{- end }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end }}
+
 {{/* One node's configuration from `quorate setup`, with the paths and addresses of the pod. */}}
 {{- define "quorate.config" -}}
 {{- $config := required (printf "pass --set-file %ssetupConfig=%s/config.toml" .prefix .setupDir) .values.setupConfig | fromToml }}

@@ -26,42 +26,24 @@ spec:
         {{- end }}
     spec:
       serviceAccountName: {{ .Values.serviceAccountName | quote }}
-      automountServiceAccountToken: false
-      # A Service named quorate-node would set QUORATE_NODE_PORT, which looks like a setting.
-      enableServiceLinks: false
       # A node drains within 30 s.
       terminationGracePeriodSeconds: 45
-      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
       affinity: {{ toJson .Values.affinity }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
+      {{- include "quorate.pod" . | nindent 6 }}
       containers:
         {{- /* All nodes are in one pod, because they share claims.db on the one volume. */}}
         {{- range $nodes }}
         - name: {{ .container }}
-          {{- with $.Values.image }}
-          {{- if kindIs "float64" .tag }}{{ fail "image.tag must be a string: put it in quotes, or use --set-string" }}{{ end }}
-          image: "{{ required "set image.repository" .repository }}{{ if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}"
-          {{- end }}
-          args: [run, --config, /etc/quorate/config/config.toml]
+          {{- include "quorate.container" $ | nindent 10 }}
           env: {{ toJson .values.env }}
           resources: {{ toJson .values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           ports:
             - {name: tls{{ .suffix }}, containerPort: {{ .tlsPort }}}
             - {name: health{{ .suffix }}, containerPort: {{ .healthPort }}}
+          {{- if $.Values.maintenance }}
+          command: [sh, -c, "trap exit TERM; sleep infinity & wait"]
+          {{- else }}
+          args: [run, --config, /etc/quorate/config/config.toml]
           # No probe asks /ready, which fails during a quarantine. A restart would begin the
           # quarantine again, and the other nodes need this one for PBFT meanwhile.
           startupProbe:
@@ -75,6 +57,7 @@ spec:
           readinessProbe:
             httpGet: {path: /health, port: health{{ .suffix }}}
             timeoutSeconds: 5
+          {{- end }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/quorate}
             - {name: config{{ .suffix }}, mountPath: /etc/quorate/config, readOnly: true}
