@@ -6,7 +6,6 @@
 // The doc comments of arguments are the help text that clap prints, so <FILE> is not HTML there.
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 
-mod account_files;
 mod archive;
 mod chains;
 mod cli;

@@ -140,7 +140,10 @@ fn a_trustee_that_has_lost_everything_follows_the_page() {
         "Restore a node that lost its disk",
         &safe,
     ) {
-        if line == "systemctl enable --now quorate" {
+        if line.starts_with("apt install") {
+            continue;
+        }
+        if line == "systemctl enable --now quorate.target" {
             nodes.push(dave.start());
             dave.until("info", "signing_stopped");
             is_refused(dave, "resume", "restored from a backup");
@@ -318,4 +321,179 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
         "--policy-checked",
     ]);
     assert!(resumed.stdout.contains("has resumed"));
+}
+
+/// Runs the `resume` that a restore has printed.
+fn confirm(trustee: &Trustee, printed: &str) -> String {
+    let (_, line) = printed.split_once("Confirm: quorate ").unwrap();
+    trustee.run(line).to_string()
+}
+
+#[test]
+#[ignore = "needs age"]
+fn one_backup_restores_all_accounts_or_one() {
+    const ADDED: &str = "own/accounts/deeds/config.toml";
+    let [me] = &cluster(["me"]);
+    let address = format!("127.0.0.1:{}", quorate_testkit::servers::free_port());
+    me.run(
+        "setup invite --account deeds --chain-id none --vote-timeout-ms 8000 --clock-skew-ms 2000",
+    );
+    me.run(&format!(
+        "setup join club.deeds.invitation --address {address} --listen-addr {address}"
+    ));
+    let id = me.run("setup finish me.deeds.enrolment")["cluster_id"].take();
+    me.run(&format!(
+        "setup accept club.deeds.cluster --cluster-id {}",
+        id.as_str().unwrap()
+    ));
+    shell(
+        me,
+        "age-keygen -o key; age-keygen -y key > public; age -R public -o own/pin.age public",
+    );
+    let daily = format!(
+        "backup --config {CONFIG} --encrypt-to {}",
+        me.read("public")
+    );
+    let first = me.start();
+    me.until_ready();
+    is_refused(me, &format!("{daily} all.age"), "account deeds");
+    let added = me.start_at(ADDED, "none");
+    me.run("vote one --value 1 --account deeds --wait confirmed");
+    shell(
+        me,
+        "test ! -e own/data/last-backup; echo > own/people.db.old; ln -s own/data/pbft link",
+    );
+
+    me.run(&format!("{daily} own/earlier"));
+    me.run(&format!("{daily} --all-accounts own/each"));
+    me.run(&format!("backup --config {CONFIG} own/plain"));
+    me.write(ADDED, &me.read(ADDED).replace("recorded_dir", "# unset"));
+    me.run(&format!(
+        "{daily} all.age --include link --include own/accounts/claims.db"
+    ));
+    shell(
+        me,
+        "age -d -i key all.age | tar -t > list; grep deeds/me-vote.key list; grep pin.age list
+         test -s own/accounts/deeds/data/last-backup; mv own/each own/plain .
+         ! grep -E 'own/(earlier|each|plain)|/pbft|/link|claims.db|people.db|last-backup' list",
+    );
+    for backup in ["all.age", "each", "plain"] {
+        let check = format!("restore {backup} --identity key --dry-run");
+        assert_eq!(me.run(&check)["accounts"][1]["cluster_id"], id);
+        assert_eq!(
+            me.run(&format!("{check} --config {ADDED}"))["cluster_id"],
+            id
+        );
+        is_refused(me, &format!("{check} --account typo"), "deeds");
+    }
+    shell(me, "rm -r each/main.age plain/accounts");
+    is_refused(
+        me,
+        "restore each --identity key --dry-run",
+        "no backup of main",
+    );
+    is_refused(me, "restore plain --dry-run", "accounts/deeds");
+
+    // A container on Kubernetes has only its own account's configuration.
+    shell(me, "mkdir pod; cp own/config.toml pod");
+    let alone = me.try_run("backup -c pod/config.toml alone").expect(0);
+    assert!(alone.stderr.contains("deeds is not in this backup"));
+    let single = me.home.run(&["backup", "single", "--account", "deeds"]);
+    assert!(
+        single
+            .expect(0)
+            .stderr
+            .contains("main is not in this backup")
+    );
+    for words in [
+        &["config", "check", "--account", "deeds"][..],
+        &["chain", "check", "--account", "deeds"],
+        &["audit", "verify", "--account", "deeds"],
+        &["gc", "--dry-run", "--account", "deeds"],
+        &["reconcile", "--dry-run", "--account", "deeds"],
+        &[
+            "chain",
+            "recover",
+            "plan",
+            "--to",
+            "x",
+            "--account",
+            "deeds",
+        ],
+        &["chain", "recover", "sign", "x", "--account", "deeds"],
+        &["chain", "recover", "send", "x", "--account", "deeds"],
+        &["resume", "--account", "deeds"],
+    ] {
+        let said = me.home.run(words).stderr;
+        assert!(
+            said.contains("only the account deeds, and not main"),
+            "{words:?}: {said}"
+        );
+    }
+    for words in [
+        ["chain", "create", "--account", "typo"],
+        ["chain", "repair", "--account", "typo"],
+    ] {
+        assert!(me.home.run(&words).expect(2).stderr.contains("main, deeds"));
+    }
+    let checked = me
+        .home
+        .run(&["chain", "check", "-c", CONFIG, "--all-accounts"]);
+    assert!(checked.expect(0).stdout.contains("(deeds)"));
+    me.until(
+        &format!("trace one --config {CONFIG} --account deeds"),
+        "CONFIRMED",
+    );
+
+    // One account is lost after a revocation, while the other runs.
+    me.run("certs issue --node-id me --name ann --dir own");
+    me.run("certs revoke own/ann.crt --dir own");
+    drop(added);
+    shell(
+        me,
+        "rm -r own/accounts/deeds; mv own/me-clients-ca.crl newer",
+    );
+    is_refused(me, &format!("{daily} never"), "account deeds");
+    is_refused(me, "restore all.age --identity key", "--account");
+    let restore = [
+        "restore",
+        "all.age",
+        "--identity",
+        "key",
+        "--account",
+        "deeds",
+    ];
+    is_refused(me, &restore.join(" "), "me-clients-ca.crl is missing");
+    shell(me, "cp newer own/me-clients-ca.crl");
+    let printed = me.home.run(&restore).expect(0).stdout;
+    assert_eq!(me.read("own/me-clients-ca.crl"), me.read("newer"));
+    assert!(me.read(ADDED).contains("recorded_dir"));
+    let added = me.start_at(ADDED, "none");
+    me.until("policy explain --account deeds", "quorate restore");
+    me.run("vote two --value 1 --account main --wait confirmed");
+    me.run("resume --account main --revocations-checked --policy-checked");
+    is_refused(me, "resume --account deeds", "restored from a backup");
+    assert!(confirm(me, &printed).contains("deeds"));
+
+    drop((first, added));
+    shell(me, "rm -r own");
+    let printed = me
+        .try_run("restore all.age --identity key")
+        .expect(0)
+        .stdout;
+    let _nodes = (me.start(), me.start_at(ADDED, "none"));
+    for name in ["main", "deeds"] {
+        me.until(
+            &format!("policy explain --account {name}"),
+            "quorate restore",
+        );
+        is_refused(
+            me,
+            &format!("resume --account {name}"),
+            "restored from a backup",
+        );
+    }
+    confirm(me, &printed);
+    let again = me.try_run("resume --all-accounts").expect(0).stdout;
+    assert_eq!(again.matches("was not paused").count(), 2);
 }

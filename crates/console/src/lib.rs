@@ -10,6 +10,7 @@ pub mod args;
 pub mod busy;
 pub mod client;
 pub mod config_file;
+pub mod configs;
 pub mod contexts;
 pub mod doubts;
 pub mod failure;

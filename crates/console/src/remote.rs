@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::{Args, Command};
 use quorate_protocol::ClusterId;
 
+use crate::configs;
 use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, Outcome};
 use crate::files::absolute;
@@ -54,6 +55,10 @@ pub struct RemoteArgs {
     /// Seconds to wait for an answer
     #[arg(long, value_name = "SECS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,
+
+    /// The configuration of one of several accounts, once [`RemoteArgs::pair`] has seen it.
+    #[arg(skip)]
+    pub paired: Option<PathBuf>,
 }
 
 /// Moves the options that select a node to after the subcommand, where clap expects them. Users
@@ -157,6 +162,22 @@ fn variable(name: &str) -> Option<String> {
 }
 
 impl RemoteArgs {
+    /// Makes a given `--config` and the calls agree. With `--account`, `config` becomes that
+    /// account's file. Without it, the calls go to the file's account, whatever QUORATE_ACCOUNT says.
+    ///
+    /// # Errors
+    /// As [`configs::select`].
+    pub fn pair(&mut self, config: &mut Option<PathBuf>) -> Outcome {
+        if let Some(path) = config
+            .as_mut()
+            .filter(|it| configs::account_of(it).is_some())
+        {
+            *path = configs::select(Some(path), self.account.as_deref())?;
+            self.paired = Some(path.clone());
+        }
+        Ok(())
+    }
+
     /// The nodes that the flags, the environment or the current context name.
     ///
     /// # Errors
@@ -173,7 +194,13 @@ impl RemoteArgs {
     /// # Errors
     /// When there are several accounts and none is named, because a guess could pay on the wrong chain.
     pub fn choose(&self, trustee: Target) -> Outcome<Target> {
-        let mut target = match self.account.clone().or_else(|| variable("QUORATE_ACCOUNT")) {
+        let paired = |key| configs::setting(self.paired.as_ref()?, key);
+        let name = match paired("accounts.name") {
+            // The cluster id below keeps a context without names from reaching another account.
+            Some(name) => trustee.context.account.is_some().then_some(name),
+            None => self.account.clone().or_else(|| variable("QUORATE_ACCOUNT")),
+        };
+        let mut target = match name {
             Some(name) => trustee.on(&name)?,
             None if trustee.context.accounts.is_empty() => trustee,
             None => {
@@ -185,6 +212,7 @@ impl RemoteArgs {
         target.context.cluster_id = self
             .cluster_id
             .map(|it| it.to_string())
+            .or_else(|| paired("consensus.cluster_id"))
             .or(target.context.cluster_id);
         Ok(target)
     }

@@ -32,6 +32,13 @@ fn finish<T>(child: Child, result: Result<T>) -> Result<T> {
     result
 }
 
+/// Whether the file begins as age's output does.
+pub(super) fn has_made(path: &Path) -> bool {
+    let mut start = [0; 19];
+    let read = File::open(path).and_then(|mut it| it.read_exact(&mut start));
+    read.is_ok() && &start == b"age-encryption.org/"
+}
+
 pub(crate) fn encrypt(
     recipients: &[String],
     to: File,

@@ -6,19 +6,23 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
+use quorate_console::configs::{self, LAST_BACKUP};
 use quorate_crypto::file;
 use quorate_node::Config;
 use quorate_node::config::{Explained, Origin, SettingLocation};
 use quorate_node::offline::backup::{DATABASES, UNCONFIRMED};
 use quorate_tls::pki::{self, ISSUED_EXTENSION, ISSUED_GAP};
 
-use super::{MANIFEST, Manifest, Place, name_of};
+use super::{MANIFEST, Manifest, Place, age, danger, name_of};
 use crate::contexts::Contexts;
 use crate::output::clock_ms;
 use crate::{config_file, files};
 
 /// The size of the largest file, apart from the databases.
 const MOST_BYTES: u64 = 64 << 20;
+
+/// Two empty databases are larger than this, and a key that was encrypted with age is smaller.
+const LEAST_BACKUP_BYTES: u64 = 32 << 10;
 
 /// What is known about a file. If it is found in several ways, the last of these counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +50,7 @@ impl Kind {
 }
 
 /// Makes a path absolute and without `..`, which a name in an archive cannot have.
-fn whole(path: &Path) -> PathBuf {
+pub(crate) fn whole(path: &Path) -> PathBuf {
     let mut whole = PathBuf::new();
     for part in files::absolute(path).components() {
         if part == Component::ParentDir {
@@ -100,7 +104,10 @@ pub(crate) fn gather(
             false => search.add(path, Kind::Unknown),
         }
     }
-    search.read(with_secrets)
+    // A node does not create the directory of the claims.
+    let claims_dir = configs::setting(config_path, "accounts.claims_dir");
+    let claims_dir = claims_dir.map(|it| whole(it.as_ref()));
+    search.read(with_secrets, claims_dir.filter(|it| it.is_dir()))
 }
 
 /// The manifest of this node, without any file.
@@ -108,6 +115,7 @@ pub(crate) fn describe(config_path: &Path, config: &Config) -> Manifest {
     Manifest {
         node_id: config.node.node_id.to_string(),
         cluster_id: config.consensus.cluster_id.to_string(),
+        account: configs::account_of(config_path),
         config: whole(config_path),
         data_dir: whole(&config.node.data_dir),
         listen_addr: config.node.listen_addr.to_string(),
@@ -117,6 +125,15 @@ pub(crate) fn describe(config_path: &Path, config: &Config) -> Manifest {
 
 impl Search {
     fn add(&mut self, path: &Path, kind: Kind) {
+        let target = path.canonicalize().unwrap_or_default();
+        if let Some(why) =
+            danger(&whole(path), Path::exists).or_else(|| danger(&target, Path::exists))
+        {
+            // A backup that lacks a key must not succeed.
+            self.failed
+                .extend((kind == Kind::Secret).then(|| (whole(path), why.into())));
+            return self.leave_out(whole(path), why);
+        }
         let known = self.found.entry(whole(path)).or_insert(kind);
         *known = kind.max(*known);
     }
@@ -238,25 +255,26 @@ impl Search {
             let name = &*name.to_string_lossy();
             let extension = name.rsplit('.').next().unwrap_or_default();
             // These describe one process or one machine, or are copied in another way.
-            let is_passing = ["lock", "pbft", UNCONFIRMED, MANIFEST].contains(&name)
+            let is_passing = ["lock", "pbft", UNCONFIRMED, MANIFEST, LAST_BACKUP].contains(&name)
                 || DATABASES.contains(&name)
                 || ["tmp", "db-wal", "db-shm", "db-journal"].contains(&extension)
                 || path == self.manifest.data_dir;
             let Some(facts) = entry.metadata().ok().filter(|_| !is_passing) else {
                 continue;
             };
-            if path == self.manifest.config.with_file_name("accounts") {
+            if facts.is_dir() && dir == self.manifest.config.with_file_name("accounts") {
                 // With only its keys and its configuration, an account would start without its policy.
-                self.leave_out(
-                    path,
-                    "each further account has a backup of its own, which must be restored too",
-                );
+                self.leave_out(path, "it belongs to another account");
+            } else if let Some(why) = danger(&path, Path::exists) {
+                self.leave_out(path, why);
+            } else if path.join(MANIFEST).exists()
+                || facts.is_file() && facts.len() >= LEAST_BACKUP_BYTES && age::has_made(&path)
+            {
+                self.leave_out(path, "it looks like an earlier backup");
             } else if facts.is_dir() && is_deep && !path.join("journal.db").exists() {
                 self.directory(&path, true);
-            } else if ["audit.db", "claims.db"].contains(&name) {
+            } else if name == "audit.db" {
                 self.leave_out(path, "the node rebuilds it from the replicated log");
-            } else if name == "people.db" {
-                self.leave_out(path, "an old copy would bring removed people back, so invite the people again after a restore");
             } else if extension == "db" {
                 self.leave_out(path, "it is a store, which needs a backup of its own");
             } else if !facts.is_file() || facts.len() > MOST_BYTES {
@@ -289,7 +307,11 @@ impl Search {
         }
     }
 
-    fn read(mut self, with_secrets: bool) -> Result<(Manifest, BTreeMap<PathBuf, Vec<u8>>)> {
+    fn read(
+        mut self,
+        with_secrets: bool,
+        claims_dir: Option<PathBuf>,
+    ) -> Result<(Manifest, BTreeMap<PathBuf, Vec<u8>>)> {
         let mut contents = BTreeMap::new();
         for (path, kind) in std::mem::take(&mut self.found) {
             let read = fs::read(&path);
@@ -330,6 +352,7 @@ impl Search {
         }
         manifest.left_out.extend(failed);
         let above = manifest.files.keys().flat_map(|it| it.ancestors().skip(1));
+        let above = above.chain(claims_dir.iter().flat_map(|it| it.ancestors()));
         for dir in above.chain(manifest.data_dir.ancestors()) {
             let place = Place::of(dir).with_context(|| format!("cannot read {}", dir.display()))?;
             manifest.dirs.insert(dir.to_owned(), place);

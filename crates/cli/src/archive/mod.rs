@@ -2,17 +2,22 @@
 //!
 //! A backup has a manifest, the two databases, and the trustee's other files under their full
 //! paths. It is either a directory without secrets, or a tar archive that is encrypted with age.
+//! The backups of further accounts follow below `accounts/NAME`, in the same form.
 //! Earlier releases wrote a directory with only the databases.
 
 pub(crate) mod age;
 pub(crate) mod gather;
 mod place;
+pub(crate) mod staged;
 
 use std::collections::BTreeMap;
-use std::io::BufRead as _;
+use std::io::{BufRead as _, Write as _};
 use std::path::{Path, PathBuf};
 
+use quorate_console::configs::LAST_BACKUP;
+use quorate_node::offline::backup::DATABASES;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::contexts::Contexts;
 pub(crate) use place::Place;
@@ -25,6 +30,10 @@ pub(crate) const MANIFEST: &str = "backup.json";
 pub(crate) struct Manifest {
     pub(crate) node_id: String,
     pub(crate) cluster_id: String,
+    pub(crate) account: Option<String>,
+    /// The accounts whose backups follow this one.
+    #[serde(default)]
+    pub(crate) further: Vec<String>,
     pub(crate) made_ms: Option<u64>,
     pub(crate) config: PathBuf,
     pub(crate) data_dir: PathBuf,
@@ -40,12 +49,64 @@ pub(crate) struct Manifest {
 }
 
 impl Manifest {
+    /// Records the backup's time in the data directory, for `status` and `doctor`.
+    pub(crate) fn record_time(&self) -> anyhow::Result<()> {
+        if let Some(time) = self
+            .made_ms
+            .and_then(|it| quorate_date::Style::Iso.format(it))
+        {
+            let mut file = tempfile::NamedTempFile::with_suffix_in(".tmp", &self.data_dir)?;
+            writeln!(file, "{time}")?;
+            Place::of(&self.data_dir)?
+                .with_mode(0o644)
+                .apply(file.as_file())?;
+            // A rename follows no link that the node's user has left for root.
+            file.persist(self.data_dir.join(LAST_BACKUP))?;
+        }
+        Ok(())
+    }
+
     /// One line for each file that the backup lacks.
     pub(crate) fn lacks(&self) -> Vec<String> {
         let all = self.left_out.iter();
         all.map(|(path, why)| format!("{}: {why}", path.display()))
             .collect()
     }
+}
+
+/// The directory of a further account within a backup.
+pub(crate) fn dir_of(account: &str) -> PathBuf {
+    Path::new("accounts").join(account)
+}
+
+/// Why an old copy of this file is dangerous, wherever it lies and whatever names it.
+fn danger(path: &Path, exists: impl Fn(&Path) -> bool) -> Option<&'static str> {
+    let name = path.file_name()?.to_string_lossy();
+    let has_votes = |dir: &Path| {
+        exists(&dir.join("first-start"))
+            || dir.ends_with("pbft") && exists(&dir.with_file_name("journal.db"))
+    };
+    if path.ancestors().any(has_votes) || DATABASES.iter().any(|it| name.starts_with(it)) {
+        Some("a node could vote twice with a plain copy of it")
+    } else if name.starts_with("claims.db") {
+        Some("an old copy lacks claims, so the nodes rebuild it")
+    } else if name.starts_with("people.db") {
+        Some(
+            "an old copy would bring removed people back, so invite the people again after a restore",
+        )
+    } else {
+        name.ends_with(".allowed")
+            .then_some("it allows one change of the rules, which may be unwanted later")
+    }
+}
+
+/// The JSON of a backup or a restore: the first account's fields, and those of all in `accounts`.
+pub(crate) fn summary(accounts: Vec<Value>) -> Value {
+    let mut json = accounts.first().cloned().unwrap_or_default();
+    if accounts.len() > 1 {
+        json["accounts"] = accounts.into();
+    }
+    json
 }
 
 /// The name that the file with this absolute path has in a backup.

@@ -8,6 +8,7 @@ use quorate_audit::fork::Losses;
 use quorate_audit::postgres::{Options, PostgresAudit};
 use quorate_audit::verify::{Finding, Report};
 use quorate_audit::{AuditError, VerifyError};
+use quorate_console::configs::ConfigFlags;
 use quorate_node::offline::audit::{ChainCheck, CheckError, Checked, check_record, last_seen};
 use quorate_node::{Config, StartError};
 use serde_json::json;
@@ -70,9 +71,8 @@ enum Command {
 #[derive(Debug, Args)]
 #[command(after_help = VERIFY_EXAMPLES)]
 struct VerifyArgs {
-    /// A node's configuration file
-    #[arg(short, long, value_name = "FILE")]
-    config: PathBuf,
+    #[command(flatten)]
+    config: ConfigFlags,
 }
 
 /// Create or upgrade the tables on PostgreSQL as their owner, when the nodes' role is not allowed
@@ -108,7 +108,7 @@ pub(crate) async fn run(args: AuditArgs, out: Out) -> Outcome {
 }
 
 async fn verify(args: VerifyArgs, out: Out) -> Outcome {
-    let config = Config::load(Some(&args.config), &[]).map_err(Failure::bad_config)?;
+    let config = Config::load(Some(&args.config.only(out)?), &[]).map_err(Failure::bad_config)?;
     // Read this before the record, because a running node sees the record grow in the meantime.
     let seen = last_seen(&config).await.map_err(Failure::failed)?;
     let Checked { report, chain } = check_record(config)

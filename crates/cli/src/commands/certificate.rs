@@ -94,7 +94,8 @@ fn offer_journal(failure: Failure) -> Failure {
     }
 }
 
-pub(crate) async fn run(args: CertificateArgs, out: Out) -> Outcome {
+pub(crate) async fn run(mut args: CertificateArgs, out: Out) -> Outcome {
+    args.remote.pair(&mut args.config)?;
     let tx_id = args.tx.tx_id();
     let endpoint = args
         .transaction

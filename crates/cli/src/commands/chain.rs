@@ -5,11 +5,12 @@
 mod recover;
 mod repair;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use quorate_chain::Finding;
+use quorate_console::configs::{self, ConfigFlags};
 use quorate_node::run::rules::configured_rules;
 use quorate_node::{Config, with_wallet};
 use quorate_protocol::Rules;
@@ -22,7 +23,7 @@ use crate::output::Out;
 const EXAMPLES: &str = "\
 Examples:
   quorate chain check --config alice.toml
-  quorate chain check --config alice.toml && echo ready for payments
+  quorate chain check --config alice.toml --all-accounts && echo ready for payments
 
 The command tests everything that a payment needs. On Ethereum, that is:
   - each endpoint, the kind of network, and the age of the latest block
@@ -47,16 +48,18 @@ enum ChainCommand {
     /// Check the endpoints, the chain and the account, and print one line for each check
     #[command(after_help = EXAMPLES)]
     Check {
-        /// The node's configuration file, which gives the rules and the endpoints
-        #[arg(short, long, value_name = "FILE")]
-        config: PathBuf,
+        #[command(flatten)]
+        config: ConfigFlags,
+
+        /// Check each of the trustee's accounts that pays on a chain
+        #[arg(long, conflicts_with = "account")]
+        all_accounts: bool,
     },
     /// On Solana, create the account and its token accounts. It is safe to repeat
     #[command(after_help = "Example:\n  quorate chain create --config alice.toml --token MINT")]
     Create {
-        /// The node's configuration file, whose gas wallet pays the rent
-        #[arg(short, long, value_name = "FILE")]
-        config: PathBuf,
+        #[command(flatten)]
+        config: ConfigFlags,
 
         /// The mint of a token for which the account should take deposits. May be repeated
         #[arg(long, value_name = "MINT", value_delimiter = ',')]
@@ -70,14 +73,42 @@ enum ChainCommand {
 
 pub(crate) async fn run(args: ChainArgs, out: Out) -> Outcome {
     let config = match args.command {
-        ChainCommand::Check { config } => config,
-        ChainCommand::Create { config, token } => return create(&config, &token, out).await,
+        ChainCommand::Check {
+            config,
+            all_accounts: true,
+        } => return check_all(&config.path()?, out).await,
+        ChainCommand::Check { config, .. } => config.only(out)?,
+        ChainCommand::Create { config, token } => {
+            return create(&config.path()?, &token, out).await;
+        }
         ChainCommand::Repair(args) => return Box::pin(repair::run(args, out)).await,
         ChainCommand::Recover(args) => return Box::pin(recover::run(*args, out)).await,
     };
     let (config, rules) = configured(&config)?;
     let found = check(&config, &rules).await?;
     findings(found).report(out, true)
+}
+
+async fn check_all(config: &Path, out: Out) -> Outcome {
+    let mut all = Vec::new();
+    for (name, path) in configs::all(config) {
+        let found = async {
+            let (config, rules) = configured(&path)?;
+            if config.chain.provider(&rules).network().is_none() {
+                return Ok(vec![Finding::new(
+                    "account",
+                    Ok("it is on no network".into()),
+                )]);
+            }
+            check(&config, &rules).await
+        };
+        let failed = |why: Failure| vec![Finding::new("configuration", Err(why.message().into()))];
+        for mut it in Box::pin(found).await.unwrap_or_else(failed) {
+            it.what.extend(name.iter().map(|name| format!(" ({name})")));
+            all.push(it);
+        }
+    }
+    findings(all).report(out, true)
 }
 
 async fn create(path: &Path, tokens: &[String], out: Out) -> Outcome {

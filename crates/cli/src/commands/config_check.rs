@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use quorate_console::configs;
 use quorate_node::Config;
 use quorate_node::config::{Explained, Origin, Setting, SettingLocation};
 use quorate_node::run::rehearsal::rehearse;
@@ -33,6 +34,10 @@ pub(crate) struct CheckArgs {
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
 
+    /// Use the configuration of this account, if the trustee runs several
+    #[arg(long, value_name = "NAME")]
+    account: Option<String>,
+
     /// Override one key of the file and the environment, as with `quorate run`; may be repeated
     #[arg(long, value_name = "SECTION.KEY=VALUE", value_parser = parse_setting)]
     set: Vec<(String, String)>,
@@ -50,7 +55,8 @@ struct Finding {
 }
 
 pub(crate) fn run(args: CheckArgs, out: Out) -> Outcome {
-    let explained = Explained::load(args.config.as_deref(), &args.set).map_err(|e| {
+    let config = configs::optional(args.config, args.account, out)?;
+    let explained = Explained::load(config.as_deref(), &args.set).map_err(|e| {
         Failure::usage(e).hint("`quorate run --print-default-config` explains every key")
     })?;
     let findings = look(&explained);

@@ -1,6 +1,7 @@
 //! `quorate drain` shuts a node down gracefully, in the same way as SIGTERM.
 
 use clap::Args;
+use quorate_console::configs;
 use quorate_wire::v1::DrainRequest;
 use serde_json::json;
 
@@ -29,7 +30,11 @@ pub(crate) struct DrainArgs {
 
 pub(crate) async fn run(args: DrainArgs, out: Out) -> Outcome {
     let act = async |target: &Target| Client::connect(target)?.drain(DrainRequest {}).await;
-    let round = each(args.operator.targets()?, act).await;
+    let targets = args.operator.targets()?;
+    if let Some(Target { context, .. }) = targets.first() {
+        configs::name_others(context.account.as_ref(), context.account_names(), out);
+    }
+    let round = each(targets, act).await;
     out.json_pretty(&json!({ "nodes": round.json("DrainResponse") }));
     round.shown(out, |answer| {
         format!(

@@ -1,10 +1,9 @@
 //! `quorate gc` moves old rows of the audit record to the archive tables, or counts them.
 
-use std::path::PathBuf;
-
 use clap::Args;
 use quorate_audit::archive::{Archived, Horizon};
 use quorate_audit::retention::archive_all;
+use quorate_console::configs::ConfigFlags;
 use quorate_node::Config;
 use quorate_node::offline::audit::{collectable, open_record};
 use serde_json::json;
@@ -31,9 +30,8 @@ too.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct GcArgs {
-    /// A node's configuration file
-    #[arg(short, long, value_name = "FILE")]
-    config: PathBuf,
+    #[command(flatten)]
+    config: ConfigFlags,
 
     /// Change nothing. Count the rows to archive, and the ballots that are due to be removed from
     /// the state
@@ -42,7 +40,7 @@ pub(crate) struct GcArgs {
 }
 
 pub(crate) async fn run(args: GcArgs, out: Out) -> Outcome {
-    let config = Config::load(Some(&args.config), &[]).map_err(Failure::bad_config)?;
+    let config = Config::load(Some(&args.config.only(out)?), &[]).map_err(Failure::bad_config)?;
     let now_ms = clock_ms();
     let ballots = match args.dry_run {
         true => {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use clap::Args;
+use quorate_console::configs;
 use quorate_node::Config;
 use quorate_node::offline::backup::UNCONFIRMED;
 use quorate_wire::v1::{PauseRequest, ResumeRequest};
@@ -32,7 +33,8 @@ const RESUME: &str = "\
 Examples:
   quorate resume
 After `quorate restore`, on the node's machine:
-  quorate resume --config /etc/quorate/config.toml --revocations-checked --policy-checked
+  quorate resume --config /etc/quorate/config.toml --all-accounts --revocations-checked --policy-checked
+  quorate resume --account bitcoin --revocations-checked --policy-checked
 
 The node at once signs every payment that is SUBMITTED, whatever its policy says. So first look at
 `quorate list`, and cancel what must not be paid with `quorate give-up`, which works during a pause.
@@ -59,15 +61,15 @@ pub(crate) struct ResumeArgs {
     config: Option<PathBuf>,
 
     /// After a restore: confirm that every TLS certificate revoked since the backup is revoked again
-    #[arg(long, requires = "config")]
+    #[arg(long, requires = "policy_checked")]
     revocations_checked: bool,
 
     /// After a restore: confirm that the policy and the address book are up to date
-    #[arg(long, requires = "config")]
+    #[arg(long, requires = "revocations_checked")]
     policy_checked: bool,
 
     /// Resume on all of the trustee's accounts
-    #[arg(long, conflicts_with_all = ["account", "config"])]
+    #[arg(long, conflicts_with = "account")]
     all_accounts: bool,
 
     #[command(flatten)]
@@ -109,23 +111,41 @@ fn confirm_restore(config: &Path) -> Outcome {
     }
 }
 
-pub(crate) async fn resume(args: ResumeArgs, out: Out) -> Outcome {
-    if let Some(config) = &args.config {
-        confirm_restore(config)?;
-    }
-    let act = async |target: &Target| Client::connect(target)?.resume(ResumeRequest {}).await;
+pub(crate) async fn resume(mut args: ResumeArgs, out: Out) -> Outcome {
     let targets = match args.all_accounts {
         true => args
             .operator
             .remote
             .on_every_account(args.operator.nodes()?)?,
-        false => args.operator.targets()?,
+        false => {
+            args.operator.remote.pair(&mut args.config)?;
+            args.operator.targets()?
+        }
     };
-    if !args.all_accounts && targets.iter().any(|it| !it.context.accounts.is_empty()) {
-        out.note(
-            "note: this resumes one account. If you have paused all of them, use --all-accounts",
+    let restored = match args.config {
+        Some(config) if args.all_accounts => {
+            Vec::from_iter(configs::all(&config).into_iter().map(|it| it.1))
+        }
+        None if args.revocations_checked => {
+            let found: Option<_> = targets.iter().map(configs::of_target).collect();
+            found.ok_or_else(|| {
+                Failure::usage("the restored node's configuration was not found on this machine")
+                    .hint("run the command on the node's machine, with --config FILE")
+            })?
+        }
+        config => Vec::from_iter(config),
+    };
+    if restored.len() > targets.len() {
+        return Err(
+            Failure::usage("the context lacks some of the configuration's accounts")
+                .hint("leave out --all-accounts, and resume each account with its own --config"),
         );
     }
+    restored.iter().try_for_each(|it| confirm_restore(it))?;
+    if let Some(Target { context, .. }) = targets.first().filter(|_| !args.all_accounts) {
+        configs::name_others(context.account.as_ref(), context.account_names(), out);
+    }
+    let act = async |target: &Target| Client::connect(target)?.resume(ResumeRequest {}).await;
     let round = each(targets, act).await;
     out.json_pretty(&json!({ "nodes": round.json("ResumeResponse") }));
     round.shown(out, |answer| {

@@ -3,9 +3,9 @@
 //! store's branch after a fork, so that the node can sign again after `STORE_ROLLBACK`.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use clap::Args;
+use quorate_console::configs::ConfigFlags;
 use quorate_node::offline::audit::ChainCheck;
 use quorate_node::offline::reconcile::{
     Fate, Lost, Options, ReconcileError, Reconciliation, Reserved, reconcile,
@@ -43,9 +43,8 @@ const SHOWN: usize = 20;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ReconcileArgs {
-    /// The node's configuration file. The node must be stopped
-    #[arg(short, long, value_name = "FILE")]
-    config: PathBuf,
+    #[command(flatten)]
+    config: ConfigFlags,
 
     /// Change nothing, and show what would happen
     #[arg(long)]
@@ -58,7 +57,7 @@ pub(crate) struct ReconcileArgs {
 }
 
 pub(crate) async fn run(args: ReconcileArgs, out: Out) -> Outcome {
-    let config = Config::load(Some(&args.config), &[]).map_err(Failure::bad_config)?;
+    let config = Config::load(Some(&args.config.only(out)?), &[]).map_err(Failure::bad_config)?;
     let options = Options {
         dry_run: args.dry_run,
         accept_loss: args.accept_loss,

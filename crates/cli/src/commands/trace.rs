@@ -75,7 +75,8 @@ struct Story {
     happened: Vec<Happened>,
 }
 
-pub(crate) async fn run(args: TraceArgs, out: Out) -> Outcome {
+pub(crate) async fn run(mut args: TraceArgs, out: Out) -> Outcome {
+    args.remote.pair(&mut args.config)?;
     let tx_id = TxId::new(&args.tx.tx_id()).map_err(Failure::usage)?;
     let story = match &args.config {
         Some(config) => from_record(config.clone(), &tx_id).await?,

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_chain::recovery::{Recovery, RecoveryError, Rest, Scope, Wish};
+use quorate_console::configs;
 use quorate_protocol::Rules;
 use serde_json::json;
 
@@ -24,7 +25,11 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::output::Out;
 use crate::prompt::confirm;
 
-pub(super) async fn run(args: RecoverArgs, out: Out) -> Outcome {
+pub(super) async fn run(mut args: RecoverArgs, out: Out) -> Outcome {
+    let (Step::Plan(PlanArgs { cluster, .. })
+    | Step::Sign(SignArgs { cluster, .. })
+    | Step::Send(SendArgs { cluster, .. })) = &mut args.step;
+    cluster.config = configs::optional(cluster.config.take(), cluster.account.take(), out)?;
     match args.step {
         Step::Plan(args) => plan(args, out).await,
         Step::Sign(args) => sign(args, out).await,

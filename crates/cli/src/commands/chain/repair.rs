@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate_console::configs::ConfigFlags;
 use quorate_console::repair::{nonce_in_words, read_log, report};
 use quorate_engine::{ChainAnswer, ChainAsk};
 use quorate_ethereum_commands::repair::repair_safe;
@@ -32,9 +33,8 @@ The node may be running. docs/recover/data.md has the whole procedure.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct RepairArgs {
-    /// The node's configuration file, which gives its log, its chain key and its gas wallet
-    #[arg(short, long, value_name = "FILE")]
-    config: PathBuf,
+    #[command(flatten)]
+    config: ConfigFlags,
 
     /// The file that collects the owners' signatures. It is created if it does not exist
     #[arg(long, value_name = "FILE", default_value = "repair.json")]
@@ -46,7 +46,7 @@ pub(super) struct RepairArgs {
 }
 
 pub(super) async fn run(args: RepairArgs, out: Out) -> Outcome {
-    let config = super::load(&args.config)?;
+    let config = super::load(&args.config.path()?)?;
     // The rules need not name this trustee, because a new owner may not be a member yet.
     let rules = pinned_rules(&config).map_err(Failure::usage)?;
     match rules.chain().kind() {

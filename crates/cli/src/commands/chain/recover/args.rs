@@ -56,6 +56,10 @@ pub(super) struct ClusterArgs {
     #[arg(short, long, value_name = "FILE")]
     pub(super) config: Option<PathBuf>,
 
+    /// Use the configuration of this account, if the trustee runs several
+    #[arg(long, value_name = "NAME")]
+    pub(super) account: Option<String>,
+
     /// The cluster id from your own records, as 64 hexadecimal digits
     #[arg(long, value_name = "HEX", env = "QUORATE_CLUSTER_ID")]
     pub(super) cluster_id: Option<ClusterId>,
@@ -104,7 +108,7 @@ pub(super) struct PlanArgs {
     pub(super) epoch: Option<u64>,
 
     /// A rules file [default: the configured file, and those in the node's data directory]
-    #[arg(long, value_name = "FILE", required_unless_present = "config")]
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["config", "account"])]
     pub(super) rules: Option<PathBuf>,
 
     /// The file to write, which must not exist

@@ -1,0 +1,324 @@
+//! Checks and installs the backup of one account. No file is replaced.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read, Write as _};
+use std::net::{SocketAddr, TcpListener};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Component, Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use quorate_console::configs;
+use quorate_crypto::file;
+use quorate_node::Config;
+use quorate_node::offline::backup::{DATABASES, UNCONFIRMED, mark_as_restored};
+use tempfile::{NamedTempFile, TempDir};
+
+use super::gather::{describe, whole};
+use super::{Manifest, Place, danger, digest_of, name_of};
+use crate::config_file;
+use crate::contexts::Contexts;
+use crate::failure::Outcome;
+use crate::output::clock_ms;
+
+/// A backup that is being read. The databases are in `scratch`, and all other files in memory.
+pub(crate) struct Staged {
+    pub(crate) manifest: Manifest,
+    /// The name in the backup of each file, by the path that it will have.
+    names: BTreeMap<PathBuf, PathBuf>,
+    contents: BTreeMap<PathBuf, Vec<u8>>,
+    scratch: TempDir,
+}
+
+/// Refuses a machine that has a trustee where this one would go.
+fn check_is_vacant(manifest: &Manifest) -> Result<()> {
+    let Manifest {
+        data_dir,
+        listen_addr,
+        config,
+        ..
+    } = manifest;
+    for name in [
+        "journal.db",
+        "journal.db-wal",
+        "log.db",
+        "log.db-wal",
+        "pbft",
+    ] {
+        ensure!(
+            !data_dir.join(name).exists(),
+            "{} already holds a node's {name}. Only if that data is damaged, stop the node and \
+             move the whole directory away",
+            data_dir.display()
+        );
+    }
+    let bound = TcpListener::bind(listen_addr.parse::<SocketAddr>()?);
+    ensure!(
+        !bound.is_err_and(|it| it.kind() == io::ErrorKind::AddrInUse),
+        "{listen_addr} is in use, so the node may still be running. Stop it first"
+    );
+    if config.exists() && manifest.digests.get(&name_of(config)) != Some(&digest_of(config)?) {
+        let advice = || format!("move {} away, or use it with --config", config.display());
+        let there = describe(
+            config,
+            &Config::load(Some(config), &[]).with_context(advice)?,
+        );
+        ensure!(
+            (&there.node_id, &there.cluster_id) == (&manifest.node_id, &manifest.cluster_id),
+            "{} belongs to another trustee or cluster",
+            config.display()
+        );
+        ensure!(
+            there.data_dir == *data_dir,
+            "node.data_dir has changed: {}",
+            advice()
+        );
+    }
+    Ok(())
+}
+
+impl Staged {
+    /// With `config`, only the data directory is restored, to where that configuration has it.
+    pub(crate) fn begin(
+        mut manifest: Manifest,
+        config: Option<&Path>,
+        is_dry_run: bool,
+    ) -> Result<Self> {
+        // An earlier release took such files if --include named them.
+        let (files, journal) = (manifest.files.clone(), manifest.data_dir.join("journal.db"));
+        for path in files.keys() {
+            if let Some(why) = danger(path, |it| it == journal || files.contains_key(it)) {
+                manifest.files.remove(path);
+                manifest.left_out.insert(path.clone(), why.into());
+            }
+        }
+        manifest
+            .dirs
+            .retain(|it, _| !it.starts_with(journal.with_file_name("pbft")));
+        for path in manifest.files.keys().chain(manifest.dirs.keys()) {
+            let is_plain =
+                path.is_absolute() && path.components().all(|it| it != Component::ParentDir);
+            ensure!(
+                is_plain,
+                "its manifest has the invalid path {}",
+                path.display()
+            );
+        }
+        let mut names: BTreeMap<_, _> = manifest
+            .files
+            .keys()
+            .map(|it| (it.clone(), name_of(it)))
+            .collect();
+        if let Some(path) = config {
+            let config = Config::load(Some(path), &[])?;
+            let old = std::mem::replace(&mut manifest, describe(path, &config));
+            // Without a data directory, the node's user is the one that owns its TLS key.
+            let owner = Place::of(&manifest.data_dir)
+                .or_else(|_| Place::of(&config.mtls.node_key_path))
+                .context("restore the node's keys first")?;
+            names.clear();
+            for (path, place) in &old.files {
+                if let Ok(within) = path.strip_prefix(&old.data_dir) {
+                    let to = manifest.data_dir.join(within);
+                    names.insert(to.clone(), name_of(path));
+                    manifest.files.insert(to, owner.with_mode(place.mode));
+                }
+            }
+            let above = names.keys().flat_map(|it| it.ancestors().skip(1));
+            let dirs = above.chain(manifest.data_dir.ancestors());
+            manifest.dirs = dirs
+                .map(|it| (it.to_owned(), owner.with_mode(0o700)))
+                .collect();
+            (manifest.made_ms, manifest.digests) = (old.made_ms, old.digests);
+        }
+        let mut near = std::env::temp_dir();
+        if !is_dry_run {
+            check_is_vacant(&manifest)?;
+            let places = manifest.dirs.iter().chain(&manifest.files);
+            for (_, place) in places.filter(|(path, _)| !path.exists()) {
+                place.owners()?;
+            }
+            // The databases are linked into place, so they must be on the same file system.
+            near = manifest
+                .data_dir
+                .ancestors()
+                .find(|it| it.exists())
+                .map_or(near, Path::to_owned);
+        }
+        let mut private = tempfile::Builder::new();
+        private.permissions(fs::Permissions::from_mode(0o700));
+        Ok(Self {
+            manifest,
+            names,
+            contents: BTreeMap::new(),
+            scratch: private.tempdir_in(near)?,
+        })
+    }
+
+    /// The names of the entries that the backup must have.
+    pub(crate) fn entries(&self) -> Vec<PathBuf> {
+        let files = self.names.values().cloned();
+        files.chain(DATABASES.map(PathBuf::from)).collect()
+    }
+
+    /// A setting of the configuration that the node will have.
+    pub(crate) fn setting<T: serde::de::DeserializeOwned>(
+        &self,
+        section: &str,
+        key: &str,
+    ) -> Option<T> {
+        let path = &self.manifest.config;
+        let saved = || self.contents.get(&name_of(path)).cloned();
+        let bytes = fs::read(path).ok().or_else(saved)?;
+        let table: toml::Table = file::text(&bytes)?.parse().ok()?;
+        table.get(section)?.get(key)?.clone().try_into().ok()
+    }
+
+    /// The value of `pbft.recorded_dir`, if the node needs it to know that its PBFT votes are lost.
+    pub(crate) fn unrecorded_dir(&self) -> Option<String> {
+        let is_pbft = self.setting::<String>("storage", "coordinator")? == "pbft";
+        let dir = self.setting("node", "data_dir");
+        (is_pbft && self.setting("pbft", "recorded_dir") != dir).then_some(dir?)
+    }
+
+    /// Refuses to give an old TLS certificate or revocation list to another account, which no
+    /// restore has paused. `data_dirs` are those of the backup's accounts that are not restored.
+    pub(crate) fn check_shared(&self, data_dirs: &[PathBuf]) -> Result<()> {
+        let configured = configs::all(&self.manifest.config).into_iter();
+        let configured = configured.filter_map(|it| configs::setting(&it.1, "node.data_dir"));
+        let mut dirs = configured
+            .map(PathBuf::from)
+            .chain(data_dirs.iter().cloned());
+        let is_used =
+            dirs.any(|it| it.join("journal.db").exists() && !it.join(UNCONFIRMED).exists());
+        for key in [
+            "ca_cert_path",
+            "clients_ca_path",
+            "node_cert_path",
+            "crl_path",
+        ] {
+            let path = whole(&self.setting::<PathBuf>("mtls", key).unwrap_or_default());
+            ensure!(
+                !is_used || path.exists() || !self.manifest.files.contains_key(&path),
+                "{} is missing, and the other accounts would use the backup's old copy without a \
+                 pause. Put the current file there. Otherwise stop all nodes, move their data \
+                 directories away, and restore all accounts",
+                path.display()
+            );
+        }
+        Ok(())
+    }
+
+    pub(crate) fn take(&mut self, name: &Path, from: &mut dyn Read) -> io::Result<()> {
+        if DATABASES.map(Path::new).contains(&name) {
+            io::copy(from, &mut File::create_new(self.scratch.path().join(name))?)?;
+        } else {
+            from.read_to_end(self.contents.entry(name.to_owned()).or_default())?;
+        }
+        Ok(())
+    }
+
+    /// Checks every file, and pauses the staged journal. Returns the pause that the journal had.
+    pub(crate) fn check(&self) -> Result<Option<String>> {
+        let (manifest, dir) = (&self.manifest, self.scratch.path());
+        // The backup of an earlier release has no digests.
+        for name in self
+            .entries()
+            .iter()
+            .filter(|_| !manifest.digests.is_empty())
+        {
+            let digest = match self.contents.get(name) {
+                Some(bytes) => blake3::hash(bytes).to_string(),
+                None => digest_of(&dir.join(name)).unwrap_or_default(),
+            };
+            ensure!(
+                manifest.digests.get(name) == Some(&digest),
+                "{} is damaged in the backup. Use another backup",
+                name.display()
+            );
+        }
+        let (node_id, cluster_id) = (manifest.node_id.parse()?, manifest.cluster_id.parse()?);
+        let earlier = mark_as_restored(dir, &node_id, &cluster_id, clock_ms())?;
+        Ok(earlier.map(|it| format!("{} ({})", it.client, it.reason)))
+    }
+
+    /// Returns the existing files that differ from the backup. The configuration comes last, so
+    /// that no node can start with old files but without the pause.
+    pub(crate) fn install(&self) -> Result<Vec<PathBuf>> {
+        let Manifest {
+            dirs,
+            files,
+            data_dir,
+            config,
+            ..
+        } = &self.manifest;
+        let cannot = |path: &Path| format!("cannot create {}", path.display());
+        for (dir, place) in dirs.iter().filter(|(dir, _)| !dir.exists()) {
+            fs::create_dir(dir).with_context(|| cannot(dir))?;
+            place.apply(&File::open(dir)?)?;
+        }
+        let mut kept = Vec::from_iter(self.add_contexts()?);
+        let mut put = |(path, place): (&PathBuf, &Place)| -> Result<()> {
+            let bytes = self
+                .contents
+                .get(&self.names[path])
+                .with_context(|| cannot(path))?;
+            if !path.exists() {
+                let dir = (path == config).then(|| self.unrecorded_dir()).flatten();
+                let edited = dir.and_then(|it| {
+                    let setting = config_file::text("pbft.recorded_dir", it);
+                    config_file::with(&file::text(bytes)?, &[setting]).ok()
+                });
+                let bytes = edited.as_ref().map_or(&bytes[..], String::as_bytes);
+                create(path, bytes, place).with_context(|| cannot(path))?;
+            } else if fs::read(path).ok().as_ref() != Some(bytes) {
+                kept.push(path.clone());
+            }
+            Ok(())
+        };
+        files
+            .iter()
+            .filter(|(path, _)| *path != config)
+            .try_for_each(&mut put)?;
+        self.manifest.record_time()?;
+        let private = Place::of(data_dir)?.with_mode(0o600);
+        if !data_dir.join(UNCONFIRMED).exists() {
+            create(&data_dir.join(UNCONFIRMED), b"", &private)?;
+        }
+        for name in DATABASES {
+            let (from, to) = (self.scratch.path().join(name), data_dir.join(name));
+            private.apply(&File::open(&from)?)?;
+            // Unlike a rename, this fails if a node has started meanwhile.
+            fs::hard_link(from, &to).with_context(|| cannot(&to))?;
+        }
+        File::open(data_dir)?.sync_all()?;
+        files.get_key_value(config).into_iter().try_for_each(put)?;
+        Ok(kept)
+    }
+
+    /// Adds the contexts that this user lacks. Returns the file if it has one that differs.
+    fn add_contexts(&self) -> Outcome<Option<PathBuf>> {
+        let Contexts { current, contexts } = self.manifest.contexts.clone();
+        if contexts.is_empty() {
+            return Ok(None);
+        }
+        let path = Contexts::path()?;
+        let (mut all, mut differs) = (Contexts::load(&path)?, false);
+        all.current = all.current.or(current).or(contexts.keys().next().cloned());
+        for (name, context) in contexts {
+            differs |= *all.contexts.entry(name).or_insert(context.clone()) != context;
+        }
+        all.save(&path)?;
+        Ok(differs.then_some(path))
+    }
+}
+
+/// Creates a file that is whole and has its owner from its first moment.
+fn create(path: &Path, bytes: &[u8], place: &Place) -> Result<()> {
+    let dir = path.with_file_name("");
+    let mut file = NamedTempFile::new_in(&dir)?;
+    file.write_all(bytes)?;
+    place.apply(file.as_file())?;
+    file.persist_noclobber(path)?;
+    Ok(File::open(dir)?.sync_all()?)
+}
