@@ -359,6 +359,7 @@ fn one_backup_restores_all_accounts_or_one() {
     is_refused(me, &format!("{daily} all.age"), "account deeds");
     let added = me.start_at(ADDED, "none");
     me.run("vote one --value 1 --account deeds --wait confirmed");
+    me.run(&format!("backup --config {CONFIG} keyless"));
     shell(
         me,
         "test ! -e own/data/last-backup; echo > own/people.db.old; ln -s own/data/pbft link",

@@ -207,7 +207,11 @@ fn one(args: &BackupArgs, accounts: &[Account], to: &Path, out: Out) -> Outcome<
             manifest.files.len(),
             (bytes as f64 + contents.values().map(Vec::len).sum::<usize>() as f64) / 1e6,
         ));
-        if let Err(why) = manifest.record_time() {
+        if args.encrypt_to.is_empty() && !manifest.data_dir.join(configs::LAST_BACKUP).exists() {
+            out.note(
+                "warning: no backup of this account's keys is recorded. Make one with --encrypt-to",
+            );
+        } else if let Err(why) = manifest.record_time() {
             out.note(format!(
                 "warning: `quorate status` will not show this backup: {why:#}"
             ));

@@ -136,8 +136,8 @@ fn next_steps(chosen: &[Staged], is_whole: bool) -> String {
     };
     format!(
         "The {} is restored, and paused. Next, as docs/recover/data.md describes:\n  \
-         1. Repeat every revocation, and every change of the rules file, the policy and the \
-         address book, since the backup.\n  \
+         1. Repeat every revocation, and every change of the rules file, the policy, the \
+         address book and the gateway's tokens, since the backup.\n  \
          2. Add any secret that is listed as missing, and start with {start}.\n  \
          3. Confirm: quorate resume --config {}{} --revocations-checked --policy-checked",
         if is_whole { "trustee" } else { "account" },
