@@ -470,7 +470,8 @@ fn the_doctor_finds_a_cluster_well_and_what_was_broken() {
         let run = home.run(&["doctor", "--all", "--json"]);
         let report = run.json();
         let missed = found(&report, "node") == [bad("node4")];
-        let by_others = found(&report, "streams").len() == 3;
+        let said = "node1, node2, node3: its stream to node4 is: down";
+        let by_others = run.stdout.contains(said) && report["warnings"] == 0;
         (run.code == 1 && missed && by_others).then_some(())
     });
     assert_eq!(dev.terminate(), 0);

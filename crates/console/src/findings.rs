@@ -1,5 +1,7 @@
 //! Collects and prints the results of checks, for `quorate doctor` and `quorate chain check`.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 use serde_json::json;
 
@@ -42,6 +44,41 @@ pub struct Finding {
     pub found: String,
     /// What to do about it; empty when it is good.
     pub advice: String,
+    /// Findings with the same cause become one in [`Findings::merged`].
+    #[serde(skip)]
+    pub cause: Option<String>,
+}
+
+/// Joins the distinct texts in their order.
+fn distinct<'a>(texts: impl Iterator<Item = &'a String>, separator: &str) -> String {
+    let mut seen = BTreeSet::new();
+    Vec::from_iter(texts.map(String::as_str).filter(|it| seen.insert(*it))).join(separator)
+}
+
+/// Makes one finding of a group. It has the highest level, so merging never changes an exit code.
+fn merge(mut group: Vec<Finding>) -> Option<Finding> {
+    // A mere consequence has no advice, and comes last.
+    group.sort_by_key(|it| it.advice.is_empty());
+    let first = group.first()?;
+    let subjects = |has: &dyn Fn(&&Finding) -> bool| {
+        distinct(group.iter().filter(has).map(|it| &it.subject), ", ")
+    };
+    let subject = subjects(&|it| it.check == first.check);
+    let line = |one: &Finding| match subjects(&|it| it.found == one.found) {
+        all if all == subject => one.found.clone(),
+        some => format!("{some}: {}", one.found),
+    };
+    let mut checks = BTreeSet::new();
+    let advising = group
+        .iter()
+        .filter(|it| !it.advice.is_empty() && checks.insert(it.check));
+    Some(Finding {
+        level: group.iter().map(|it| it.level).max()?,
+        found: distinct(Vec::from_iter(group.iter().map(line)).iter(), "\n"),
+        advice: distinct(advising.map(|it| &it.advice), "\n"),
+        subject,
+        ..first.clone()
+    })
 }
 
 /// What was found so far.
@@ -83,7 +120,34 @@ impl Findings {
             subject: subject.to_string(),
             found: found.to_string(),
             advice: advice.to_owned(),
+            cause: None,
         });
+    }
+
+    /// Names the cause of the finding that was recorded last.
+    pub fn caused_by(&mut self, cause: impl Into<Option<String>>) {
+        if let Some(last) = self.0.last_mut() {
+            last.cause = cause.into();
+        }
+    }
+
+    /// Merges the problems that have one cause, or that differ only in their subjects.
+    pub fn merged(self) -> Self {
+        let mut groups = Vec::<Vec<Finding>>::new();
+        for new in self.0 {
+            let is_same = |it: &Finding| {
+                let is_alike =
+                    (it.check, &it.found, &it.advice) == (new.check, &new.found, &new.advice);
+                it.level.min(new.level) > Level::Good
+                    && (is_alike && !new.advice.is_empty()
+                        || it.cause.is_some() && it.cause == new.cause)
+            };
+            match groups.iter_mut().find(|it| it.iter().any(is_same)) {
+                Some(group) => group.push(new),
+                None => groups.push(vec![new]),
+            }
+        }
+        Self(groups.into_iter().filter_map(merge).collect())
     }
 
     /// Prints the findings, the most severe first. Good ones are printed only if `verbose` is set.
@@ -121,12 +185,16 @@ impl Findings {
                 Level::Bad => Tone::Bad,
             };
             let level = out.paint(tone, format!("{:<5}", finding.level.word()));
+            let found = match finding.found.contains('\n') {
+                true => format!("\n{}", finding.found).replace('\n', "\n      "),
+                false => format!(" {}", finding.found),
+            };
             out.line(format!(
-                "{level} {}: {}: {}",
-                finding.check, finding.subject, finding.found
+                "{level} {}: {}:{found}",
+                finding.check, finding.subject
             ));
-            if !finding.advice.is_empty() {
-                out.line(format!("      do: {}", finding.advice));
+            for advice in finding.advice.lines() {
+                out.line(format!("      do: {advice}"));
             }
         }
     }

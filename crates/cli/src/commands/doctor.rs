@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate_console::configs;
 
-use crate::account_files;
-use crate::doctor::{Findings, accounts, machine, nodes, watchers};
+use crate::doctor::{Findings, accounts, machine, nodes};
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
 use crate::output::Out;
@@ -14,15 +14,16 @@ use crate::output::Out;
 const EXAMPLES: &str = "\
 Examples:
   quorate doctor                              check every node you have an operator certificate for
-  quorate doctor --config config.toml         check one node, on its own machine
+  quorate doctor --config config.toml         check a trustee's nodes, on their own machine
   quorate doctor --config config.toml --all   do both
   quorate doctor --json | jq '.findings[] | select(.level != \"good\")'
 
 Without --config, the command asks each running node whether it is ready, and compares the
 nodes' clocks, versions and rules. This needs operator certificates.
 
-With --config, it checks one node's keys, TLS certificate and host names, ports, directories,
-stores and peers. The node does not have to be running.
+With --config, it checks keys, TLS certificates and host names, ports, directories, stores and
+peers. The first account's file stands for every account on the machine. The nodes do not have to
+be running. What a running node reports is added as warnings.
 
 The command changes nothing. The exit code is 1 if any finding is `bad`.";
 
@@ -30,8 +31,8 @@ The command changes nothing. The exit code is 1 if any finding is `bad`.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct DoctorArgs {
-    /// Check the node of this configuration file, on its own machine. Running nodes are then asked
-    /// only if you also give --all, --node or --endpoint
+    /// Check the node of this configuration file, on its own machine. Nodes are then asked as an
+    /// operator only if you also give --all, --node or --endpoint
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
 
@@ -50,18 +51,38 @@ pub(crate) struct DoctorArgs {
 
 pub(crate) async fn run(mut args: DoctorArgs, out: Out) -> Outcome {
     let mut findings = Findings::default();
-    let configs = match &args.config {
-        Some(first) if args.all_accounts => account_files::configs(first)?,
-        config => Vec::from_iter(config.clone().map(|it| (None, it))),
-    };
-    for (account, config) in configs {
-        let before = findings.0.len();
-        machine::examine(&config, &mut findings).await;
-        watchers::examine(&config, &mut findings).await;
-        accounts::label(&mut findings.0[before..], account.as_ref());
-    }
     let remote = &args.operator.remote;
     let named = args.operator.all || !remote.nodes.is_empty() || remote.endpoint.is_some();
+    let mut files = args.config.as_deref().map(configs::all).unwrap_or_default();
+    if let Some(config) = args.config.as_deref().filter(|_| !args.all_accounts) {
+        let is_first = files
+            .first()
+            .is_some_and(|it| it.0 == configs::account_of(config));
+        let chosen = remote.account.as_deref();
+        if chosen.is_some() {
+            let file = match configs::select(Some(config), chosen) {
+                // --account may be meant only for the nodes that are asked.
+                Err(_) if named => config.to_owned(),
+                file => file?,
+            };
+            files = vec![(None, file)];
+        } else if is_first {
+            for (account, file) in
+                files.extract_if(1.., |it| matches!(it.1.try_exists(), Ok(false)))
+            {
+                out.note(format!("note: the files of the account {} were not checked, because {} is not on this machine", account.unwrap_or_default(), file.display()));
+            }
+        } else {
+            configs::name_the_rest(config, out);
+            files = vec![(None, config.to_owned())];
+        }
+    }
+    for (account, config) in files {
+        let mut own = Findings::default();
+        machine::examine(&config, named, &mut own).await;
+        accounts::label(&mut own.0, account.as_ref());
+        findings.0.extend(own.0);
+    }
     if named || args.config.is_none() {
         args.operator.all |= !named;
         let trustees = args.operator.nodes()?;
@@ -74,10 +95,10 @@ pub(crate) async fn run(mut args: DoctorArgs, out: Out) -> Outcome {
         }
         for (account, targets) in by_account {
             let before = findings.0.len();
-            nodes::examine(targets, &mut findings).await;
+            nodes::examine(targets, out, &mut findings).await;
             accounts::label(&mut findings.0[before..], account.as_ref());
         }
         accounts::compare(&trustees, &mut findings).await;
     }
-    findings.report(out, args.verbose)
+    findings.merged().report(out, args.verbose)
 }

@@ -1,5 +1,8 @@
 //! `quorate status` shows the requests and the ballot of one transaction: its approvals, its votes
-//! and its outcome.
+//! and its outcome. Without an id, it shows the whole trustee.
+
+mod next;
+mod trustee;
 
 use std::path::PathBuf;
 
@@ -11,7 +14,7 @@ use serde_json::{Value, json};
 use tonic::Code;
 
 use super::requests::{payments_json, print_request};
-use crate::args::TxArg;
+use crate::args::OptionalTxArg;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::output::{Out, message_json, print_advice, print_ballot};
@@ -20,10 +23,14 @@ use crate::repeats::{Failed, with_markers};
 
 const EXAMPLES: &str = "\
 Examples:
+  quorate status                                    every account, and the next step
   quorate status tx_001
   quorate status --tx-id tx_001 --json | jq .state
   quorate status tx_001 --node node1,node5          compare two nodes
   quorate status tx_001 --save-certificate tx_001.proof
+
+Without an id, whatever cannot be read is shown as unknown. In JSON it is null, and `unread` says
+why. The exit code is 3 if the node of an account does not answer.
 
 If a request needed several tries, the ballot that is shown is the latest one. While a request has
 no ballot, the JSON field `state` is UNSPECIFIED, and `requests` says where it stands.
@@ -31,23 +38,35 @@ no ballot, the JSON field `state` is UNSPECIFIED, and `requests` says where it s
 After a failure or an abort, `failure` is PROVEN, OBSERVED or UNPROVEN, and `advice` says how the
 payment may be repeated. `undone_ms` is set if the chain has undone the confirmed payment.";
 
-/// Show a transaction's approvals, votes and outcome, or why it waits
+/// Show every account and the next step, or how one transaction stands
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, mut_arg("timeout", shorter_without_an_id))]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
-    tx: TxArg,
+    tx: OptionalTxArg,
 
     /// Also save the decision certificate or the abort proof to this file, for `quorate verify`
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", requires = "OptionalTxArg")]
     save_certificate: Option<PathBuf>,
 
     #[command(flatten)]
     remote: RemoteArgs,
 }
 
+/// One account that hangs must not hold up the overview of the others.
+fn shorter_without_an_id(timeout: clap::Arg) -> clap::Arg {
+    let with_id = ["tx", "tx_id"].map(|it| (it, clap::builder::ArgPredicate::IsPresent, "30"));
+    timeout
+        .default_value("5")
+        .default_value_ifs(with_id)
+        .hide_default_value(true)
+        .help("Seconds to wait for an answer [default: 30, or 5 without an id]")
+}
+
 pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
-    let tx_id = args.tx.tx_id();
+    let Some(tx_id) = args.tx.tx_id() else {
+        return Box::pin(trustee::run(&args.remote, out)).await;
+    };
     let targets = args.remote.targets()?;
     let mut found = Vec::new();
     let mut ballot_id = None;

@@ -7,7 +7,7 @@ use quorate_console::findings::Finding;
 use quorate_protocol::Rules;
 use quorate_wire::v1::InfoRequest;
 
-use super::Findings;
+use super::{Findings, health, upkeep};
 use crate::client::{Client, current};
 use crate::failure::Outcome;
 use crate::remote::Target;
@@ -69,11 +69,18 @@ pub(crate) async fn compare(trustees: &[Target], findings: &mut Findings) {
                 rules,
                 wallets: wallets.into_iter().flatten().collect(),
             }),
-            None => findings.warn(
-                "accounts",
-                (name, "it did not answer, so its members were not compared"),
-                "start its node, and repeat this command",
-            ),
+            None => {
+                findings.warn(
+                    "accounts",
+                    (name, "it did not answer, so its members were not compared"),
+                    "start its node, and repeat this command",
+                );
+                findings.caused_by(
+                    trustees
+                        .first()
+                        .map(|it| health::absent(&upkeep::trustee(it))),
+                );
+            }
         }
     }
     if all.windows(2).any(|it| it[0].members() != it[1].members()) {

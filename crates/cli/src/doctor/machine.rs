@@ -4,6 +4,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quorate_crypto::{FileError, SigningKey, file};
@@ -17,17 +18,19 @@ use quorate_protocol::Rules;
 use quorate_protocol::state::StoreKind;
 use quorate_tls::pki::{self, CertFacts, Verify};
 use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer, Registry, dial};
+use quorate_wire::v1::{InfoResponse, PolicyMode};
 use tokio::net::TcpStream;
 
-use super::{Findings, expiry, signers};
+use super::{Findings, Level, expiry, health, signers, upkeep, watchers};
 use crate::handover;
 use crate::output::clock_ms;
 
 /// How long to wait for a port, a store or a peer to answer.
 const ANSWER: Duration = Duration::from_secs(5);
 
-/// Checks everything that one configuration file refers to.
-pub(crate) async fn examine(path: &Path, findings: &mut Findings) {
+/// Checks everything that one configuration file refers to. `is_asked` says that the caller also
+/// asks the running node as an operator.
+pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings) {
     let file = path.display().to_string();
     let config = match Config::load(Some(path), &[]) {
         Ok(config) => config,
@@ -46,7 +49,7 @@ pub(crate) async fn examine(path: &Path, findings: &mut Findings) {
     keys(&config, rules.as_deref(), findings);
     certificate(&config, rules.as_deref(), findings);
     // A start would only fail on the same files again.
-    let usable = rules.filter(|_| findings.count(super::Level::Bad) == 0);
+    let usable = rules.clone().filter(|_| findings.count(Level::Bad) == 0);
     for why in config.mtls.paths().ignored_revocations() {
         findings.bad(
             "certificate",
@@ -69,22 +72,60 @@ pub(crate) async fn examine(path: &Path, findings: &mut Findings) {
         true => Some(signers::ask(&config, config.node.health_addr.map(reachable)).await),
         false => None,
     };
-    signers::examine(&config, usable.as_deref(), running, findings).await;
+    signers::examine(&config, usable.as_deref(), running.as_ref(), findings).await;
     stores(&config, findings).await;
-    peers(&config, findings).await;
-    if !runs {
-        findings.warn(
+    watchers::examine(&config, findings).await;
+    let (node, own) = (&config.node, config.node.node_id.as_str());
+    if !running.iter().flatten().any(health::has_left) {
+        peers(&config, rules.as_ref(), findings).await;
+        if rules.is_some_and(|it| !upkeep::is_dev(it.cluster_name(), &node.listen_addr.to_string()))
+        {
+            upkeep::backup(own, upkeep::last_backup(&config), findings);
+            if matches!(node.policy.path.try_exists(), Ok(false)) {
+                upkeep::policy(own, PolicyMode::Unspecified, findings);
+            }
+        }
+    }
+    match running {
+        None => {
+            let advice = "start it with `systemctl start quorate.target`, or without the package with `quorate run --config FILE`";
+            findings.warn(
+                "node",
+                (own, "nothing is listening at the node's address"),
+                advice,
+            );
+            findings.caused_by(health::absent(own));
+        }
+        Some(_) if is_asked => {}
+        Some(Ok(info)) => reported(info, findings),
+        Some(Err(why)) => findings.warn(
             "node",
-            (
-                &config.node.node_id,
-                "nothing is listening at the node's address",
-            ),
-            "start the node with `quorate run --config FILE`",
-        );
+            (own, format!("the running node was not asked: {why}")),
+            "add --all, which asks the node as an operator",
+        ),
     }
 }
 
-fn rules(config: &Config, findings: &mut Findings) -> Option<std::sync::Arc<Rules>> {
+/// Adds what only the running node knows. These are warnings, because scripts take the exit code
+/// to say whether the node can be started.
+fn reported(mut info: InfoResponse, findings: &mut Findings) {
+    let known = || findings.0.iter().filter(|it| it.level > Level::Good);
+    for list in [&mut info.causes, &mut info.warnings] {
+        list.retain(|new| {
+            new.cause != "signer_unavailable" && !known().any(|it| new.detail.ends_with(&it.found))
+        });
+    }
+    let missing = known()
+        .filter(|it| it.check == "peers")
+        .find_map(|it| it.cause.clone());
+    let before = findings.0.len();
+    health::examine(&info.node_id, &info, &[], missing, findings);
+    for finding in &mut findings.0[before..] {
+        finding.level = finding.level.min(Level::Warn);
+    }
+}
+
+fn rules(config: &Config, findings: &mut Findings) -> Option<Arc<Rules>> {
     let file = config.consensus.rules_path.display();
     if let Some(why) = pinned_rules(config)
         .ok()
@@ -227,7 +268,8 @@ fn certificate(config: &Config, rules: Option<&Rules>, findings: &mut Findings) 
                      the cluster's CA for the certificate"
                 }
             };
-            return findings.bad("certificate", (file, error), advice);
+            findings.bad("certificate", (file, error), advice);
+            return findings.caused_by(health::TLS_FILES.to_owned());
         }
     };
     expiry(findings, &file, facts.not_after_ms, clock_ms());
@@ -263,7 +305,7 @@ fn certificate(config: &Config, rules: Option<&Rules>, findings: &mut Findings) 
                 "set mtls.clients_ca_path to the trustee's own CA certificate, which `quorate \
                  certs request` created",
             ),
-            Ok(facts) => expiry(findings, own_ca.display(), facts.not_after_ms, clock_ms()),
+            Ok(_) => upkeep::expiries(config, findings),
         },
     }
 }
@@ -451,7 +493,7 @@ async fn stores(config: &Config, findings: &mut Findings) {
 }
 
 /// Connects to each peer as the node would, which checks its address, names, CA and identity.
-async fn peers(config: &Config, findings: &mut Findings) {
+async fn peers(config: &Config, rules: Option<&Arc<Rules>>, findings: &mut Findings) {
     let tls = ClientTls::load(&ClientPaths {
         ca_cert: config.mtls.ca_cert_path.clone(),
         cert: config.mtls.node_cert_path.clone(),
@@ -468,6 +510,12 @@ async fn peers(config: &Config, findings: &mut Findings) {
         );
     }
     for peer in &config.network.bootstrap_peers {
+        if rules.zip(peer.node_id.as_ref()).is_some_and(|(rules, id)| {
+            !rules.is_member(id) && rules.history().any(|it| it.is_member(id))
+        }) {
+            findings.good("peers", peer, "is no longer a member");
+            continue;
+        }
         let address = PeerAddress {
             node_id: None,
             ..peer.clone()
@@ -493,6 +541,7 @@ async fn peers(config: &Config, findings: &mut Findings) {
                  TLS certificate contains this host name",
             ),
         }
+        findings.caused_by(peer.node_id.as_ref().map(|it| health::absent(it.as_str())));
     }
 }
 

@@ -1,19 +1,22 @@
 //! The checks behind `quorate doctor`, and the findings that they produce. `machine` checks one
 //! node's files, keys, ports and stores on its own machine. `nodes` asks running nodes about their
 //! health and compares their answers. `watchers` compares a policy with its source chains.
-//! `accounts` compares the accounts of one trustee.
+//! `accounts` compares the accounts of one trustee. `health` traces what one node reports to its
+//! causes, and `upkeep` checks backups, policies and expiries. `quorate status` also uses those two.
 
 pub(crate) mod accounts;
+pub(crate) mod health;
 pub(crate) mod machine;
 pub(crate) mod nodes;
 mod payments;
 mod signers;
-pub(crate) mod watchers;
+pub(crate) mod upkeep;
+mod watchers;
 
 pub(crate) use quorate_console::findings::{Findings, Level};
 
-/// Checks when a TLS certificate expires. It is bad once expired, and a warning in its last 30
-/// days.
+/// Checks when a TLS certificate or a revocation list expires. It is bad once expired, and a warning
+/// in its last 30 days.
 pub(crate) fn expiry(
     findings: &mut Findings,
     subject: impl ToString,
@@ -23,8 +26,8 @@ pub(crate) fn expiry(
     const SOON_MS: u64 = 30 * 24 * 3600 * 1000;
     let until = crate::output::clock(not_after_ms);
     let left = not_after_ms.saturating_sub(now_ms);
-    let advice = "renew the certificate with `quorate certs renew`, and replace the file. A \
-         running node loads the new file within a second";
+    let advice = "follow \"Renew the TLS certificates every year\" in docs/operate/certificates.md. \
+         A running node loads the new files within a second";
     let (level, state, advice) = match left {
         0 => (Level::Bad, "expired at", advice),
         1..SOON_MS => (Level::Warn, "expires at", advice),
@@ -32,6 +35,7 @@ pub(crate) fn expiry(
     };
     let found = format!("{state} {until}");
     findings.add(level, "certificate", (subject, found), advice);
+    findings.caused_by("expiry".to_owned());
 }
 
 #[cfg(test)]

@@ -4,12 +4,12 @@
 
 use std::time::Instant;
 
-use quorate_wire::v1::{ChainStatus, InfoRequest, InfoResponse, PeerNode, PeersRequest};
+use quorate_wire::v1::{InfoRequest, InfoResponse, PeerNode, PeersRequest};
 
-use super::{Findings, Level, expiry};
+use super::{Findings, Level, expiry, health, upkeep};
 use crate::client::Client;
-use crate::failure::{Failure, Outcome};
-use crate::output::{clock_ms, short_hex};
+use crate::failure::{Exit, Failure, Outcome};
+use crate::output::{Out, clock_ms, short_hex};
 use crate::remote::Target;
 
 /// A clock offset from this many milliseconds on is a warning.
@@ -18,9 +18,6 @@ const CLOCKS_WARN_MS: i64 = 1_000;
 /// A clock offset from this many milliseconds on is bad, because votes will soon be refused. It is
 /// half the default clock skew of the rules.
 const CLOCKS_BAD_MS: i64 = 15_000;
-
-/// How many revisions the audit record may lag behind the replicated log without a warning.
-const AUDIT_LAG: u64 = 1_000;
 
 /// One node's answers.
 pub(crate) struct Seen {
@@ -33,7 +30,7 @@ pub(crate) struct Seen {
 }
 
 /// Asks each node and looks at the answers.
-pub(crate) async fn examine(targets: Vec<Target>, findings: &mut Findings) {
+pub(crate) async fn examine(targets: Vec<Target>, out: Out, findings: &mut Findings) {
     for target in &targets {
         super::machine::secret(&target.context.key, findings);
     }
@@ -43,11 +40,17 @@ pub(crate) async fn examine(targets: Vec<Target>, findings: &mut Findings) {
     for (target, answer) in targets.iter().zip(answers) {
         match answer {
             Ok(answer) => seen.push(answer),
-            Err(failure) => unreachable_node(&target.name, &failure, findings),
+            Err(failure) => unreachable_node(target, &failure, findings),
         }
     }
     for node in &seen {
         one(node, findings);
+    }
+    seen.retain(|it| !health::has_left(&it.info));
+    for target in &targets {
+        if let Some(node) = seen.iter().find(|it| it.name == target.name) {
+            upkeep::of_node(target, &node.info, out, findings).await;
+        }
     }
     together(&seen, findings);
     let serves = |target: &&Target| {
@@ -79,14 +82,17 @@ pub(crate) async fn examine(targets: Vec<Target>, findings: &mut Findings) {
     }
 }
 
-fn unreachable_node(name: &str, failure: &Failure, findings: &mut Findings) {
+fn unreachable_node(target: &Target, failure: &Failure, findings: &mut Findings) {
     let advice = failure.advice().unwrap_or("check the node's log output");
     let check = if failure.reason() == Some("WRONG_CLUSTER") {
         "cluster"
     } else {
         "node"
     };
-    findings.bad(check, (name, failure), advice);
+    findings.bad(check, (&target.name, failure), advice);
+    findings.caused_by(
+        (failure.exit() == Exit::Unavailable).then(|| health::absent(&upkeep::trustee(target))),
+    );
 }
 
 async fn ask(target: &Target) -> Outcome<Seen> {
@@ -109,111 +115,9 @@ async fn ask(target: &Target) -> Outcome<Seen> {
 
 fn one(node: &Seen, findings: &mut Findings) {
     let (name, info) = (&node.name, &node.info);
-    if !info.signing_stopped.is_empty() {
-        let advice = "a quarantine ends by itself, and a restart would make it begin again. For any \
-             other cause, see docs/alerts.md";
-        findings.bad("signing", (name, &info.signing_stopped), advice);
-    }
-    for cause in &info.causes {
-        let found = format!("{}: {}", cause.cause, cause.detail);
-        let level = match cause.cause.as_str() {
-            "board_quota" | "certificate_expiring" | "crl_expiring" => Level::Warn,
-            _ => Level::Bad,
-        };
-        findings.add(level, "ready", (name, found), &cause.advice);
-    }
-    // A fork leaves every node ready, so only this alert shows it.
-    let tampering = info
-        .alerts
-        .iter()
-        .find(|it| it.name == "QuorateStoreTampering");
-    if let Some(alert) = tampering {
-        let advice = "if another node holds a different log, follow \"Resolve a fork\" in \
-                      docs/recover/data.md. This warning ends five minutes after the last such alert";
-        findings.warn("board", (name, &alert.detail), advice);
-    }
-    for warning in &info.warnings {
-        let level = match warning.cause.as_str() {
-            "revocations_ignored"
-            | "ids_unchecked"
-            | "trustee_banned"
-            | "policy_invalid"
-            | "automation_stopped" => Level::Bad,
-            "transactions_unrecorded"
-            | "vote_requests_unrecorded"
-            | "payment_stuck"
-            | "waits_for_money"
-            | "no_node_to_spare"
-            | "overloaded"
-            | "paused"
-            | "signer_slow"
-            | "webhook_failing"
-            | "passkeys_missing"
-            | "watcher_doubtful"
-            | "approval_held"
-            | "destination_unverified"
-            | "address_book_invalid" => Level::Warn,
-            "payment_waits" => {
-                findings.good("payments", name, &warning.detail);
-                continue;
-            }
-            // The checks of the chain and of the trustees report the other warnings.
-            _ => continue,
-        };
-        let found = format!("{}: {}", warning.cause, warning.detail);
-        let page = match warning.cause.as_str() {
-            "automation_stopped" | "watcher_doubtful" if found.contains("watcher:") => {
-                "docs/build/bridge.md"
-            }
-            "automation_stopped" => "docs/build/callbacks.md",
-            "paused" | "policy_invalid" | "approval_held" | "address_book_invalid" => {
-                "docs/operate/policy.md"
-            }
-            "revocations_ignored" => "docs/operate/certificates.md#revocation-lists",
-            "trustee_banned" => "docs/recover/bans.md#lift-a-ban",
-            "transactions_unrecorded" | "vote_requests_unrecorded" => "docs/operate/upgrading.md",
-            "signer_slow" => "docs/operate/keys.md",
-            "passkeys_missing" => "docs/operate/people.md",
-            "ids_unchecked" => "docs/operate/accounts.md",
-            "webhook_failing" => "docs/build/notifications.md",
-            "waits_for_money" => "docs/pay/repeat.md",
-            "destination_unverified" => "docs/operate/rules.md",
-            _ => "docs/operate/monitoring.md",
-        };
-        let advice = match warning.cause.as_str() {
-            "waits_for_money" => format!(
-                "fund the account that `quorate info` shows, or withdraw the approval (see {page})"
-            ),
-            "approval_held" => {
-                "read the warnings in `quorate inbox`. Remove their cause, or decline the request"
-                    .to_owned()
-            }
-            "address_book_invalid" => {
-                "correct the file, and then check it with `quorate addresses`".to_owned()
-            }
-            "overloaded" => "send fewer ballots, or give the nodes faster machines (see \"Back \
-                 pressure\" in docs/build/clients.md)"
-                .to_owned(),
-            "payment_stuck" => "follow QuorateSubmissionStuck in docs/alerts.md, and never pay a \
-                 waiting payment by other means"
-                .to_owned(),
-            _ => format!("{page} has the procedure"),
-        };
-        findings.add(level, "ready", (name, found), &advice);
-    }
-    match (info.in_service, info.ready) {
-        (true, true) => findings.good("ready", name, "in service and ready"),
-        (false, _) if info.causes.is_empty() => {
-            let advice = "wait, and check the node's log output. The node is still reading the \
-                 replicated log, or waiting for its store";
-            findings.bad("ready", (name, "not in service"), advice);
-        }
-        _ => {}
-    }
-    if let Some(pbft) = info.pbft.as_ref().filter(|it| !it.active) {
-        let advice = "start every node that is down, and do not stop any other node until this \
-             one takes part in PBFT again (see docs/operate/stores.md#pbft)";
-        findings.warn("pbft", (name, &pbft.summary), advice);
+    health::examine(name, info, &node.peers, None, findings);
+    if health::has_left(info) {
+        return;
     }
     expiry(findings, name, info.certificate_not_after_ms, clock_ms());
     let cluster_id = hex::encode(&info.cluster_id);
@@ -223,79 +127,6 @@ fn one(node: &Seen, findings: &mut Findings) {
         let advice = "compare the cluster ids with the other trustees. Either this is another \
              cluster with the same name, or the context is outdated";
         findings.bad("cluster", (name, found), advice);
-    }
-    let is_banned = info.warnings.iter().any(|it| it.cause == "trustee_banned");
-    for peer in &node.peers {
-        let (word, _) = crate::output::stream_word(peer);
-        let advice = match (peer.banned, peer.refused, peer.connected) {
-            (_, false, true) => continue,
-            // The ban explains the missing stream.
-            (false, false, false) if is_banned => continue,
-            (true, ..) => {
-                "see the reason with `quorate violations`. If the ban is justified, do nothing. \
-                 Otherwise t trustees must run `quorate unban`"
-            }
-            (_, true, _) => {
-                "talk to the other operators. `quorate violations` shows this node's accusation. \
-                 The refusal ends only after t trustees have banned the peer and t trustees \
-                 have lifted that ban"
-            }
-            _ => {
-                "check that the peer is running and that the two nodes can reach each other. \
-                 Then run `quorate doctor --config FILE` on the peer's machine"
-            }
-        };
-        let found = format!("its stream to {} is: {word}", peer.node_id);
-        findings.warn("streams", (name, found), advice);
-    }
-    let banned = node.peers.iter().filter(|peer| peer.banned).count();
-    let spare = info
-        .rules
-        .as_ref()
-        .map(|rules| rules.total_nodes.saturating_sub(rules.threshold));
-    if banned > 0 && spare == u32::try_from(banned).ok() {
-        let found = "only t trustees are not banned, so every ballot needs all of their votes";
-        findings.warn(
-            "trustees",
-            (name, found),
-            "lift the bans that were mistakes: see `quorate unban --help`",
-        );
-    }
-    if let Some(chain) = &info.chain_status {
-        chain_of(name, &info.chain, chain, findings);
-    }
-    let lag = info.queues.map_or(0, |queues| queues.audit_lag);
-    if lag > AUDIT_LAG {
-        let found = format!("the audit record is {lag} revisions behind the replicated log");
-        let advice = "check the audit store, unless the cluster is overloaded. Payments wait for the \
-             record if chain.audit_first is on, which is the default on the embedded ledger";
-        findings.warn("audit", (name, found), advice);
-    }
-}
-
-/// Reports the problems that a node has with its chain.
-fn chain_of(name: &str, kind: &str, chain: &ChainStatus, findings: &mut Findings) {
-    for trouble in &chain.troubles {
-        let level = match trouble.trouble.as_str() {
-            "account_wrong" | "away" | "endpoints_disagree" | "finality_broken" | "refused"
-            | "stale" => Level::Bad,
-            _ => Level::Warn,
-        };
-        let found = format!("{}: {}", trouble.trouble, trouble.detail);
-        let advice = match trouble.trouble.as_str() {
-            "endpoint_left_out" | "endpoints_disagree" | "rate_limited" => {
-                "docs/chains/endpoints.md explains how a node uses its endpoints".to_owned()
-            }
-            _ => format!("docs/chains/{kind}.md lists what a payment can wait for and what to do"),
-        };
-        findings.add(level, "chain", (name, found), &advice);
-    }
-    if chain.troubles.is_empty() {
-        let found = format!(
-            "chain {}, block {}, final {}",
-            chain.chain_id, chain.latest_block, chain.final_block
-        );
-        findings.good("chain", name, found);
     }
 }
 
@@ -355,6 +186,7 @@ fn clocks(seen: &[Seen], findings: &mut Findings) {
             }
         };
         findings.add(level, "clock", (&node.name, found), advice);
+        findings.caused_by(format!("clock of {}", node.info.node_id));
     }
     if middle.abs() >= CLOCKS_WARN_MS {
         let found = format!("differs by {} ms from the nodes' clocks", -middle);
@@ -475,10 +307,10 @@ mod tests {
         node.pinned = Some("00".repeat(32));
         node.info.signing_stopped = "STORE_ROLLBACK: it ends at 3".into();
         node.info.queues = Some(quorate_wire::v1::Queues {
-            audit_lag: AUDIT_LAG + 1,
+            audit_lag: health::AUDIT_LAG + 1,
             ..Default::default()
         });
-        node.info.chain_status = Some(ChainStatus {
+        node.info.chain_status = Some(quorate_wire::v1::ChainStatus {
             troubles: vec![quorate_wire::v1::ChainTrouble {
                 trouble: "away".into(),
                 detail: "no endpoint answers".into(),

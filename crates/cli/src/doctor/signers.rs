@@ -11,12 +11,13 @@ use quorate_node::Config;
 use quorate_node::run::keys::open_keys;
 use quorate_protocol::Rules;
 use quorate_signer::{KEY_FILE, SignError};
+use quorate_wire::v1::{InfoResponse, NotReadyCause};
 use serde_json::Value;
 
 use super::Findings;
 
-/// The keys that fail in a running node, each with its reason, or why the node cannot be asked.
-pub(super) type Observed = Result<Vec<(String, String)>, String>;
+/// What a running node reports, or why it cannot be asked.
+pub(super) type Observed = Result<InfoResponse, String>;
 
 /// Reads `/ready` of the running node.
 pub(super) async fn ask(config: &Config, health: Option<SocketAddr>) -> Observed {
@@ -32,17 +33,37 @@ pub(super) async fn ask(config: &Config, health: Option<SocketAddr>) -> Observed
     if ready["node_id"] != config.node.node_id.as_str() {
         return Err(format!("another program answers at {address}"));
     }
-    let causes = ready["causes"].as_array().cloned().unwrap_or_default();
+    let list = |list: &str, word: &str| {
+        Vec::from_iter(ready[list].as_array().into_iter().flatten().map(|it| {
+            let [cause, detail, advice] =
+                [word, "detail", "do"].map(|key| it[key].as_str().unwrap_or_default().to_owned());
+            NotReadyCause {
+                cause,
+                detail,
+                advice,
+            }
+        }))
+    };
+    let causes = list("causes", "cause");
     if causes.is_empty() && ready["ready"] != true {
         return Err("it has not finished its first health check".into());
     }
-    let failing = causes
-        .iter()
-        .filter(|it| it["cause"] == "signer_unavailable");
-    let failing = failing.filter_map(|it| it["detail"].as_str()?.split_once(": "));
-    Ok(failing
-        .map(|(key, why)| (key.to_owned(), why.to_owned()))
-        .collect())
+    let detail = |cause: &str| {
+        causes
+            .iter()
+            .find(|it| it.cause == cause)
+            .map(|it| it.detail.clone())
+    };
+    Ok(InfoResponse {
+        node_id: config.node.node_id.to_string(),
+        cluster_id: config.consensus.cluster_id.0.to_vec(),
+        signing_stopped: detail("signing_stopped").unwrap_or_default(),
+        in_service: detail("not_in_service").is_none(),
+        ready: causes.is_empty(),
+        warnings: list("warnings", "warning"),
+        causes,
+        ..InfoResponse::default()
+    })
 }
 
 /// Reports what a running node has observed. Each key also makes a test signature here, because the
@@ -50,10 +71,12 @@ pub(super) async fn ask(config: &Config, health: Option<SocketAddr>) -> Observed
 pub(super) async fn examine(
     config: &Config,
     rules: Option<&Rules>,
-    running: Option<Observed>,
+    running: Option<&Observed>,
     findings: &mut Findings,
 ) {
-    let failing = running.clone().and_then(Result::ok).unwrap_or_default();
+    let causes = running.into_iter().flatten().flat_map(|it| &it.causes);
+    let failing = causes.filter(|it| it.cause == "signer_unavailable");
+    let failing = Vec::from_iter(failing.filter_map(|it| it.detail.split_once(": ")));
     for (name, why) in &failing {
         findings.bad(
             "signer",
@@ -68,7 +91,7 @@ pub(super) async fn examine(
     };
     for (name, checked) in keys.check().await {
         match (checked, &running) {
-            _ if failing.iter().any(|(key, _)| key == name) => {}
+            _ if failing.iter().any(|(key, _)| *key == name) => {}
             (Ok(place), _) if place == KEY_FILE => {
                 findings.good("signer", name, format!("signs in {place}"))
             }

@@ -1,7 +1,5 @@
 //! Asks the source chain of each watcher in a node's policy whether the watcher can see a deposit.
 
-use std::path::Path;
-
 use quorate_node::Config;
 use quorate_node::policy::{Sight, load};
 use quorate_node::run::rules::pinned_rules;
@@ -10,12 +8,8 @@ use super::Findings;
 
 const ADVICE: &str = "follow \"When a watcher stops\" in docs/build/bridge.md";
 
-pub(crate) async fn examine(config: &Path, findings: &mut Findings) {
-    // The checks of the machine report a configuration that cannot be read.
-    let Ok(config) = Config::load(Some(config), &[]) else {
-        return;
-    };
-    let (node, rules) = (&config.node, pinned_rules(&config).ok());
+pub(super) async fn examine(config: &Config, findings: &mut Findings) {
+    let (node, rules) = (&config.node, pinned_rules(config).ok());
     let format = quorate_chains::payment_format(rules.as_deref());
     let watchers = match load(&node.policy.path, &node.address_book, format) {
         Ok(loaded) => loaded.watchers,

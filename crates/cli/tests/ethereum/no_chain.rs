@@ -112,8 +112,10 @@ fn is_well(host: &Trustee) {
     let info = info["nodes"][0]["answer"].take();
     assert_eq!([&info["chain"], &info["coordinator"]], ["none", "pbft"]);
     assert_eq!(info["holding_back"], json!([]));
-    // These trustees have made no revocation list, which is the only warning.
-    let is_fine = |it: &Value| it["level"] == "good" || it["check"] == "revocation";
+    // These trustees have made no revocation list and no policy, which are the only warnings.
+    let is_fine = |it: &Value| {
+        it["level"] == "good" || matches!(it["check"].as_str(), Some("revocation" | "policy"))
+    };
     host.until_json("doctor", |report| {
         let findings = report["findings"].as_array().expect("findings");
         findings.iter().all(is_fine)

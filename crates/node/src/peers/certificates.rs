@@ -31,6 +31,8 @@ pub(crate) struct Certificates {
     pub(crate) alerts: Arc<Alerts>,
     /// It is locked during a reload, so that the engine gets the results in their order.
     pub(crate) engine: tokio::sync::Mutex<Mailbox>,
+    /// Why the files on disk are not in use, until a reload succeeds.
+    pub(crate) rejected: parking_lot::Mutex<Option<String>>,
 }
 
 /// What the engine needs to drop the approvals of revoked certificates.
@@ -93,13 +95,30 @@ impl Certificates {
             // Manual: The node closed connections whose TLS certificates it no longer accepts.
             tracing::warn!(ended, "certificates.connections_ended");
         }
+        if result.is_ok() {
+            *self.rejected.lock() = None;
+        }
         result.map_err(|error| NotTaken {
             may_pass: !matches!(error, TlsError::OwnRevoked(_)),
             why: error.to_string(),
         })
     }
 
+    /// The warning for `/ready`. A revoked certificate is in use, and has a cause of its own.
+    pub(crate) fn warning(&self) -> Option<(&'static str, String)> {
+        let why = self
+            .rejected
+            .lock()
+            .clone()
+            .filter(|_| !self.tls.own_revoked())?;
+        let detail = format!(
+            "the node still uses its earlier TLS files, and may not start with those on disk: {why}"
+        );
+        Some((Name::CertificatesNotTaken.word(), detail))
+    }
+
     fn tell(&self, why: &str) {
+        *self.rejected.lock() = Some(why.to_owned());
         self.meter.certificate_reload_failures.inc();
         // Manual: The TLS files on disk are not usable. The node keeps using the certificates that
         // it loaded before.

@@ -253,14 +253,14 @@ pub(super) async fn assemble(
     );
     let drained = CancellationToken::new();
     tokio::spawn(life.run(driver, drained.clone()));
-    let readiness = common.look_after(parts.health_limits);
+    let certificates = common.certificates();
+    let readiness = common.look_after(parts.health_limits, certificates.clone());
     let health_addr = match parts.health {
         None => None,
         Some(socket) => Some(common.serve_health(socket, &readiness, doors.clone())?),
     };
     let sessions = common.sessions(&parts.limits);
     let operators = common.operators(&readiness, addr, health_addr, parts.log, shares_files);
-    let certificates = common.certificates();
     let served = common.serve(
         listener,
         operators,

@@ -144,7 +144,11 @@ impl Common {
     }
 
     /// Starts the health monitor and the other watchers, and returns the node's readiness.
-    pub(super) fn look_after(&self, limits: HealthLimits) -> watch::Receiver<Readiness> {
+    pub(super) fn look_after(
+        &self,
+        limits: HealthLimits,
+        certificates: Arc<Certificates>,
+    ) -> watch::Receiver<Readiness> {
         let (look, readiness) = watch::channel(Readiness::default());
         for (_, key) in self.keys.all() {
             tokio::spawn(key.clone().keep_checking());
@@ -166,8 +170,7 @@ impl Common {
             chain: self.chain.clone(),
             payments: self.payments.clone(),
             requests: self.requests.clone(),
-            tls: self.network.tls(),
-            outward: self.network.outward(),
+            certificates,
             meter: self.meter.clone(),
             alerts: self.alerts.clone(),
             clocks: self.network.clocks(),
@@ -367,6 +370,7 @@ impl Common {
             registry: self.network.registry(),
             meter: self.meter.clone(),
             engine: self.mailbox.clone().into(),
+            rejected: None.into(),
             alerts: self.alerts.clone(),
         });
         tokio::spawn(certificates::watch(certificates.clone(), self.watched()));

@@ -21,6 +21,7 @@ use crate::monitoring::health::{Cause, Finding, HealthLimits, Readiness};
 use crate::monitoring::metrics::{Meter, seconds};
 use crate::monitoring::payments::{Payments, attempts};
 use crate::payments::book::AddressBook;
+use crate::peers::certificates::Certificates;
 use crate::peers::clocks::PeerClocks;
 use crate::peers::pbft::Streams;
 use crate::policy::oversight::Oversight;
@@ -61,8 +62,7 @@ pub(crate) struct Monitor {
     pub(crate) chain: Arc<dyn Chain>,
     pub(crate) payments: Arc<Payments>,
     pub(crate) requests: Arc<crate::record::requests::VoteRequests>,
-    pub(crate) tls: Arc<TlsMaterial>,
-    pub(crate) outward: Option<Arc<OutwardTls>>,
+    pub(crate) certificates: Arc<Certificates>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) clocks: Arc<PeerClocks>,
@@ -220,8 +220,9 @@ impl Monitor {
             findings.retain(|it| it.cause != Cause::WritesStalled);
         }
         warnings.extend(self.requests.warning());
-        let ignored = self.tls.ignored_revocations().into_iter();
+        let ignored = self.certificates.tls.ignored_revocations().into_iter();
         warnings.extend(ignored.map(|why| ("revocations_ignored", why)));
+        warnings.extend(self.certificates.warning());
         warnings.extend(bans);
         warnings.extend(self.oversight.warnings());
         let delayed = self.notify_trouble.borrow().clone();
@@ -357,7 +358,12 @@ impl Monitor {
 
     fn certificates(&self) -> Vec<Finding> {
         let now = wall_ms();
-        let left = expiries(&self.tls, self.outward.as_deref(), &self.meter, now);
+        let left = expiries(
+            &self.certificates.tls,
+            self.certificates.outward.as_deref(),
+            &self.meter,
+            now,
+        );
         let margin = self.limits.expiry.as_secs_f64();
         let near = |(what, left): (&'static str, f64)| {
             let cause = match what {
@@ -372,10 +378,10 @@ impl Monitor {
             };
             (left <= margin).then(|| Finding::new(cause, detail))
         };
-        let revoked = self.tls.own_revoked().then(|| {
+        let revoked = self.certificates.tls.own_revoked().then(|| {
             let detail = format!(
                 "this node's TLS certificate (serial number {}) is revoked",
-                self.tls.own().serial
+                self.certificates.tls.own().serial
             );
             Finding::new(Cause::CertificateRevoked, detail)
         });

@@ -1,0 +1,180 @@
+//! Chooses the one step that `quorate status` advises.
+
+use std::path::Path;
+
+use quorate_console::configs;
+
+use super::trustee::Account;
+use crate::doctor::Level;
+use crate::doctor::health::RESTORER;
+use crate::output::clock_ms;
+use crate::remote::RemoteArgs;
+
+/// Returns the reason for the most urgent step, and its command.
+pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (String, String) {
+    let node = node_flags(remote, trustee);
+    let run = |why: &str, words: &str| (why.to_owned(), format!("quorate {words}{node}"));
+    let on = |it: &Account| {
+        it.name
+            .as_ref()
+            .map(|it| format!(" --account {it}"))
+            .unwrap_or_default()
+    };
+    let (every, chosen) = match all {
+        [one] => (on(one), on(one)),
+        _ => (" --all-accounts".to_owned(), String::new()),
+    };
+    let examine = |it: &Account, why: &str| match it.is_operator {
+        true => run(
+            &format!("{why} Find out what to do:"),
+            &format!("doctor{chosen}"),
+        ),
+        false => run(
+            &format!("{why} Tell your operator, and then look again:"),
+            &format!("status{chosen}"),
+        ),
+    };
+    let first = |is: &dyn Fn(&Account) -> bool| all.iter().find(|it| is(it));
+    let failing = |check: &str| first(&|it| it.findings.0.iter().any(|it| it.check == check));
+
+    if let Some(it) = first(&|it| it.failure.is_some()) {
+        return match &it.config {
+            Some(config) => (
+                "A node does not answer. Check its machine:".into(),
+                format!("quorate doctor --config {}{}", word(config), on(it)),
+            ),
+            None => examine(it, "A node does not answer."),
+        };
+    }
+    if let Some(it) = first(&|it| !it.is_current) {
+        return examine(
+            it,
+            "A node is still starting, or does not take part in its cluster.",
+        );
+    }
+    let is_restored = |it: &Account| it.paused.as_ref().is_some_and(|it| it.client == RESTORER);
+    if let Some(it) = first(&is_restored) {
+        let Some(config) = it.config.as_ref().filter(|_| it.is_operator) else {
+            let why = "An operator must confirm the restore on the node's machine (see docs/recover/data.md). Then look again:";
+            return run(why, &format!("status{chosen}"));
+        };
+        // Another account may be paused on purpose.
+        let scope = if all.iter().all(is_restored) {
+            every
+        } else {
+            on(it)
+        };
+        return run(
+            "The restore may have revived a revoked TLS certificate or a looser policy, and the node \
+             signs all SUBMITTED payments when it resumes. Check all three, and only then confirm:",
+            &format!(
+                "resume --config {}{scope} --revocations-checked --policy-checked",
+                word(config)
+            ),
+        );
+    }
+    if let Some(it) = first(&|it| it.findings.count(Level::Bad) > 0) {
+        return examine(it, "A node has a problem.");
+    }
+    if let Some(it) = first(&|it| it.paused.is_some()) {
+        return run(
+            "This trustee is paused. Read why before an operator resumes it:",
+            &format!("policy explain{}", on(it)),
+        );
+    }
+    if let Some(it) = failing("certificate") {
+        return examine(
+            it,
+            "A TLS certificate or revocation list expires within 30 days.",
+        );
+    }
+    if let Some(config) = failing("backup").and_then(|it| it.config.as_ref()) {
+        return backup(
+            configs::all(config)
+                .first()
+                .map(|it| &it.1)
+                .filter(|it| it.exists())
+                .unwrap_or(config),
+        );
+    }
+    if all.iter().any(|it| it.inbox > 0) {
+        run(
+            "Review what waits for your answer:",
+            &format!("inbox{every}"),
+        )
+    } else if let Some(it) = first(&|it| !it.findings.0.is_empty()) {
+        examine(it, "A node works, but needs attention.")
+    } else if let Some(it) = first(&|it| it.is_incomplete) {
+        examine(it, "Not everything could be read.")
+    } else if all.iter().any(|it| it.open > 0) {
+        run(
+            "Nothing waits for you. See what the open requests wait for:",
+            &format!("inbox --all{every}"),
+        )
+    } else if let Some(it) = first(&|it| it.submitted > 0) {
+        run(
+            "Nothing waits for you. See what is being paid:",
+            &format!("list --state submitted{}", on(it)),
+        )
+    } else {
+        (
+            "Nothing waits for you. See how to request a payment:".into(),
+            "quorate request --help".into(),
+        )
+    }
+}
+
+fn backup(config: &Path) -> (String, String) {
+    let public = config.with_file_name("backup.pub");
+    let time = quorate_date::Style::Iso
+        .format(clock_ms())
+        .unwrap_or_default()
+        .replace(':', "");
+    let (config, key) = (word(config), word(&public));
+    let (keygen, what) = match public.exists() {
+        true => (String::new(), "the file off this machine"),
+        false => (
+            format!(
+                "age-keygen -o backup-{time}.key && age-keygen -y backup-{time}.key > {key} && "
+            ),
+            "the file and its key off this machine, to separate places",
+        ),
+    };
+    (
+        format!("No recent backup is recorded. Make one, and move {what}:"),
+        format!(
+            "{keygen}quorate backup --config {config} --encrypt-to \"$(cat {key})\" backup-{time}.age"
+        ),
+    )
+}
+
+/// The flags with which another command reaches the same trustee as the same client.
+fn node_flags(remote: &RemoteArgs, trustee: &str) -> String {
+    let endpoint = remote.endpoint.as_ref().filter(|_| remote.nodes.is_empty());
+    let is_named = endpoint.is_none() && (remote.context.is_some() || !remote.nodes.is_empty());
+    let flags = [
+        ("node", is_named.then(|| word(trustee))),
+        ("endpoint", endpoint.map(word)),
+        ("context", endpoint.and(remote.context.as_ref()).map(word)),
+        ("cluster-id", remote.cluster_id.map(|it| it.to_string())),
+        ("cacert", remote.cacert.as_ref().map(word)),
+        ("cert", remote.cert.as_ref().map(word)),
+        ("key", remote.key.as_ref().map(word)),
+    ];
+    flags
+        .into_iter()
+        .filter_map(|(flag, value)| Some(format!(" --{flag} {}", value?)))
+        .collect()
+}
+
+/// Quotes a value for a shell, if necessary.
+fn word(text: impl AsRef<Path>) -> String {
+    let text = text.as_ref().display().to_string();
+    match text
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "/._-:,".contains(c))
+    {
+        true => text,
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}

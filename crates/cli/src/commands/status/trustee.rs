@@ -1,0 +1,363 @@
+//! Reads and prints the overview of a trustee's accounts.
+
+use std::path::PathBuf;
+
+use quorate_invoice::listed;
+use quorate_node::Config;
+use quorate_wire::v1::{
+    BallotState, GetRulesResponse, InfoResponse, ListPaymentsRequest, ListRequest, Paused,
+    PaymentScope, PolicyMode,
+};
+use serde_json::{Value, json};
+use tonic::Code;
+use tonic_health::pb::{
+    HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
+};
+
+use crate::client::{Client, channel, current};
+use crate::doctor::{Findings, Level, expiry, health, upkeep};
+use crate::failure::{Exit, Failure, Outcome};
+use crate::operator::as_operator;
+use crate::output::{Out, Tone, ago, clock_ms, message_json, stream_word};
+use crate::remote::{RemoteArgs, Target};
+
+const NO_OPERATOR: &str = "only an operator can read this";
+const NO_ANSWER: &str = "the node did not answer";
+
+/// A value, or why it could not be read.
+type Read<T> = Result<T, String>;
+
+/// What is known about one account.
+#[derive(Default)]
+pub(super) struct Account {
+    pub(super) name: Option<String>,
+    /// Why the node did not answer.
+    pub(super) failure: Option<Failure>,
+    /// The node's configuration, if it is on this machine.
+    pub(super) config: Option<PathBuf>,
+    pub(super) is_operator: bool,
+    /// Whether the node is a member that follows the replicated log.
+    pub(super) is_current: bool,
+    pub(super) paused: Option<Paused>,
+    pub(super) inbox: u32,
+    pub(super) open: u32,
+    pub(super) submitted: usize,
+    /// Whether something is unknown that every client may read.
+    pub(super) is_incomplete: bool,
+    pub(super) findings: Findings,
+    rows: Vec<(String, Tone, String)>,
+    json: Value,
+}
+
+impl Account {
+    /// Adds a field to the JSON, and its row to the table unless the text is empty.
+    fn row(&mut self, field: &str, read: Read<(Value, String)>) {
+        let (json, tone, text) = match read {
+            Ok((json, text)) => (json, Tone::Plain, text),
+            Err(why) => {
+                self.json["unread"][field] = json!(why);
+                (Value::Null, Tone::Faint, format!("unknown: {why}"))
+            }
+        };
+        self.json[field] = json;
+        let label = field.trim_end_matches("_ms").replace('_', " ");
+        match self.rows.last_mut() {
+            _ if text.is_empty() => {}
+            Some(last) if last.2 == text && text.ends_with(NO_ANSWER) => {
+                last.0 = "its state".into()
+            }
+            _ => self.rows.push((label, tone, text)),
+        }
+    }
+
+    fn read<T>(&self, answer: Outcome<T>) -> Read<T> {
+        answer.map_err(|it| match it.code() {
+            _ if self.failure.is_some() => NO_ANSWER.to_owned(),
+            Some(Code::PermissionDenied) if it.reason() == Some("WRONG_ROLE") => {
+                NO_OPERATOR.to_owned()
+            }
+            _ => it.message().to_owned(),
+        })
+    }
+}
+
+pub(super) async fn run(remote: &RemoteArgs, out: Out) -> Outcome {
+    let trustee = remote.trustee()?;
+    let targets = remote.on_every_account(vec![trustee.clone()])?;
+    let all = futures_util::future::try_join_all(targets.iter().map(look)).await?;
+    for (target, account) in targets.iter().zip(&all) {
+        out.line(out.bold(&target.name));
+        let rows = account.rows.iter().map(|it| (&*it.0, it.1, it.2.clone()));
+        out.line(format!("{}\n", out.pairs(rows).trim_fmt()));
+    }
+    let (why, command) = super::next::step(&all, remote, &trustee.name);
+    out.line(format!("{} {why}\n  {command}", out.bold("Next:")));
+    out.json_pretty(&json!({
+        "accounts": Vec::from_iter(all.iter().map(|it| &it.json)),
+        "next": { "why": why, "command": command },
+    }));
+    let mut failures = all
+        .into_iter()
+        .filter_map(|it| Some(it.failure?.on_account(it.name.as_deref())));
+    failures.next().map_or(Ok(()), |it| {
+        Err(match it.exit() {
+            Exit::Deadline => Failure::new(Exit::Unavailable, "a node did not answer in time"),
+            _ => it,
+        })
+    })
+}
+
+/// Makes all calls at once, so that a node that hangs costs one timeout.
+async fn look(target: &Target) -> Outcome<Account> {
+    let client = Client::connect(target)?;
+    let operator =
+        || Client::connect(&as_operator(target.clone()).map_err(|_| Failure::usage(NO_OPERATOR))?);
+    let count = |scope: PaymentScope| {
+        client.list_payments(ListPaymentsRequest {
+            scope: scope.into(),
+            page_size: 1,
+            ..Default::default()
+        })
+    };
+    let submitted = ListRequest {
+        states: vec![BallotState::Submitted.into()],
+        ..Default::default()
+    };
+    let (serves, rules, book, inbox, open, submitted, policy, info, peers) = tokio::join!(
+        takes_votes(target),
+        client.rules(),
+        client.get_address_book(),
+        count(PaymentScope::Inbox),
+        count(PaymentScope::Open),
+        client.list(submitted),
+        client.get_policy(Default::default()),
+        async { operator()?.info(Default::default()).await },
+        async { operator()?.peers(Default::default()).await },
+    );
+    let (name, local) = (&target.name, upkeep::local(target));
+    let mut it = Account {
+        name: client.account().map(str::to_owned),
+        config: local.as_ref().ok().map(|it| it.0.clone()),
+        json: json!({ "account": target.context.account, "unread": {} }),
+        ..Account::default()
+    };
+    let rules = rules.map_err(|failure| {
+        it.failure = Some(failure);
+        NO_ANSWER.to_owned()
+    });
+    it.json["error"] = json!(it.failure.as_ref().map(Failure::to_json));
+    let (info, peers, policy) = (it.read(info), it.read(peers), it.read(policy));
+    it.is_operator = info.is_ok() || it.failure.is_some() && operator().is_ok();
+    let waiting = it.read(inbox.and_then(|inbox| Ok((inbox.total, open?.total, submitted?))));
+
+    let network = rules.clone().map(|it| quorate_chains::network(&it));
+    it.row(
+        "network",
+        network.map(|it| (json!(it), it.unwrap_or_default())),
+    );
+    let address = rules.and_then(|it| address(&it, info.as_ref().ok(), serves == Some(true)));
+    it.is_current = address.is_ok();
+    let (book, waiting) = (
+        address.clone().and(it.read(book)),
+        address.clone().and(waiting),
+    );
+    it.is_incomplete = policy.is_err()
+        || waiting.is_err()
+        || !book
+            .as_ref()
+            .is_ok_and(|it| it.assets.iter().all(|it| it.balance_error.is_empty()));
+    it.row("address", address);
+    it.row(
+        "balances",
+        book.map(|book| {
+            let each = book.assets.iter().map(|it| match &*it.balance_error {
+                "" => format!("{} {}", it.balance, it.symbol),
+                why => format!("{} unknown: {why}", it.symbol),
+            });
+            (
+                book.assets
+                    .iter()
+                    .map(|it| message_json("Asset", it))
+                    .collect(),
+                listed(each, usize::MAX),
+            )
+        }),
+    );
+    let waiting = waiting.map(|(inbox, open, page)| {
+        let (submitted, has_more) = (page.ballots.len(), !page.next_page_token.is_empty());
+        (it.inbox, it.open, it.submitted) = (inbox, open, submitted);
+        let least = if has_more { "at least " } else { "" };
+        (
+            json!({ "inbox": inbox, "open": open, "submitted": submitted, "more_submitted": has_more }),
+            format!("{inbox} in your inbox, {open} requested and not ended, {least}{submitted} SUBMITTED"),
+        )
+    });
+    it.row("waiting", waiting);
+    it.paused = policy.clone().ok().and_then(|it| it.paused);
+    it.row(
+        "policy",
+        policy.clone().map(|it| {
+            let word = match it.mode() {
+                PolicyMode::Unspecified => "none",
+                PolicyMode::Enforce => "enforced",
+                PolicyMode::Report => "reporting",
+                PolicyMode::Unusable => "unusable",
+            };
+            (json!(word), word.to_owned())
+        }),
+    );
+    it.row(
+        "paused",
+        policy.clone().map(|it| match it.paused {
+            Some(it) => (
+                json!(true),
+                format!("by {}, {}", it.client, when(it.since_ms)),
+            ),
+            None => (json!(false), String::new()),
+        }),
+    );
+    it.row(
+        "node",
+        info.clone().map(|info| {
+            let [causes, warnings] = [info.causes, info.warnings]
+                .map(|all| Vec::from_iter(all.into_iter().map(|it| it.cause)));
+            let mut text = if info.ready { "ready" } else { "not ready" }.to_owned();
+            if causes.len() + warnings.len() > 0 {
+                text += &format!(" ({})", listed(causes.iter().chain(&warnings), 6));
+            }
+            (
+                json!({ "ready": info.ready, "causes": causes, "warnings": warnings }),
+                text,
+            )
+        }),
+    );
+    it.row(
+        "peers",
+        peers.clone().map(|all| {
+            let each = all.peers.iter().map(|it| (&it.node_id, stream_word(it).0));
+            (
+                each.clone()
+                    .map(|(id, word)| json!({ "node_id": id, "stream": word }))
+                    .collect(),
+                listed(each.map(|(id, word)| format!("{id} {word}")), usize::MAX),
+            )
+        }),
+    );
+
+    let config = local.as_ref().map(|it| &it.1).map_err(String::clone);
+    let backup = config.clone().and_then(upkeep::last_backup);
+    it.row(
+        "last_backup_ms",
+        backup.clone().map(|at| {
+            (
+                json!(at.unwrap_or(0)),
+                at.map_or("none recorded".into(), when),
+            )
+        }),
+    );
+    next_expiry(&mut it, target, info.as_ref().ok(), config.ok());
+    if let Ok(info) = &info {
+        health::examine(
+            name,
+            info,
+            &peers.unwrap_or_default().peers,
+            None,
+            &mut it.findings,
+        );
+        if !upkeep::is_dev(&info.cluster_name, &info.listen_addr) {
+            if let Ok(policy) = policy {
+                upkeep::policy(name, policy.mode(), &mut it.findings);
+            }
+            if backup.is_ok() {
+                upkeep::backup(name, backup, &mut it.findings);
+            }
+        }
+    }
+    it.findings.0.retain(|it| it.level > Level::Good);
+    Ok(it)
+}
+
+/// Every role may ask this. A node takes votes only while it follows the replicated log.
+async fn takes_votes(target: &Target) -> Option<bool> {
+    let mut health = HealthClient::new(channel(&target.context).ok()?);
+    let service = "quorate.v1.VoteService".to_owned();
+    let answer = tokio::time::timeout(target.timeout, health.check(HealthCheckRequest { service }));
+    Some(answer.await.ok()?.ok()?.get_ref().status() == ServingStatus::Serving)
+}
+
+/// The address in force. A node that is cut off may know only an address where removed keys sign.
+fn address(
+    answer: &GetRulesResponse,
+    info: Option<&InfoResponse>,
+    takes_votes: bool,
+) -> Read<(Value, String)> {
+    let rules = current(answer).map_err(|it| it.to_string())?;
+    let is_member = rules
+        .members()
+        .any(|it| it.node_id.as_str() == answer.node_id);
+    if !is_member || info.is_some_and(health::has_left) {
+        return Err("this node is no longer a member".into());
+    }
+    let has = |cause: &str| info.is_some_and(|it| it.causes.iter().any(|it| it.cause == cause));
+    if !takes_votes {
+        return Err("the node takes no votes now, so it may be out of date".into());
+    }
+    let Some(address) = rules.settlement().account() else {
+        return Ok((
+            Value::Null,
+            "none, because this account takes no deposits".into(),
+        ));
+    };
+    let mut states = answer.proposals.iter().map(|it| it.state());
+    let caution =
+        if states.any(|it| matches!(it, BallotState::ThresholdReached | BallotState::Submitted)) {
+            " (send nothing until the change of the rules has ended)"
+        } else if has("account_wrong") {
+            " (read `quorate doctor` before you send money)"
+        } else {
+            ""
+        };
+    Ok((json!(address), format!("{address}{caution}")))
+}
+
+/// Adds the earliest expiry among the TLS files that can be read, and names the others.
+fn next_expiry(
+    account: &mut Account,
+    target: &Target,
+    info: Option<&InfoResponse>,
+    config: Option<&Config>,
+) {
+    let context = &target.context;
+    let files = [&context.cert, &context.cacert]
+        .into_iter()
+        .chain(&context.operator_cert)
+        .chain(config.map(|it| &it.mtls.node_cert_path));
+    let files = files.map(|it| (it, upkeep::certificate_ends(it)));
+    let own = "the node's TLS certificate";
+    let mut ends = Vec::from_iter(info.map(|it| (it.certificate_not_after_ms, own.to_owned())));
+    let mut unread = Vec::new();
+    if config.is_none() {
+        unread.extend(info.is_none().then(|| own.to_owned()));
+        unread.push("the node's CAs and revocation lists".to_owned());
+    }
+    for (path, read) in files.chain(config.into_iter().flat_map(upkeep::authorities)) {
+        match read {
+            Ok(at) => ends.push((at, path.display().to_string())),
+            Err(why) => unread.push(format!("{} ({why})", path.display())),
+        }
+    }
+    let first = ends.into_iter().min().map(|(at, what)| {
+        expiry(&mut account.findings, &what, at, clock_ms());
+        let mut text = format!("{}: {what}", when(at));
+        if !unread.is_empty() {
+            text += &format!("\nnot read: {}", unread.join(", "));
+        }
+        (json!({ "at_ms": at, "of": what, "unread": unread }), text)
+    });
+    account.row("next_expiry", first.ok_or(unread.join(", ")));
+}
+
+fn when(ms: u64) -> String {
+    let time = quorate_date::Style::Plain.format(ms).unwrap_or_default();
+    format!("{time} UTC ({})", ago(ms, clock_ms()))
+}

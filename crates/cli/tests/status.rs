@@ -1,0 +1,137 @@
+//! Tests `quorate status` without an id, and that `doctor` gives one finding for one cause.
+
+use serde_json::{Value, json};
+
+use crate::common::trustee::{CONFIG, Trustee, change_rules, finish};
+use crate::common::{Run, has, signal, text, until};
+
+const STATUS: &str = "status --timeout 30";
+
+/// Waits until `doctor` has exactly one problem for each of these texts, and returns its output.
+#[track_caller]
+fn until_problems(at: &Trustee, flags: &str, wanted: &[&str]) -> Run {
+    let mut last = String::new();
+    until(&format!("the findings {wanted:?}"), || {
+        let run = at.try_run(&format!("doctor {flags}"));
+        if run.stdout != last {
+            last.clone_from(&run.stdout);
+            println!("{}: doctor {flags}\n{last}", at.name);
+        }
+        let problems = last
+            .lines()
+            .filter(|it| it.starts_with("bad ") || it.starts_with("warn "));
+        (problems.count() == wanted.len() && wanted.iter().all(|it| last.contains(it)))
+            .then_some(run)
+    })
+}
+
+/// Waits until the next step has these words, and runs it in a shell.
+#[track_caller]
+fn follow(at: &Trustee, flags: &str, words: &str) -> Value {
+    let status = until(words, || {
+        Some(at.try_run(&format!("{STATUS} --json {flags}")).json())
+            .filter(|it| text(&it["next"]["command"]).contains(words))
+    });
+    println!("{}", at.try_run(&format!("{STATUS} {flags}")).stdout);
+    let line = format!(
+        r#"quorate() {{ "$0" "$@"; }}; {}"#,
+        text(&status["next"]["command"])
+    );
+    let ended = at
+        .home
+        .command_of("sh")
+        .args(["-c", &line, env!("CARGO_BIN_EXE_quorate")])
+        .output();
+    Run::of(ended.expect("a shell")).expect(0);
+    status["accounts"][0].clone()
+}
+
+#[test]
+#[ignore = "needs age"]
+fn each_next_step_works_and_each_cause_is_one_finding() {
+    let all = ["alice", "bob", "carol"].map(Trustee::new);
+    let [alice, bob, carol] = &all;
+    alice.run("setup invite --cluster club --trustees alice,bob,carol --threshold 2 --chain-id none --protocol latest");
+    all.iter().for_each(|it| drop(it.join(alice, "")));
+    finish(&all);
+    let config = &format!("--config {CONFIG}");
+    alice.try_run("status --save-certificate x").expect(2);
+    alice.try_run("status").expect(3);
+    let wanted = [
+        "no policy",
+        "no backup",
+        "nothing is listening",
+        "bob",
+        "carol",
+    ];
+    until_problems(alice, &format!("{config} --all"), &wanted).expect(1);
+    let down = follow(alice, "", "doctor --config");
+    assert!(down["waiting"].is_null() && down["unread"]["address"].is_string());
+
+    let first = alice.start();
+    alice.until(STATUS, "may be out of date");
+    until_problems(alice, "", &["no policy", "no backup", "to bob", "to carol"]).expect(1);
+    let [_second, third] = [bob, carol].map(Trustee::start);
+    for flags in ["", config] {
+        until_problems(alice, flags, &["no policy", "no backup"]).expect(0);
+    }
+    assert_eq!(follow(alice, "", "age-keygen")["last_backup_ms"], 0);
+    alice.write("own/data/last-backup", "2020-01-01T00:00:00Z\n");
+    until_problems(alice, "", &["no policy", "the last backup is dated"]);
+    alice.run(&format!("backup {config} saved"));
+    until_problems(alice, "", &["no policy"]);
+
+    bob.run("request rent --value 1 --yes");
+    let own = follow(alice, "", "inbox");
+    assert_eq!(own["unread"], json!({}));
+    assert_eq!(own["peers"][0], json!({"node_id": "bob", "stream": "up"}));
+    alice.run("certs issue --node-id alice --name ann --role approver --dir own -o .");
+    let laptop = format!(
+        "--endpoint {} --cacert own/ca.crt --cert ann.crt --key ann.key",
+        alice.address
+    );
+    let hers = follow(alice, &laptop, "inbox --endpoint");
+    assert_eq!(hers["waiting"]["inbox"], 1);
+    has(
+        &hers["unread"].to_string(),
+        &["peers", "only an operator", "last_backup_ms"],
+    );
+
+    let list = "own/alice-clients-ca.crl";
+    let good = alice.read(list);
+    alice.write(list, &(good.clone() + &bob.read("own/bob-clients-ca.crl")));
+    alice.until_ready_says("certificates_not_taken");
+    until_problems(alice, "", &["no policy", "certificates_not_taken"]);
+    until_problems(alice, config, &["no policy", list]).expect(1);
+    alice.write(list, &good);
+    until_problems(alice, "", &["no policy"]);
+
+    carol.run(&format!("backup {config} saved"));
+    drop(third);
+    until_problems(alice, "", &["no policy", "no_node_to_spare"]);
+    std::fs::remove_dir_all(carol.home.path().join("own/data")).unwrap();
+    carol.run(&format!("restore saved {config}"));
+    let _third = carol.start();
+    carol.until_ready_says("paused");
+    until_problems(carol, "", &["no policy", "quarantine"]).expect(1);
+    until_problems(carol, config, &["no policy", "quarantine"]).expect(0);
+    follow(carol, "", "--revocations-checked");
+    assert_eq!(carol.run(STATUS)["accounts"][0]["paused"], false);
+
+    change_rules(&all[..2], "--remove carol", || {});
+    for flags in ["", config] {
+        let said = until_problems(carol, flags, &["removed carol"]).stdout;
+        assert!(!said.contains("quarantine"), "{said}");
+        until_problems(alice, flags, &["no policy"]);
+    }
+    assert!(carol.run(STATUS)["accounts"][0]["unread"]["address"].is_string());
+
+    alice.run("certs crl --renew --node-id alice --dir own --days 9");
+    has(
+        text(&follow(alice, "", "doctor")["next_expiry"]["of"]),
+        &[list],
+    );
+    until_problems(alice, "", &["no policy", "expires at"]);
+    signal(first.0.id().into(), "STOP");
+    alice.try_run("status --timeout 1").expect(3);
+}
