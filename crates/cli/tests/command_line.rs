@@ -48,6 +48,7 @@ const COMMANDS: &[&[&str]] = &[
     &["policy"],
     &["policy", "init"],
     &["policy", "check"],
+    &["policy", "apply"],
     &["policy", "explain"],
     &["policy", "replay"],
     &["policy", "unpaid"],

@@ -301,6 +301,7 @@ fn with_operators(seen: &mut Seen) {
         (home.run(&["doctor", "--all"]).code == 0).then_some(())
     });
     seen.info(home);
+    seen.run(home, "status", &["--timeout", "30"]);
     seen.run(home, "peers", &[]);
     seen.run(home, "reputation", &[]);
     seen.run(home, "monitor", &["--count", "1"]);
@@ -422,7 +423,8 @@ fn with_ethereum(seen: &mut Seen) {
     let url = url.as_str().expect("a URL").as_bytes();
     quorate_crypto::file::write_new(&path, url, quorate_crypto::file::SECRET).expect("a file");
     seen.run(home, "policy unpaid", &["bridge.toml"]);
-    crate::policy::install(home, &dev, quorate_node::policy::TEMPLATE);
+    let apply = ["policy.toml", "--config", "cluster/node1/config.toml"];
+    seen.run(home, "policy apply", &apply);
     crate::policy::until_policy(home, "node1", |it| it["limits"][0].is_object());
     seen.run(home, "pause", &[]);
     seen.run(home, "policy explain", &["bill"]);

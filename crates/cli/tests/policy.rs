@@ -84,7 +84,7 @@ pub(crate) fn until_request(home: &Home, id: &str, status: &str) -> Value {
 }
 
 #[track_caller]
-fn until_audit_has(home: &Home, condition: &str) {
+pub(crate) fn until_audit_has(home: &Home, condition: &str) {
     let audit = rusqlite::Connection::open(home.path().join("cluster/shared/audit.db"))
         .expect("the record");
     let sql = format!("SELECT 1 FROM policy_results WHERE {condition}");

@@ -3,10 +3,166 @@
 
 use prost::Message as _;
 use quorate_engine::PROTOCOL_VERSION;
+use quorate_node::policy::permit;
 use quorate_wire::v1::{RulesChain, RulesDocument, RulesFile};
 
+use crate::accounts::says;
 use crate::common::chain::Chain;
-use crate::common::{Dev, Home, change_rules, metrics, until, until_status};
+use crate::common::terminal::Terminal;
+use crate::common::{
+    Dev, Home, Run, change_rules, has, metrics, refused, run, text, until, until_status,
+};
+use crate::policy::{data_dir, until_audit_has};
+
+/// The words of the first command that an output quotes.
+pub(crate) fn printed(said: &str) -> &str {
+    said.split('`')
+        .find_map(|it| it.strip_prefix("quorate "))
+        .expect(said)
+}
+
+const NODE1: &str = "--config cluster/node1/config.toml";
+
+#[test]
+fn only_the_reviewed_change_gets_past_a_policy() {
+    let home = &Home::new();
+    let dev = Dev::start(home, &["--nodes", "3", "--threshold", "2"]);
+    crate::requests::until_requests_work(home, &["node1", "node2", "node3"]);
+    let policy = data_dir(&dev).join("policy.toml");
+    let cautious = a_draft_is_applied_only_if_it_is_valid(home, &policy);
+    home.vote(&["vote", "first", "--value", "1"]);
+
+    let change = "rules change --threshold 1 --yes";
+    let allow = format!("{change} --allow {NODE1}");
+    has(&says(home, 1, change), &["POLICY_REFUSED", "--allow"]);
+    says(home, 2, &allow.replace("node1", "node2"));
+    for words in [&allow, &format!("policy apply draft.toml {NODE1}")] {
+        let mut elsewhere = home.command();
+        elsewhere
+            .args(words.split(' '))
+            .env("QUORATE_NODE_DATA_DIR", home.path());
+        refused(
+            Run::of(elsewhere.output().expect("a run")),
+            2,
+            "helm upgrade",
+        );
+    }
+    says(home, 4, &format!("{change} --abstain"));
+    run(home, "pause");
+    has(&says(home, 1, &allow), &["PAUSED"]);
+    has(&says(home, 0, "rules diff"), &["nothing is proposed"]);
+
+    let proposed = run(home, "rules propose --threshold 1");
+    let digest = text(&proposed["rules"]["digest"]);
+    let vote = format!("vote rules:2:1 --data {digest}");
+    let permit = |id: &str, digest: &str, until_ms: u64| {
+        std::fs::write(permit::path(&policy), format!("{id} {digest} {until_ms}")).expect("a file");
+        // The node reads both files together, so the new fingerprint shows that it has the permit.
+        crate::policy::install(home, &dev, &format!("{cautious}# {id} {digest} {until_ms}"));
+    };
+    permit("rules:2:1", digest, u64::MAX);
+    has(&says(home, 1, &vote), &["PAUSED"]);
+    run(home, "resume");
+    for (id, digest, until_ms) in [
+        ("rules:2:2", digest, u64::MAX),
+        ("rules:2:1", &"00".repeat(32), u64::MAX),
+        ("rules:2:1", digest, 1),
+    ] {
+        permit(id, digest, until_ms);
+        has(&says(home, 1, &vote), &["POLICY_REFUSED"]);
+    }
+    let ways = [
+        vote,
+        format!("rules vote --allow {NODE1}"),
+        allow.replace("--yes", ""),
+    ];
+    let shown = ways.map(|it| Terminal::run(home, &it).answer("n"));
+    has(
+        &shown[0],
+        &["t goes from 2 to 1", "[y/N]", "nothing was signed"],
+    );
+    assert_eq!([&shown[1], &shown[2]], [&shown[0]; 2]);
+
+    has(&says(home, 0, &allow), &["allowed"]);
+    until_audit_has(
+        home,
+        "tx_id = 'rules:2:1' AND result = 'allow' AND rule LIKE '--allow for %'",
+    );
+    assert!(!permit::path(&policy).exists());
+    until_status(home, "node2", "rules:2:1", |it| it["state"] == "COLLECTING");
+    run(home, &format!("{change} --node node2"));
+    let until_epoch = |node: &str, epoch: u64| {
+        until("the epoch", || {
+            (run(home, &format!("rules show -n {node}"))["epoch"] == epoch).then_some(())
+        })
+    };
+    until_epoch("node3", 2);
+    has(&says(home, 0, &format!("{change} --node node3")), &["done"]);
+    let late = run(home, "status rules:2:1 --node node3").to_string();
+    assert!(!late.contains("MISSING"), "{late}");
+    until_epoch("node1", 2);
+    has(
+        &says(home, 1, "rules change --threshold 2 --yes"),
+        &["POLICY_REFUSED"],
+    );
+
+    // The others decide first, and then each command finds the certificate that the policy names.
+    change_rules(home, &["--dissent", "outvote"], "node2");
+    until_epoch("node1", 3);
+    has(
+        &says(home, 0, &format!("rules vote rules:3:1 --allow {NODE1}")),
+        &["your node abstains"],
+    );
+    let only = |name| {
+        format!("rule = [{{ name = 'a', kind = 'rules', clients = ['{name}'], result = 'allow' }}]")
+    };
+    crate::policy::install(home, &dev, &only("operator"));
+    change_rules(home, &["--threshold", "2"], "node1");
+    crate::policy::install(home, &dev, &only("client"));
+    run(home, change);
+    until_status(home, "node2", "rules:5:1", |it| it["state"] == "COLLECTING");
+    has(
+        &says(home, 0, &format!("{change} --abstain -n node2")),
+        &["abstained"],
+    );
+
+    assert_eq!(dev.terminate(), 0);
+    assert_eq!(
+        run(home, &format!("policy apply draft.toml {NODE1}"))["taken"],
+        false
+    );
+}
+
+fn a_draft_is_applied_only_if_it_is_valid(home: &Home, policy: &std::path::Path) -> String {
+    let said = says(home, 0, &format!("policy init draft.toml {NODE1}"));
+    let draft = home.path().join("draft.toml");
+    let cautious = std::fs::read_to_string(&draft)
+        .expect("a draft")
+        .replace('\n', "\r\n");
+    let apply = |text: &str, code| {
+        let windows = Vec::from_iter(
+            format!("\u{feff}{text}")
+                .encode_utf16()
+                .flat_map(u16::to_le_bytes),
+        );
+        std::fs::write(&draft, windows).expect("a file");
+        says(home, code, printed(&said))
+    };
+    std::os::unix::fs::symlink(&draft, policy).expect("a link");
+    has(&apply(&cautious, 2), &["it is a link, so"]);
+    std::fs::remove_file(policy).expect("a link");
+    has(&apply(&cautious, 0), &["has taken it"]);
+    for (old, new, why) in [
+        ("kind", "kin", "draft.toml, line"),
+        ("\n", "", "draft.toml, line"),
+        ("id ", "id 0", "another account"),
+    ] {
+        has(&apply(&cautious.replace(old, new), 2), &[why]);
+        assert_eq!(std::fs::read_to_string(policy).expect("a policy"), cautious);
+    }
+    apply(&cautious, 0);
+    cautious
+}
 
 #[test]
 fn a_node_that_missed_three_epochs_follows_and_one_is_left_alone() {

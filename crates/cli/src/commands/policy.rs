@@ -1,6 +1,7 @@
-//! `quorate policy` writes, checks, explains and replays a trustee's own policy.
+//! `quorate policy` writes, checks, applies, explains and replays a trustee's own policy.
 
 mod explain;
+pub(super) mod install;
 mod replay;
 mod unpaid;
 
@@ -9,12 +10,14 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use quorate_chains::payment_format;
-use quorate_crypto::file;
+use quorate_console::configs;
 use quorate_engine::policy::{Action, Case, Kind, Policy, Verdict};
-use quorate_node::policy::{Loaded, TEMPLATE, load};
+use quorate_node::policy::{Loaded, load};
 use quorate_protocol::Rules;
 use serde_json::json;
 
+pub(crate) use self::install::write_starting_files;
+use super::chain::configured;
 use super::requests::count;
 use crate::client::{Client, current};
 use crate::failure::{Failure, Outcome};
@@ -23,15 +26,16 @@ use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate policy init data/draft.toml
-  quorate policy check data/draft.toml
-  quorate policy replay data/draft.toml --days 90
+  quorate policy init draft.toml --account bitcoin
+  quorate policy check draft.toml --account bitcoin
+  quorate policy replay draft.toml --account bitcoin --days 90
+  quorate policy apply draft.toml --account bitcoin
   quorate policy explain --pay acme --amount \"1250.50 USDC\"
 
 The node reads policy.toml in its data directory, or the file that node.policy names. It reads the
 file again when the file changes. docs/operate/policy.md describes the format.";
 
-/// Write, check, explain and replay this trustee's own policy
+/// Write, check, apply, explain and replay this trustee's own policy
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct PolicyArgs {
@@ -47,6 +51,9 @@ enum Command {
         /// The file to create. An existing file is never replaced
         #[arg(value_name = "FILE", default_value = "policy.toml")]
         file: PathBuf,
+
+        #[command(flatten)]
+        account: AccountArgs,
     },
     /// Check a policy file, and name the line and the cause of a mistake. This needs no node
     #[command(after_help = EXAMPLES)]
@@ -56,12 +63,37 @@ enum Command {
 
         /// The cluster's rules, which say how addresses and assets are written
         /// [default: as on Ethereum]
-        #[arg(long, value_name = "FILE")]
+        #[arg(long, value_name = "FILE", conflicts_with = "AccountArgs")]
         rules: Option<PathBuf>,
+
+        #[command(flatten)]
+        account: AccountArgs,
     },
+    Apply(install::ApplyArgs),
     Explain(Box<explain::ExplainArgs>),
     Replay(replay::ReplayArgs),
     Unpaid(unpaid::UnpaidArgs),
+}
+
+#[derive(Debug, Args)]
+struct AccountArgs {
+    /// Use the rules and the address book that this node's configuration names
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    /// Use those of this account, if the trustee runs several
+    #[arg(long, value_name = "NAME")]
+    account: Option<String>,
+}
+
+impl AccountArgs {
+    /// The configuration, if a flag names one.
+    fn named(&self) -> Outcome<Option<PathBuf>> {
+        let select = || configs::select(self.config.as_deref(), self.account.as_deref());
+        (self.config.is_some() || self.account.is_some())
+            .then(select)
+            .transpose()
+    }
 }
 
 #[derive(Debug, Args)]
@@ -70,7 +102,7 @@ struct FileArgs {
     #[arg(value_name = "FILE", default_value = "policy.toml")]
     file: PathBuf,
 
-    /// The node's address book [default: address-book.toml beside the policy]
+    /// The node's address book [default: address-book.toml beside the policy, or the account's]
     #[arg(long, value_name = "FILE")]
     address_book: Option<PathBuf>,
 }
@@ -88,11 +120,14 @@ impl FileArgs {
             Ok((client, rules))
         };
         let node: Outcome<_> = node.await;
-        let loaded = self.load(node.as_ref().ok().map(|(_, rules)| &**rules))?;
+        let local = || configured(&configs::of_target(&remote.target().ok()?)?).ok();
+        let book = local().map(|(it, _)| it.node.address_book);
+        let loaded = self.load(node.as_ref().ok().map(|(_, rules)| &**rules), book)?;
         Ok((loaded, node))
     }
 
-    fn load(&self, rules: Option<&Rules>) -> Outcome<Loaded> {
+    fn load(&self, rules: Option<&Rules>, of_node: Option<PathBuf>) -> Outcome<Loaded> {
+        let beside = self.file.with_file_name("address-book.toml");
         let book = match &self.address_book {
             Some(path) if !path.exists() => {
                 return Err(Failure::usage(format!(
@@ -101,7 +136,7 @@ impl FileArgs {
                 )));
             }
             Some(path) => path.clone(),
-            None => self.file.with_file_name("address-book.toml"),
+            None => of_node.filter(|_| !beside.exists()).unwrap_or(beside),
         };
         let missing = (!book.exists()).then(|| {
             format!(
@@ -136,7 +171,7 @@ fn about_rules(policy: &Policy) -> Option<String> {
     });
     (*ruling.verdict == Verdict::Refuse).then(|| {
         let why = policy.view(ruling).message;
-        format!("{why}. Until you add one, this trustee cannot vote to replace a stolen key")
+        format!("{why}. Until you add one, a vote needs --allow on the node's machine")
     })
 }
 
@@ -148,20 +183,19 @@ fn warn(out: Out, loaded: &Loaded) {
 
 pub(crate) async fn run(args: PolicyArgs, out: Out) -> Outcome {
     match args.command {
-        Command::Init { file } => {
-            file::write_new(&file, TEMPLATE.as_bytes(), file::PUBLIC).map_err(Failure::usage)?;
-            out.json_pretty(&json!({ "path": file }));
-            let file = file.display();
-            out.line(format!(
-                "Wrote {file}. It allows only small payments of ether to the payees in your address \
-                 book.\nEdit it, and run `quorate policy check {file}`. If your cluster does not pay \
-                 on Ethereum, replace ETH with your own asset, and add --rules."
-            ));
-            Ok(())
-        }
-        Command::Check { file: args, rules } => {
+        Command::Init { file, account } => install::init(&file, &account, out),
+        Command::Apply(args) => install::apply(args, out).await,
+        Command::Check {
+            file: args,
+            rules,
+            account,
+        } => {
             let rules = rules.as_deref().map(super::rules::read).transpose()?;
-            let mut loaded = args.load(rules.as_deref())?;
+            let mut loaded = match account.named()?.as_deref().map(configured).transpose()? {
+                Some((_, rules)) if args.address_book.is_some() => args.load(Some(&rules), None)?,
+                Some((config, rules)) => install::checked(&args.file, &config, &rules)?.1,
+                None => args.load(rules.as_deref(), None)?,
+            };
             loaded.warnings.extend(about_rules(&loaded.policy));
             let (rules, limits) = (loaded.policy.rules.len(), loaded.policy.limits.len());
             out.json_pretty(&json!({

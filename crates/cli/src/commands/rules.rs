@@ -7,6 +7,7 @@ pub(super) mod init;
 mod members;
 mod review;
 mod start;
+mod voter;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use quorate_protocol::{ClusterId, Rules};
 use quorate_wire::v1::GetRulesResponse;
 use serde_json::{Value, json};
 
+pub(super) use self::change::review_direct;
 use crate::chains::{creation_step, deposit_address};
 use crate::client::{Client, current};
 use crate::config_file;
@@ -101,6 +103,38 @@ struct ShowArgs {
     remote: RemoteArgs,
 }
 
+/// Adds the account to each command that a text quotes, unless it names one or covers them all.
+pub(super) fn on_account(text: &str, account: Option<&str>) -> String {
+    let is_whole = |it: &str| {
+        [
+            "--account",
+            "--config",
+            " rules change",
+            " setup ",
+            " certs ",
+            " config ",
+            " dev",
+        ]
+        .iter()
+        .any(|word| it.contains(word))
+    };
+    let parts = text.split('`').map(|it| match account {
+        Some(name) if it.starts_with("quorate ") && !is_whole(it) => {
+            format!("{it} --account {name}")
+        }
+        _ => it.to_owned(),
+    });
+    Vec::from_iter(parts).join("`")
+}
+
+/// The same for the advice of a failure.
+fn advised(failure: Failure, client: &Client) -> Failure {
+    match failure.advice().map(|it| on_account(it, client.account())) {
+        Some(advice) => failure.hint(advice),
+        None => failure,
+    }
+}
+
 pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
     match args.command {
         RulesCommand::Init(args) => init::init(*args, out).await,
@@ -134,7 +168,7 @@ pub(super) fn read(file: &Path) -> Outcome<Arc<Rules>> {
 }
 
 /// A node's current rules, with the segments that began their epochs.
-fn with_segments(answer: &GetRulesResponse) -> Outcome<Arc<Rules>> {
+pub(super) fn with_segments(answer: &GetRulesResponse) -> Outcome<Arc<Rules>> {
     current(answer)?
         .with_handovers(&answer.handovers)
         .ok_or_else(|| {

@@ -199,7 +199,7 @@ async fn wanted(args: &VoteArgs, out: Out) -> Outcome<(Option<TxId>, Vote, Vec<T
 }
 
 pub(crate) async fn run(args: VoteArgs, out: Out) -> Outcome {
-    let (tx_id, vote, targets) = wanted(&args, out).await?;
+    let (tx_id, vote, mut targets) = wanted(&args, out).await?;
     let request = SubmitRequest {
         // Clap requires one where none follows from --again.
         tx_id: tx_id.map(|tx_id| tx_id.to_string()).unwrap_or_default(),
@@ -211,6 +211,7 @@ pub(crate) async fn run(args: VoteArgs, out: Out) -> Outcome {
         })
         .into(),
     };
+    super::rules::review_direct(&mut targets, &request, args.call.yes, out).await?;
     let answers = cast(&targets, request, json!({}), out).await?;
     let mut ballots = answers.iter().filter_map(|answer| answer.ballot.as_ref());
     match ballots

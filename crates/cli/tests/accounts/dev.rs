@@ -18,6 +18,53 @@ fn write(home: &Home, file: &str, text: &str) {
     std::fs::write(home.path().join(file), text).expect(file);
 }
 
+fn every_account_starts_with_its_own_policy(home: &Home) {
+    run(home, "dev start node1 --account bitcoin --data-dir cluster");
+    until("all accounts to resume", || {
+        (try_run(home, "resume --all-accounts").code == 0).then_some(())
+    });
+    let config = "--config cluster/node1/config.toml";
+    for (name, amount) in ALL
+        .into_iter()
+        .zip(["0.002 ETH", "0.0002 BTC", "1 ATOM", "0.02 SOL"])
+    {
+        let on = format!("--account {name}");
+        let said = says(home, 0, &format!("policy init {name}.toml {config} {on}"));
+        says(home, 0, &format!("policy check {name}.toml {config} {on}"));
+        let applied = run(home, crate::rules::printed(&said));
+        assert_eq!(
+            [&applied["taken"], &applied["warnings"]],
+            [&json!(true), &json!([])]
+        );
+        let id = format!("trial-{name}");
+        home.vote(&[
+            "request",
+            &id,
+            "--account",
+            name,
+            "--pay",
+            "acme",
+            "--amount",
+            amount,
+            "--yes",
+        ]);
+        let approved = home.vote(&["approve", &id, "--account", name, "--yes", "--json"]);
+        assert_eq!(approved.json()["answered"], 1);
+    }
+    has(
+        &says(
+            home,
+            2,
+            &format!("policy apply anvil.toml {config} --account solana"),
+        ),
+        &["another account"],
+    );
+    run(home, "rules propose --dissent outvote --account bitcoin");
+    let said = says(home, 0, "rules diff --account bitcoin");
+    let vote = format!("{} {config}", crate::rules::printed(&said));
+    has(&says(home, 0, &vote), &["allowed", "recorded"]);
+}
+
 fn a_spreadsheet_pays_on_every_chain(home: &Home, dev: &Dev) {
     let books = run(home, "addresses --all-accounts");
     let acme = |at: usize| text(&books["accounts"][at]["payees"][0]["address"]);
@@ -354,6 +401,10 @@ fn a_stopped_account_is_named_and_stops_no_other(home: &Home, ui: &Ui) {
     );
     assert!(!home.path().join("cut.csv").exists());
     has(
+        &says(home, 3, "status --timeout 30"),
+        &["account bitcoin: ", "the node did not answer", " SOL"],
+    );
+    has(
         &says(home, 1, "doctor --all-accounts"),
         &["node1 (bitcoin)", "not compared"],
     );
@@ -443,6 +494,7 @@ fn one_trustee_pays_on_four_chains() {
     a_wallets_list_means_what_it_says_on_every_chain(home, ui);
     a_stopped_account_is_named_and_stops_no_other(home, ui);
     a_pause_on_the_pages_covers_all_accounts(home, ui);
+    every_account_starts_with_its_own_policy(home);
 }
 
 #[test]

@@ -51,6 +51,7 @@ fn describe(view: &View, next: &Rules) -> Markup {
                     @if let Some(address) = member.chain_key { br; "chain key " (copyable(&address.to_string(), "address")) }
                 }
             }
+            @if next.settlement().attempts().is_some() { dt { "Account" } dd { (copyable(&next.chain().account, "address")) } }
             dt { "Digest" } dd { (copyable(&next.digest().to_string(), "digest")) }
             @if view.rules.rules_digest == now.digest().0 {
                 @for warning in rules_warnings(next, view.rules.protocol) { dt { "Warning" } dd { (warning) } }

@@ -131,6 +131,20 @@ pub fn load(
     load_with(path, book.current(), None)
 }
 
+/// Reads a text as the node would if it were the policy at `path`.
+///
+/// # Errors
+/// As [`load`].
+pub fn load_draft(
+    text: &str,
+    path: &Path,
+    address_book: &Path,
+    format: Arc<dyn PaymentFormat>,
+) -> Result<Loaded, PolicyError> {
+    let book = AddressBook::new(address_book.to_owned(), format, Seen::new());
+    load_with(path, book.current(), Some(text.to_owned()))
+}
+
 /// Reads a policy file, or else a text that the file had earlier.
 pub(super) fn load_with(
     path: &Path,

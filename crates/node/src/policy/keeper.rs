@@ -23,6 +23,7 @@ use quorate_engine::{Event, Mandate};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use super::file::{Loaded, load_with};
+use super::permit;
 use super::program::Desk;
 use crate::config::PolicyFile;
 use crate::payments::book::Book;
@@ -33,6 +34,9 @@ const EVERY: Duration = Duration::from_millis(500);
 /// A file with a mistake is read again after so many looks, because the mistake may be in another
 /// file that it names.
 const RETRY_AFTER: u32 = 10;
+
+/// The policy, the address book and the permit.
+const OWN_FILES: usize = 3;
 
 /// The inode, size and time of change of each file that exists.
 type Stamps = Vec<Option<(u64, u64, i64, i64)>>;
@@ -80,7 +84,8 @@ impl Keeper {
     }
 
     fn stamps(&self) -> Stamps {
-        let own = [&self.file.path, self.desk.book.path()];
+        let permit = permit::path(&self.file.path);
+        let own: [_; OWN_FILES] = [&self.file.path, self.desk.book.path(), &permit];
         let paths = own
             .into_iter()
             .chain(self.others.iter().map(PathBuf::as_path));
@@ -113,7 +118,10 @@ impl Keeper {
             if is_missing && !file.is_required && !has_had {
                 return Ok(None);
             }
-            let loaded = load_with(&file.path, current, None).map_err(|it| it.to_string())?;
+            let mut loaded = load_with(&file.path, current, None).map_err(|it| it.to_string())?;
+            if let Some(rule) = permit::rule(&file.path) {
+                Arc::make_mut(&mut loaded.policy).rules.insert(0, rule);
+            }
             if !has_had {
                 journal.lock().note_policy().map_err(|it| it.to_string())?;
             }
@@ -170,8 +178,8 @@ impl Keeper {
             book,
         });
         self.others = loaded.files;
-        self.read.truncate(2);
-        self.read.extend(self.stamps().into_iter().skip(2));
+        self.read.truncate(OWN_FILES);
+        self.read.extend(self.stamps().into_iter().skip(OWN_FILES));
         if !loaded.policy.only_reports {
             for watcher in loaded.watchers {
                 self.programs.spawn(watcher.run(self.desk.clone()));

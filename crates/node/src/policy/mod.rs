@@ -8,12 +8,15 @@ mod callback;
 mod file;
 pub(crate) mod keeper;
 pub(crate) mod oversight;
+pub mod permit;
 pub(crate) mod program;
+mod starting;
 mod watcher;
 
-pub use file::{Loaded, PolicyError, load};
+pub use file::{Loaded, PolicyError, load, load_draft};
 pub use quorate_chain::source::Sight;
+pub use starting::{STARTING_BOOK, starting_policy};
 pub use watcher::{Deposit, Watcher};
 
-/// The commented starting point that `quorate policy init` writes.
+/// The part of [`starting_policy`] that does not expire, as it is on Ethereum.
 pub const TEMPLATE: &str = include_str!("../../config/policy.toml");

@@ -53,7 +53,7 @@ pub fn root_steps(rules: &Rules, config: &dyn Display) -> Vec<String> {
              propose --no-handover --start TXID:VOUT --config {config}",
             chain.confirmations
         ),
-        format!("Check the root and vote for it: quorate rules vote --config {config}"),
+        format!("Every trustee votes for the root: quorate rules vote --config {config} --allow"),
     ]
 }
 

@@ -14,6 +14,7 @@ use serde_json::json;
 use super::FileArgs;
 use crate::client::Client;
 use crate::commands::requests::count;
+use crate::commands::rules::on_account;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, Tone};
 use crate::remote::RemoteArgs;
@@ -93,6 +94,7 @@ pub(super) async fn run(args: UnpaidArgs, out: Out) -> Outcome {
             ) else {
                 continue;
             };
+            let advice = on_account(&advice, client.account());
             let (place, tx_id) = (deposit.place, deposit.tx_id.as_ref().map(TxId::as_str));
             let name = tx_id.map_or(place.to_string(), |id| {
                 format!("{id} in block {}", place.block)

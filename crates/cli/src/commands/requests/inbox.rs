@@ -87,7 +87,7 @@ fn print(out: Out, page: &ListPaymentsResponse, on: &str) {
             "Not compared with the chain yet, so a review may have more warnings: {unchecked}"
         ));
     }
-    for advice in page.payments.iter().filter_map(vote_advice) {
+    for advice in page.payments.iter().filter_map(|it| vote_advice(it, on)) {
         out.line(advice + on);
     }
     if (page.payments.iter()).any(|it| is_open(it) && it.due_vote.is_none()) {
@@ -106,7 +106,7 @@ fn print(out: Out, page: &ListPaymentsResponse, on: &str) {
 }
 
 /// Says how to vote, for an entry that needs a vote instead of an approval.
-fn vote_advice(payment: &Payment) -> Option<String> {
+fn vote_advice(payment: &Payment, on: &str) -> Option<String> {
     let id = &payment.tx_id;
     if let Some(due) = &payment.due_vote {
         return Some(format!(
@@ -120,7 +120,8 @@ fn vote_advice(payment: &Payment) -> Option<String> {
     }
     if id.starts_with("rules:") {
         return Some(format!(
-            "{id} changes the rules. Review it with `quorate rules diff`. If you agree, run:\n  \
+            "{id} changes the rules. Review it with `quorate rules diff{on}`. Then vote, or add \
+             --abstain to decline:\n  \
              quorate rules vote {id}"
         ));
     }

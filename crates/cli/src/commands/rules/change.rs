@@ -1,6 +1,6 @@
 //! `quorate rules propose`, `diff` and `vote` change the trustees, their keys, the threshold t, or
-//! the timeouts and policies. One trustee proposes new rules, the others review them, and t
-//! trustees vote for them.
+//! the timeouts and policies. One trustee proposes new rules, and every trustee reviews them, and
+//! votes or abstains.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -14,15 +14,15 @@ use quorate_protocol::rules::{Member, Settings};
 use quorate_protocol::{NodeId, Rules, TxId};
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{
-    Abstention, InfoRequest, PeersRequest, ProposeRulesRequest, SignedMemberRecord, SubmitRequest,
-    WaitFor,
+    InfoRequest, PeersRequest, ProposeRulesRequest, SignedMemberRecord, SubmitRequest, WaitFor,
 };
 use serde_json::json;
 
 use super::init::{Dissent, Silence};
 use super::review::{Review, at_present, preview};
-use super::start;
 use super::start::Access;
+use super::voter::{ALLOW, Voter, request};
+use super::{advised, start};
 use crate::chains::{confirm_threshold, needs_verified_creation};
 use crate::client::{Client, current};
 use crate::commands::vote::{Wait, cast};
@@ -31,7 +31,7 @@ use crate::operator::as_operator;
 use crate::output::Out;
 use crate::prompt;
 use crate::remote::{RemoteArgs, Target};
-use crate::setup_files::{Enrolment, SetupFile as _};
+use crate::setup_files::Enrolment;
 use crate::waiting::until_some;
 
 /// Propose a change of the trustees, their keys, t, a timeout or a policy. Nothing changes until t
@@ -49,7 +49,7 @@ use crate::waiting::until_some;
 A new trustee creates its file with `quorate setup join` or `quorate certs request`.
 This command needs an operator
 certificate, and it replaces this trustee's previous proposal. A proposal does not count as a
-vote, so also run `quorate rules vote`.")]
+vote, so every trustee then runs `quorate rules vote`, with --abstain if it disagrees.")]
 #[command(group = ArgGroup::new("what").required(true).multiple(true))]
 pub(super) struct ProposeArgs {
     /// Add the trustee with this enrolment or member record. May be repeated
@@ -143,7 +143,8 @@ pub(super) struct DiffArgs {
   quorate rules vote                           possible only if there has been just one proposal
 
 The command shows the change, and asks if it runs in a terminal. Compare each new peer id with
-the one that its owner gives you. Your node verifies a new account on the chain before it votes.")]
+the one that its owner gives you. Your node verifies a new account on the chain before it votes.
+Every trustee votes or abstains, because one that does neither counts as silent.")]
 pub(super) struct VoteArgs {
     /// The id of the proposal's ballot, as `quorate rules diff` shows it
     #[arg(value_name = "TX")]
@@ -152,6 +153,11 @@ pub(super) struct VoteArgs {
     /// Decline the proposal by abstaining
     #[arg(long)]
     abstain: bool,
+
+    /// Allow exactly this change although your policy refuses it. This works only on the node's
+    /// machine, for a user who may replace the policy file
+    #[arg(long)]
+    allow: bool,
 
     /// Do not ask for confirmation. On Cosmos, also accept a threshold that tolerates no dishonest
     /// trustee, such as 2 of 3
@@ -175,10 +181,9 @@ pub(super) fn member_in(
     now: &Rules,
     target: &Target,
 ) -> Outcome<(SignedMemberRecord, Member)> {
-    match Enrolment::read(file) {
-        Ok(enrolment) => enrolment
-            .check_account(target.context.added_account(), file)
-            .and_then(|()| enrolment.open(now.cluster_name(), file)),
+    match Enrolment::read_all(file) {
+        Ok(_) => Enrolment::read_for(file, target.context.added_account())?
+            .open(now.cluster_name(), file),
         Err(failure) if file.extension().is_some_and(|it| it == "enrolment") => Err(failure),
         Err(_) => read_member(file).map_err(Failure::usage),
     }
@@ -327,7 +332,8 @@ pub(super) async fn with_new_start(
     amended(now, terms, (&format!("{epoch}/{number}"), &assets))
 }
 
-pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
+pub(super) async fn propose(mut args: ProposeArgs, out: Out) -> Outcome {
+    args.remote.pair(&mut args.access.config)?;
     let target = as_operator(args.remote.target()?)?;
     let in_force = Client::connect(&target)?.rules().await?;
     let now = current(&in_force)?;
@@ -356,11 +362,13 @@ pub(super) async fn propose(args: ProposeArgs, out: Out) -> Outcome {
     );
     let answer = node.propose_rules(ProposeRulesRequest { document }).await?;
     let mut review = Review::new(
+        &node,
         &now,
         in_force.protocol.max(info.protocol),
         answer.proposal.unwrap_or_default(),
     )?;
     review.warnings.extend(about_root);
+    review.voter(&args.remote.target()?).await?;
     let running = peers
         .iter()
         .filter(|peer| peer.connected)
@@ -381,14 +389,16 @@ pub(super) async fn reviews(client: &Client) -> Outcome<(u64, Vec<Review>)> {
     let all = answer
         .proposals
         .into_iter()
-        .map(|proposal| Review::new(&now, answer.protocol, proposal));
+        .map(|proposal| Review::new(client, &now, answer.protocol, proposal));
     Ok((now.epoch(), all.collect::<Outcome<_>>()?))
 }
 
-pub(super) async fn diff(args: DiffArgs, out: Out) -> Outcome {
+pub(super) async fn diff(mut args: DiffArgs, out: Out) -> Outcome {
+    args.remote.pair(&mut args.access.config)?;
     let target = args.remote.target()?;
     let (epoch, mut all) = reviews(&Client::connect(&target)?).await?;
     for review in all.iter_mut().filter(|it| it.is_open()) {
+        review.voter(&target).await?;
         let checked = review.check_start(&args.access.or_of(&target)).await;
         review.warnings.extend(checked.unwrap_or_else(|it| {
             Some(match it.reason() {
@@ -409,14 +419,55 @@ pub(super) async fn diff(args: DiffArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
+pub(super) async fn vote(mut args: VoteArgs, out: Out) -> Outcome {
+    args.remote.pair(&mut args.access.config)?;
     let targets = args.remote.targets()?;
     let client = Client::connect(
         targets
             .first()
             .ok_or_else(|| Failure::usage("no node was named"))?,
     )?;
-    let (epoch, mut all) = reviews(&client).await?;
+    let voted = vote_at(args, &client, targets, out).await;
+    voted.map_err(|it| match it.reason() {
+        Some("POLICY_REFUSED") => it.hint(ALLOW),
+        _ => advised(it, &client),
+    })
+}
+
+/// Gives `quorate vote` the same review, question and certificates, if it votes for an open proposal.
+pub(crate) async fn review_direct(
+    targets: &mut [Target],
+    request: &SubmitRequest,
+    yes: bool,
+    out: Out,
+) -> Outcome {
+    let (Some(Vote::Data(digest)), true) = (&request.vote, request.tx_id.starts_with("rules:"))
+    else {
+        return Ok(());
+    };
+    let mut is_shown = false;
+    for target in targets {
+        let all = match reviews(&Client::connect(target)?).await {
+            // A script learns of the failure from the result of its vote.
+            Err(_) if is_shown || !prompt::can_ask(out) => continue,
+            answer => answer?.1,
+        };
+        let is_meant = |it: &Review| {
+            it.is_open() && it.proposal.tx_id == request.tx_id && *digest == it.next.digest().0
+        };
+        if let Some(mut review) = all.into_iter().find(is_meant) {
+            *target = review.voter(target).await?.target;
+            if !std::mem::replace(&mut is_shown, true) {
+                review.print_for_vote(out);
+                review.confirm(yes || !prompt::can_ask(out), true, out)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn vote_at(args: VoteArgs, client: &Client, mut targets: Vec<Target>, out: Out) -> Outcome {
+    let (epoch, mut all) = reviews(client).await?;
     // Any member could replace its proposal between this trustee's review and its vote.
     let first = TxId::rules(epoch + 1, 1);
     if args.tx_id.is_none() && all.iter().any(|it| it.proposal.tx_id != first.as_str()) {
@@ -442,10 +493,7 @@ pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
             }
             review.print_for_vote(out);
             if is_deciding {
-                confirm_threshold(&review.next, args.yes, out)?;
-                // Scripts vote without --yes, so only a person at a terminal is asked.
-                let question = format!("Vote for {tx_id}? A vote cannot be taken back.");
-                prompt::confirm(out, &question, args.yes || !prompt::can_ask(out))?;
+                review.confirm(args.yes, true, out)?;
             }
             Some(review.next.digest())
         }
@@ -479,13 +527,27 @@ pub(super) async fn vote(args: VoteArgs, out: Out) -> Outcome {
         };
         let _ = until_some("the proposal", target.timeout, has_read).await;
     }
+    let (mut choice, mut permits) = (Some(digest).filter(|_| !args.abstain), Vec::new());
+    let is_open = review.as_ref().is_some_and(|it| it.is_open());
+    for target in &mut targets {
+        let voter = Voter::new(target, tx_id.clone(), digest).await;
+        if args.allow && !args.abstain && voter.refusal.is_some() {
+            if is_open {
+                let path = voter.check(true, args.access.config.as_deref()).await?;
+                permits.push(voter.allow(path, out).await?);
+            }
+            if voter.is_too_late().await? {
+                out.line(format!(
+                    "{tx_id} no longer needs your vote, so your node abstains."
+                ));
+                choice = None;
+            }
+        }
+        *target = voter.target;
+    }
     let request = SubmitRequest {
-        tx_id: tx_id.to_string(),
-        vote: Some(match args.abstain {
-            true => Vote::Abstention(Abstention {}),
-            false => Vote::Data(digest.0.to_vec()),
-        }),
         wait: WaitFor::from(args.wait).into(),
+        ..request(tx_id.as_str(), choice)
     };
     let json = json!({ "warnings": review.map_or(&[][..], |it| &it.warnings) });
     cast(&targets, request, json, out).await.map(drop)

@@ -1,50 +1,51 @@
-//! `quorate rules change` changes the members on all of a trustee's accounts. It stores nothing, and
+//! `quorate rules change` changes the members on all of a trustee's accounts. It keeps nothing, and
 //! reads from each cluster how far the change has come, so it can be repeated at any time.
 
 use std::cmp::Reverse;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{ArgGroup, Args};
-use quorate_protocol::{NodeId, Rules};
-use quorate_wire::v1::submit_request::Vote;
+use quorate_console::configs;
+use quorate_protocol::statement::{VoteBody, parse};
+use quorate_protocol::{NodeId, Rules, TxId};
 use quorate_wire::v1::{
-    BallotState, GetRulesResponse, InfoRequest, PeersRequest, ProposeRulesRequest, SubmitRequest,
-    WaitFor,
+    BallotState, GetRulesResponse, InfoRequest, PeersRequest, ProposeRulesRequest,
 };
 use serde_json::{Value, json};
 
 use super::change::{Terms, amended, member_in, reviews, with_new_start};
 use super::review::{Review, at_present};
-use super::start;
 use super::start::Access;
+use super::voter::{Voter, answer_late, request};
+use super::{advised, start};
 use crate::accounts::Results;
-use crate::chains::confirm_threshold;
 use crate::client::{Client, current};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::as_operator;
 use crate::output::Out;
+use crate::prompt;
 use crate::remote::{RemoteArgs, Target};
-use crate::setup_files::{Enrolment, SetupFile as _};
-use crate::{account_files, prompt};
+use crate::setup_files::Enrolment;
 
 /// Change the trustees or t on all of your accounts: propose the change, and vote for it
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  quorate rules change --remove erin --threshold 3 --config /etc/quorate/config.toml
-  quorate rules change --add frank.enrolment frank.base.enrolment --config /etc/quorate/config.toml
+  quorate rules change --remove erin --add frank.enrolment --allow
+  quorate rules change --threshold 3 --abstain
 
-Every trustee runs the same command. On each account it votes for the proposal that has exactly
+Every trustee runs the same command, with --abstain if it disagrees, or it counts as silent.
+On each account it votes for the proposal that has exactly
 these members, and makes that proposal if there is none. Repeat the command to see how far each
 handover has come, and to continue on an account that has failed. The exit code is 0 if every
 account has your vote or has changed. This command needs an operator certificate.")]
 #[command(group = ArgGroup::new("what").required(true).multiple(true))]
 pub(super) struct ChangeArgs {
-    /// Add a trustee, with its enrolment for each account
+    /// Add a trustee, with its enrolment, or with one for each account
     #[arg(long, value_name = "FILE", num_args = 1.., group = "what")]
     add: Vec<PathBuf>,
 
-    /// Replace a trustee's keys with those in this enrolment, on the account that it is for
+    /// Replace a trustee's keys with those in this enrolment, on the accounts that it is for
     #[arg(long, value_name = "FILE", num_args = 1.., group = "what")]
     replace_key: Vec<PathBuf>,
 
@@ -56,9 +57,19 @@ pub(super) struct ChangeArgs {
     #[arg(long, value_name = "T", group = "what")]
     threshold: Option<usize>,
 
-    /// The configuration of your first account. Cosmos and Solana need the endpoints that it leads to
+    /// Your node's configuration, for --allow and for the endpoints of Cosmos and Solana [default: the
+    /// one that `quorate setup` wrote]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+
+    /// Allow exactly this change although your policy refuses it. This works only on the node's
+    /// machine, for a user who may replace the policy file
+    #[arg(long)]
+    allow: bool,
+
+    /// Decline the proposals for this change by abstaining
+    #[arg(long)]
+    abstain: bool,
 
     /// Do not ask before each proposal and vote
     #[arg(long, short)]
@@ -68,24 +79,38 @@ pub(super) struct ChangeArgs {
     remote: RemoteArgs,
 }
 
-/// The files among these that are for an account. A member record is for the first account.
-fn files_for<'a>(files: &'a [PathBuf], target: &'a Target) -> impl Iterator<Item = &'a PathBuf> {
-    files.iter().filter(|it| {
-        Enrolment::read(it).ok().and_then(|it| it.account).as_ref()
-            == target.context.added_account()
+/// The accounts that a file is for. `None` is the first account, for which a member record is.
+fn accounts_of(file: &Path) -> Vec<Option<String>> {
+    Enrolment::read_all(file).map_or(vec![None], |all| {
+        all.into_iter().map(|it| it.account).collect()
     })
+}
+
+/// The files among these that are for an account.
+fn files_for<'a>(files: &'a [PathBuf], target: &'a Target) -> impl Iterator<Item = &'a PathBuf> {
+    files
+        .iter()
+        .filter(|it| accounts_of(it).contains(&target.context.added_account().cloned()))
 }
 
 impl ChangeArgs {
     /// Checks the files before any account changes, so that none is left behind for want of one.
-    fn check(&self, trustee: &Target) -> Outcome {
+    fn check(&self, trustee: &Target, out: Out) -> Outcome {
         let all = trustee.each_account();
         for file in self.add.iter().chain(&self.replace_key) {
             crate::files::read(file)?;
-            if all
-                .iter()
-                .all(|it| files_for(std::slice::from_ref(file), it).next().is_none())
-            {
+            let is_known = |name: &Option<String>| {
+                all.iter()
+                    .any(|it| it.context.added_account() == name.as_ref())
+            };
+            let (known, others): (Vec<_>, Vec<_>) =
+                accounts_of(file).into_iter().partition(is_known);
+            for name in others.iter().flatten().filter(|_| !known.is_empty()) {
+                out.note(format!(
+                    "warning: this leaves out the account {name}, which your context does not have"
+                ));
+            }
+            if known.is_empty() {
                 return Err(Failure::usage(format!(
                     "{} is for an account that your context does not have",
                     file.display()
@@ -145,7 +170,7 @@ impl ChangeArgs {
 
     /// Takes this trustee's next step on one account, and returns where the change stands there.
     async fn advance(&self, target: &Target, access: &Access, out: Out) -> Outcome<Value> {
-        let client = Client::connect(target)?;
+        let client = Client::connect(&as_operator(target.clone())?)?;
         let mut answer = client.rules().await?;
         client.announce(out).await?;
         loop {
@@ -156,7 +181,7 @@ impl ChangeArgs {
             // A step takes several calls, and fails if the handover ends between two of them.
             match client.rules().await {
                 Ok(later) if later.summary != answer.summary => answer = later,
-                _ => return Err(failure),
+                _ => return Err(advised(failure, &client)),
             }
         }
     }
@@ -171,6 +196,12 @@ impl ChangeArgs {
         let now = current(answer)?;
         let terms = self.terms(&now, target)?;
         if (&terms.0, terms.1) == (&now.records(), now.threshold()) {
+            let mut votes = now.link().justification.iter().flat_map(|it| &it.votes);
+            if let Some((_, vote)) = votes.find_map(|it| parse::<VoteBody>(&it.statement).ok())
+                && now.is_member(&NodeId::new(&answer.node_id).map_err(Failure::failed)?)
+            {
+                answer_late(client, &answer.node_id, vote.tx_id.as_str(), None, out).await;
+            }
             out.line(format!(
                 "  done     epoch {} has these members",
                 now.epoch()
@@ -179,37 +210,48 @@ impl ChangeArgs {
         }
         let mut review = match proposal(client, &now, &terms).await? {
             Some(review) => review,
+            None if self.abstain => {
+                return Err(
+                    Failure::new(Exit::NotFound, "no open proposal makes this change")
+                        .hint("list the proposals with `quorate rules diff`"),
+                );
+            }
             None => {
                 self.propose(client, (&now, &terms), (target, access), out)
                     .await?
             }
         };
         let tx_id = review.proposal.tx_id.clone();
-        let is_due = !review.proposal.voters.contains(&answer.node_id);
-        if is_due && review.is_open() {
-            review.warnings.extend(review.check_start(access).await?);
-            review.print_for_change(out);
-            confirm_threshold(&review.next, self.yes, out)?;
-            prompt::confirm(out, &format!("Vote for {tx_id}?"), self.yes)?;
-        } else {
-            review.print_for_change(out);
-        }
+        let voter = review.voter(target).await?;
+        let (node, own) = (Client::connect(&voter.target)?, &answer.node_id);
+        let choice = Some(review.next.digest()).filter(|_| !self.abstain);
+        let is_due = review.is_open() && !self.abstain && !review.proposal.voters.contains(own);
         if is_due {
-            // A vote after the decision changes nothing, but keeps this trustee from counting as silent.
-            let vote = Some(Vote::Data(review.next.digest().0.to_vec()));
-            let cast = client
-                .submit(SubmitRequest {
-                    tx_id: tx_id.clone(),
-                    vote,
-                    wait: WaitFor::Recorded.into(),
-                })
-                .await;
-            if review.is_open() {
-                cast?;
-            }
+            review.warnings.extend(review.check_start(access).await?);
+        }
+        review.print_for_vote(out);
+        if is_due {
+            let path = voter.check(self.allow, access.config.as_deref()).await?;
+            review.confirm(self.yes, false, out)?;
+            let permit = voter.allow(path, out).await?;
+            let is_late = permit.is_some() && voter.is_too_late().await?;
+            node.submit(request(&tx_id, choice.filter(|_| !is_late)))
+                .await?;
+        } else if self.abstain {
+            node.submit(request(&tx_id, None)).await?;
+        } else {
+            answer_late(
+                &node,
+                own,
+                &tx_id,
+                choice.filter(|_| voter.refusal.is_none()),
+                out,
+            )
+            .await;
         }
         let ballot = client.status(&tx_id).await?;
         let stage = match ballot.state() {
+            _ if self.abstain => "abstained",
             BallotState::Collecting | BallotState::Unspecified => "voted",
             BallotState::ThresholdReached | BallotState::Submitted | BallotState::Confirmed => {
                 "handover"
@@ -234,10 +276,17 @@ impl ChangeArgs {
         (target, access): (&Target, &Access),
         out: Out,
     ) -> Outcome<Review> {
+        let local = || configs::of_target(target).filter(|_| access.rpc_url.is_none());
+        let access = &Access {
+            config: access.config.clone().or_else(local),
+            ..access.clone()
+        };
         let next = Arc::new(match start::is_numbered(now) {
             true => with_new_start(now, terms.clone(), Some(&[]), target, access).await?,
             false => amended(now, terms.clone(), (&now.chain().start, &[]))?,
         });
+        let voter = Voter::new(target, TxId::rules(next.epoch(), 1), next.digest()).await;
+        voter.check(self.allow, access.config.as_deref()).await?;
         prompt::confirm(
             out,
             &format!("With this change, {}. Propose it?", next.changes_in_words()),
@@ -303,21 +352,17 @@ async fn proposal(client: &Client, now: &Arc<Rules>, terms: &Terms) -> Outcome<O
 }
 
 pub(super) async fn run(args: ChangeArgs, out: Out) -> Outcome {
-    let trustee = as_operator(args.remote.trustee()?)?;
-    args.check(&trustee)?;
-    let configs = args
-        .config
-        .as_deref()
-        .map(account_files::configs)
-        .transpose()?
-        .unwrap_or_default();
+    let trustee = args.remote.trustee()?;
+    as_operator(trustee.clone())?;
+    args.check(&trustee, out)?;
+    let configs = args.config.as_deref().map(configs::all).unwrap_or_default();
     let mut results = Results::new(true);
     for target in args.remote.on_every_account(vec![trustee])? {
         let account = &target.context.account;
         let access = Access {
             config: configs
                 .iter()
-                .find(|it| it.0 == *account)
+                .find(|it| it.0 == *account || it.0.is_none() && target.context.accounts.is_empty())
                 .map(|it| it.1.clone()),
             ..Access::default()
         };

@@ -5,17 +5,22 @@ use std::sync::Arc;
 
 use quorate_crypto::Ed25519Verifier;
 use quorate_pbft::quorum;
-use quorate_protocol::Rules;
 use quorate_protocol::ballot::state_name;
+use quorate_protocol::{Rules, TxId};
 use quorate_review::rules_warnings;
 use quorate_wire::v1::{BallotCount, InfoResponse};
 use quorate_wire::v1::{BallotState, RulesProposal};
 use serde_json::{Value, json};
 
-use super::rules_json;
 use super::start::Access;
+use super::voter::Voter;
+use super::{on_account, rules_json};
+use crate::chains::confirm_threshold;
+use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone};
+use crate::prompt;
+use crate::remote::Target;
 
 /// A proposal that was checked against the rules in force.
 pub(super) struct Review {
@@ -23,6 +28,10 @@ pub(super) struct Review {
     pub(super) next: Rules,
     now: Arc<Rules>,
     pub(super) warnings: Vec<String>,
+    /// The account, if the trustee runs several.
+    account: Option<String>,
+    /// Whether this trustee's policy would refuse its vote.
+    needs_allow: bool,
 }
 
 /// What a change would do to the cluster as an operator's node sees it. `running` are the
@@ -90,7 +99,12 @@ fn print_warnings(warnings: &[String], out: Out) {
 }
 
 impl Review {
-    pub(super) fn new(now: &Arc<Rules>, protocol: u32, proposal: RulesProposal) -> Outcome<Self> {
+    pub(super) fn new(
+        client: &Client,
+        now: &Arc<Rules>,
+        protocol: u32,
+        proposal: RulesProposal,
+    ) -> Outcome<Self> {
         let next = now.proposed(&proposal.document, &Ed25519Verifier);
         let next = next.map_err(|error| Failure::failed(format!("{}: {error}", proposal.tx_id)))?;
         let mut warnings = rules_warnings(&next, protocol);
@@ -101,6 +115,8 @@ impl Review {
             proposal,
             next,
             now: now.clone(),
+            account: client.account().map(str::to_owned),
+            needs_allow: false,
         })
     }
 
@@ -113,6 +129,24 @@ impl Review {
             true => Ok(None),
             false => super::start::check(access, &self.next).await,
         }
+    }
+
+    /// Asks a node how it would take a vote for the proposal, and notes that for the review.
+    pub(super) async fn voter(&mut self, target: &Target) -> Outcome<Voter> {
+        let tx_id = TxId::new(&self.proposal.tx_id).map_err(Failure::failed)?;
+        let voter = Voter::new(target, tx_id, self.next.digest()).await;
+        self.needs_allow |= voter.refusal.is_some();
+        Ok(voter)
+    }
+
+    /// Asks the questions before a vote. Without a terminal, only `is_script` lets a vote pass unasked.
+    pub(super) fn confirm(&self, yes: bool, is_script: bool, out: Out) -> Outcome {
+        confirm_threshold(&self.next, yes, out)?;
+        let question = format!(
+            "Vote for {}? A vote cannot be taken back.",
+            self.proposal.tx_id
+        );
+        prompt::confirm(out, &question, yes || is_script && !prompt::can_ask(out))
     }
 
     /// Whether the proposal can still be accepted by votes.
@@ -144,17 +178,25 @@ impl Review {
             _ if self.is_open() => {
                 let members = now.members().map(|member| member.node_id.to_string());
                 let others: Vec<_> = members.filter(|id| !proposal.voters.contains(id)).collect();
+                // A node whose policy refuses the change abstains after half of the timeout.
+                let (flag, share) = if self.needs_allow {
+                    (" --allow", 2)
+                } else {
+                    ("", 1)
+                };
                 format!(
-                    "{} of {} run `quorate rules vote {tx_id}`, within {} s of each other",
-                    now.threshold().saturating_sub(proposal.voters.len()),
+                    "each of {} runs `quorate rules vote {tx_id}{flag}`, or declines with --abstain, \
+                     within {} s of each other. The change needs {} of them, and a trustee that \
+                     does neither counts as silent",
                     others.join(", "),
-                    now.vote_timeout_ms().div_ceil(1000)
+                    now.vote_timeout_ms().div_ceil(1000 * share),
+                    now.threshold().saturating_sub(proposal.voters.len()),
                 )
             }
             _ if self.is_decided() => {
                 format!(
                     "the change is decided, and `quorate status {tx_id}` shows what it is \
-                     waiting for"
+                     waiting for. Every other trustee still votes or abstains"
                 )
             }
             state => {
@@ -186,7 +228,8 @@ impl Review {
         }
         for member in next.members_not_in(now) {
             steps.push(format!(
-                "then {} starts its node with the file that `quorate rules export` writes",
+                "then {} starts its node with the founder's new cluster file, or with the file \
+                 from `quorate rules export -o cluster.rules`",
                 member.node_id
             ));
         }
@@ -196,7 +239,15 @@ impl Review {
                 member.node_id
             ));
         }
-        steps
+        self.on_account(&steps)
+    }
+
+    fn on_account(&self, texts: &[String]) -> Vec<String> {
+        Vec::from_iter(
+            texts
+                .iter()
+                .map(|it| on_account(it, self.account.as_deref())),
+        )
     }
 
     pub(super) fn json(&self) -> Value {
@@ -213,27 +264,17 @@ impl Review {
         })
     }
 
-    fn print_warnings(&self, out: Out) {
-        print_warnings(&self.warnings, out);
-    }
-
     pub(super) fn print(&self, out: Out) {
         self.print_with(out, self.steps());
     }
 
     /// Prints the proposal for a trustee that is about to vote.
     pub(super) fn print_for_vote(&self, out: Out) {
-        self.print_with(out, self.steps().split_off(usize::from(self.is_open())));
-    }
-
-    /// Prints the proposal for `quorate rules change`, which is also how the other trustees vote.
-    pub(super) fn print_for_change(&self, out: Out) {
-        let vote = format!("quorate rules vote {}", self.proposal.tx_id);
-        let steps = self
-            .steps()
-            .into_iter()
-            .map(|it| it.replace(&vote, "quorate rules change"));
-        self.print_with(out, steps.collect());
+        let mut steps = self.steps();
+        if self.is_open() {
+            steps[0] = "every trustee votes, or declines with --abstain. One that does neither counts as silent".into();
+        }
+        self.print_with(out, steps);
     }
 
     fn print_with(&self, out: Out, steps: Vec<String>) {
@@ -272,7 +313,7 @@ impl Review {
         if !proposal.voters.is_empty() {
             out.line(format!("  voted    {}", proposal.voters.join(", ")));
         }
-        self.print_warnings(out);
+        print_warnings(&self.on_account(&self.warnings), out);
         for step in steps {
             out.line(format!("  next     {step}"));
         }

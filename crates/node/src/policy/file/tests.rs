@@ -130,6 +130,24 @@ fn the_payloads_of_known_thefts_are_refused() {
 }
 
 #[test]
+fn trial_payments_are_tiny_and_end() {
+    let format = quorate_chains::payment_format(None);
+    let aged = |days: u64| crate::policy::starting_policy(Some(&*format), NOW - days * 86_400_000);
+    for (days, payee, wei, wanted) in [
+        (30, THIEF, ETHER / 500, "allow trial payments"),
+        (31, THIEF, 1, "refuse"),
+        (0, THIEF, ETHER / 500 + 1, "refuse"),
+        (0, lookalike(), 1, "hold trial payments to look-alikes"),
+    ] {
+        assert_eq!(ruling(&aged(days), ether(payee, wei)), wanted);
+    }
+    assert_eq!(
+        ruling(&aged(0), token("transfer", THIEF, dollars(1))),
+        "refuse"
+    );
+}
+
+#[test]
 fn the_starting_point_is_valid_with_and_without_its_examples() {
     assert_eq!(loaded(TEMPLATE).unwrap().warnings, [""; 0]);
     assert_eq!(

@@ -16,6 +16,7 @@ use crate::payments::book::Book;
 use crate::payments::facts::Viewer;
 use crate::payments::item::read_item;
 use crate::payments::limits::unit_of;
+use crate::policy::permit;
 use crate::serve::service::{Api, in_time, name_of};
 use crate::shared::status::{ApiError, invalid};
 
@@ -94,6 +95,7 @@ impl PolicyService for Api {
             item.attachment.as_deref(),
         );
         let look = move |engine: &Engine| {
+            let client = permit::client(engine, &item.tx_id, &item.value, now_ms).unwrap_or(client);
             engine.with_case(
                 now_ms,
                 &item.action(engine.state().rules()),

@@ -11,6 +11,7 @@ use quorate_telemetry::TraceContext;
 use quorate_tls::{Identity, PeerInfo};
 
 use crate::payments::view::ballot_of;
+use crate::policy::permit;
 use crate::serve::service::{Api, name_of, tx_id};
 use crate::shared::locks::{is_locked_out, repeats};
 use crate::shared::mailbox::{Gone, Mailbox, Message, VoteCall};
@@ -74,7 +75,7 @@ impl Api {
     async fn submit_vote(
         &self,
         client: Option<&Identity>,
-        submit: Submit,
+        mut submit: Submit,
         deadline: Duration,
         (arrived, link): (Instant, Option<TraceContext>),
     ) -> Result<Answer, ApiError> {
@@ -103,7 +104,16 @@ impl Api {
             if let Some(tx_id) = tx_id.clone().filter(TxId::is_rules)
                 && submit.handed != Handed::Choice(Choice::Abstention)
             {
-                self.destinations.before_vote(tx_id).await?;
+                self.destinations.before_vote(tx_id.clone()).await?;
+                if let Handed::Choice(Choice::Value(value)) = submit.handed.clone() {
+                    let now_ms = self.clock.wall_ms();
+                    let look = self
+                        .mailbox
+                        .look(move |it, _| permit::client(it, &tx_id, &value, now_ms));
+                    if let Some(client) = look.await? {
+                        submit.client = client;
+                    }
+                }
             }
             let message = |answer| {
                 let call = VoteCall {

@@ -1,0 +1,281 @@
+//! `quorate policy init` and `apply` write the policy and the address book of an account.
+
+use std::fs::{self, Permissions};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use quorate_chains::payment_format;
+use quorate_console::configs;
+use quorate_crypto::file;
+use quorate_node::Config;
+use quorate_node::policy::{Loaded, PolicyError, STARTING_BOOK, load_draft, starting_policy};
+use quorate_protocol::Rules;
+use quorate_wire::v1::GetPolicyRequest;
+use serde_json::json;
+
+use super::{AccountArgs, EXAMPLES, warn};
+use crate::client::Client;
+use crate::commands::chain::configured;
+use crate::commands::rules::on_account;
+use crate::failure::{Failure, Outcome};
+use crate::files;
+use crate::output::{Out, clock_ms};
+use crate::remote::RemoteArgs;
+use crate::waiting::until_some;
+
+/// Two accounts can have the same assets and addresses, so a starting policy names its own. It does
+/// so in a comment, because released nodes refuse unknown keys.
+const WRITTEN_FOR: &str = "# Written for the cluster id ";
+
+/// Check a draft against an account's rules and address book, and put it in force
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct ApplyArgs {
+    /// The draft
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+
+    /// The node's configuration [default: the one that `quorate setup` wrote for the account]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    #[command(flatten)]
+    remote: RemoteArgs,
+}
+
+/// Writes a file for the node atomically, with the owner and the mode of the file that it replaces.
+/// It follows no link, because root writes here, in a directory that the node's user controls.
+pub(crate) fn install(path: &Path, bytes: &[u8]) -> Outcome {
+    let (old, shown) = (path.symlink_metadata().ok(), path.display());
+    if old.as_ref().is_some_and(|it| !it.is_file()) {
+        return Err(Failure::usage(format!(
+            "{shown} is not a regular file, so it was not replaced"
+        ))
+        .hint("if it is a link, change the file at its source, such as the Helm chart's values"));
+    }
+    let write = || -> io::Result<()> {
+        let dir = path.with_file_name(".");
+        let mut new = tempfile::NamedTempFile::new_in(&dir)?;
+        new.write_all(bytes)?;
+        let mode = old.as_ref().map_or(file::PUBLIC, |it| it.mode() & 0o666);
+        let given = old.map_or(Ok(()), |it| fchown(&new, Some(it.uid()), Some(it.gid())));
+        // Only root can give a file away, and the node can read a public file of any owner.
+        if mode & 0o004 == 0 {
+            given?;
+        }
+        new.as_file()
+            .set_permissions(Permissions::from_mode(mode))?;
+        new.as_file().sync_all()?;
+        new.persist(path)?;
+        fs::File::open(dir)?.sync_all()
+    };
+    write().map_err(|why| {
+        Failure::failed(format!("cannot write {shown}: {why}"))
+            .hint("run the command on the node's machine, as a user who may replace its policy")
+    })
+}
+
+/// Reads the file if it exists, and never through a link, even one that appears meanwhile.
+fn regular_file(path: &Path) -> Outcome<Option<Vec<u8>>> {
+    let Ok(seen) = path.symlink_metadata() else {
+        return Ok(None);
+    };
+    let read = || {
+        let (file, mut bytes) = (fs::File::open(path)?, Vec::new());
+        let opened = file.metadata()?;
+        if (opened.dev(), opened.ino()) != (seen.dev(), seen.ino()) {
+            return Err(io::Error::other(
+                "it is a link, so change the file at its source",
+            ));
+        }
+        (&file).read_to_end(&mut bytes).map(|_| Some(bytes))
+    };
+    read().map_err(|why| Failure::usage(format!("cannot replace {}: {why}", path.display())))
+}
+
+fn starting_text(rules: &Rules) -> String {
+    let policy = starting_policy(rules.settlement().payments().as_deref(), clock_ms());
+    format!("{WRITTEN_FOR}{}\n{policy}", rules.cluster_id())
+}
+
+/// Returns the path if the file was missing.
+fn write_missing(path: &Path, text: &str) -> Outcome<Option<PathBuf>> {
+    if path.symlink_metadata().is_ok() {
+        return Ok(None);
+    }
+    file::create_private_dir(&files::absolute(path).with_file_name("")).map_err(Failure::failed)?;
+    install(path, text.as_bytes()).map(|()| Some(path.to_owned()))
+}
+
+/// Writes a cautious policy and an address book where they are missing, and returns the new files.
+pub(crate) fn write_starting_files(
+    policy: &Path,
+    book: &Path,
+    rules: &Rules,
+) -> Outcome<Vec<PathBuf>> {
+    let book = write_missing(book, STARTING_BOOK)?;
+    let policy = write_missing(policy, &starting_text(rules))?;
+    Ok(policy.into_iter().chain(book).collect())
+}
+
+pub(super) fn init(draft: &Path, account: &AccountArgs, out: Out) -> Outcome {
+    let only = || {
+        configs::select(None, None)
+            .ok()
+            .filter(|it| configured(it).is_ok())
+    };
+    let named = account.named()?;
+    let path = named.clone().or_else(only);
+    let own = path.as_deref().map(configured).transpose()?;
+    let text = match &own {
+        Some((_, rules)) => starting_text(rules),
+        None => starting_policy(Some(&*payment_format(None)), clock_ms()),
+    };
+    file::write_new(draft, text.as_bytes(), file::PUBLIC).map_err(Failure::usage)?;
+    if let Some((config, _)) = &own {
+        let book = &config.node.address_book;
+        if named.is_some() {
+            write_missing(book, STARTING_BOOK)?;
+        }
+        out.line(format!("Name your payees in {}.", book.display()));
+    }
+    out.json_pretty(&json!({ "path": draft }));
+    let draft = draft.display();
+    out.line(match path {
+        Some(path) => format!(
+            "Wrote {draft}. Edit it, and run `quorate policy apply {draft} --config {}`.",
+            path.display()
+        ),
+        None => format!(
+            "Wrote {draft} for Ethereum, because neither --account nor --config names an account. \
+             Edit it, and run `quorate policy check {draft}`."
+        ),
+    });
+    Ok(())
+}
+
+/// Reads a draft as this node would read it, and returns its text too.
+pub(super) fn checked(draft: &Path, config: &Config, rules: &Rules) -> Outcome<(String, Loaded)> {
+    let (text, node) = (files::read_text(draft)?, &config.node);
+    let own = rules.cluster_id().to_string();
+    let mut named = text
+        .split(['\n', '\r'])
+        .filter_map(|it| it.trim().strip_prefix(WRITTEN_FOR));
+    if let Some(other) = named.find(|it| !it.eq_ignore_ascii_case(&own)) {
+        let why = format!(
+            "{} was written for another account: its cluster id is {other}, and this one's is {own}",
+            draft.display()
+        );
+        return Err(Failure::named("BAD_POLICY", why).hint(
+            "choose the account with --account. To use the draft here too, delete its line with the cluster id",
+        ));
+    }
+    let format = payment_format(Some(rules));
+    let loaded = load_draft(&text, &node.policy.path, &node.address_book, format).map_err(|it| {
+        let path = draft.to_owned();
+        Failure::named("BAD_POLICY", PolicyError { path, ..it }).hint(format!(
+            "the node's policy is unchanged. Its address book is {}, and docs/operate/policy.md describes every key",
+            node.address_book.display()
+        ))
+    })?;
+    Ok((text, loaded))
+}
+
+/// Fails unless the node that a client reaches is the one that has this configuration.
+pub(crate) async fn check_node(client: &Client, config: &Config, rules: &Rules) -> Outcome {
+    let data_dir = &config.node.data_dir;
+    if data_dir.join("journal.db").try_exists().is_ok_and(|it| !it) {
+        let why = format!(
+            "the node runs elsewhere, because {} has no journal",
+            data_dir.display()
+        );
+        return Err(Failure::usage(why).hint("run the command on the node's machine. On Kubernetes, change the policy with `helm upgrade`"));
+    }
+    let (answer, own) = (client.rules().await?, &config.node.node_id);
+    if answer.node_id == own.as_str() && answer.cluster_id == rules.cluster_id().0 {
+        return Ok(());
+    }
+    let why = format!(
+        "the configuration is that of {own} in the cluster {}, but the command has reached another node",
+        rules.cluster_id()
+    );
+    Err(Failure::usage(why).hint("name the same node with --config and --node"))
+}
+
+pub(super) async fn apply(mut args: ApplyArgs, out: Out) -> Outcome {
+    let called = || configs::of_target(&args.remote.target().ok()?);
+    let given = args.config.clone().or_else(called);
+    let is_guessed = given.is_none();
+    let path = configs::select(given.as_deref(), args.remote.account.as_deref())?;
+    let (config, rules) = configured(&path)?;
+    let (text, loaded) = checked(&args.file, &config, &rules)?;
+    args.remote.pair(&mut Some(path))?;
+    let node = async {
+        let client = Client::connect(&args.remote.target()?)?;
+        let before = client.get_policy(GetPolicyRequest {}).await?;
+        Ok((client, before))
+    };
+    let node: Outcome<_> = node.await;
+    match &node {
+        Ok((client, _)) => check_node(client, &config, &rules).await?,
+        // The context may be that of a node on another machine.
+        Err(why) if is_guessed => {
+            return Err(Failure::usage(why).hint("name the node's configuration with --config"));
+        }
+        Err(_) => {}
+    }
+    let (policy, fingerprint) = (&config.node.policy.path, &loaded.fingerprint);
+    let (old, shown) = (regular_file(policy)?, policy.display());
+    install(policy, text.as_bytes())?;
+    out.line(format!(
+        "Installed {shown}. Its fingerprint is {fingerprint}."
+    ));
+    warn(out, &loaded);
+    match &node {
+        Ok((client, before)) => {
+            if let Some(why) = refusal(client, fingerprint, &before.error).await? {
+                // With this file, the node would refuse everything after its next start.
+                match old {
+                    Some(old) => install(policy, &old)?,
+                    None => fs::remove_file(policy).map_err(Failure::failed)?,
+                }
+                // The next command must not meet the draft's error.
+let _ = refusal(client, &before.fingerprint, &why).await;
+let why = format!("the node cannot use the draft, so the change was undone: {why}");
+                return Err(Failure::named("BAD_POLICY", why));
+            }
+            out.line(match loaded.policy.only_reports {
+                true => "The running node has taken it. It restricts nothing, because its mode is \"report\".",
+                false => "The running node has taken it, and enforces it.",
+            });
+        }
+        Err(why) => out.note(format!(
+            "warning: no running node has confirmed the policy. A stopped node reads it when it starts. The cause: {why}"
+        )),
+    }
+    out.json_pretty(&json!({
+        "path": policy,
+        "fingerprint": fingerprint,
+        "enforced": !loaded.policy.only_reports,
+        "taken": node.is_ok(),
+        "warnings": loaded.warnings,
+    }));
+    Ok(())
+}
+
+/// Waits until the node has read the new file, and returns its error if that differs from `before`.
+async fn refusal(client: &Client, fingerprint: &str, before: &str) -> Outcome<Option<String>> {
+    let has_read = async || {
+        let now = client.get_policy(GetPolicyRequest {}).await?;
+        Ok(match now.error.is_empty() {
+            true => (now.fingerprint == fingerprint).then_some(None),
+            false => (now.error != before).then_some(Some(now.error)),
+        })
+    };
+    let read = until_some("the node to take the policy", client.timeout(), has_read).await;
+    let hint =
+        "the file is installed. `quorate policy explain` shows the node's file and its error";
+    read.map_err(|it| it.hint(on_account(hint, client.account())))
+}
