@@ -42,3 +42,4 @@ mod rules;
 mod setup;
 mod sim;
 mod spreadsheets;
+mod status;

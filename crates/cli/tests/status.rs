@@ -97,6 +97,24 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
         &["peers", "only an operator", "last_backup_ms"],
     );
 
+    // A workstation has the configuration, but neither the node's data nor its required policy.
+    let real = alice.read(CONFIG);
+    let copy = real.replace("own/data", "own/elsewhere");
+    alice.write(
+        CONFIG,
+        &copy.replace("[node]\n", "[node]\npolicy = \"absent.toml\"\n"),
+    );
+    has(
+        text(&follow(alice, "", "inbox")["unread"]["last_backup_ms"]),
+        &["data was not found"],
+    );
+    let said = alice.try_run(&format!("doctor {config}")).expect(1).stdout;
+    assert!(
+        said.contains("absent.toml") && !said.contains("signs whatever"),
+        "{said}"
+    );
+    alice.write(CONFIG, &real);
+
     let list = "own/alice-clients-ca.crl";
     let good = alice.read(list);
     alice.write(list, &(good.clone() + &bob.read("own/bob-clients-ca.crl")));

@@ -81,7 +81,7 @@ pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings
         if rules.is_some_and(|it| !upkeep::is_dev(it.cluster_name(), &node.listen_addr.to_string()))
         {
             upkeep::backup(own, upkeep::last_backup(&config), findings);
-            if matches!(node.policy.path.try_exists(), Ok(false)) {
+            if !node.policy.is_required && matches!(node.policy.path.try_exists(), Ok(false)) {
                 upkeep::policy(own, PolicyMode::Unspecified, findings);
             }
         }

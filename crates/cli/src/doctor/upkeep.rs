@@ -37,6 +37,13 @@ pub(super) fn trustee(target: &Target) -> String {
 pub(crate) fn local(target: &Target) -> Result<(PathBuf, Config), String> {
     let path = configs::of_target(target).ok_or("the node's files were not found from here")?;
     let config = Config::load(Some(&path), &[]).map_err(|it| it.to_string())?;
+    // A workstation that has prepared a node for Kubernetes has only its configuration.
+    if !config.node.data_dir.join("journal.db").exists() {
+        return Err(format!(
+            "the node's data was not found in {}",
+            config.node.data_dir.display()
+        ));
+    }
     match trustee(target) == config.node.node_id.as_str() {
         true => Ok((path, config)),
         false => Err(format!("{} belongs to another trustee", path.display())),

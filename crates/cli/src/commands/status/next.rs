@@ -65,8 +65,8 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
             on(it)
         };
         return run(
-            "The restore may have revived a revoked TLS certificate or a looser policy, and the node \
-             signs all SUBMITTED payments when it resumes. Check all three, and only then confirm:",
+            "The restore may have revived a revoked TLS certificate, a gateway's old token or a looser \
+             policy. The node also signs all SUBMITTED payments when it resumes. Check these, and then confirm:",
             &format!(
                 "resume --config {}{scope} --revocations-checked --policy-checked",
                 word(config)
