@@ -244,6 +244,27 @@ impl NetworkArgs {
         }
     }
 
+    /// The flags for one of several accounts on the chains `all`. A flag that only some chains have
+    /// must apply to exactly one of the accounts.
+    pub(crate) fn for_account(&self, place: &Place, all: &[Chain]) -> Outcome<Self> {
+        fn keep<T>(value: &mut Option<T>, flag: &str, own: Chain, all: &[Chain]) -> Outcome {
+            let count = all.iter().filter(|it| it.takes(flag)).count();
+            if value.is_some() && count != 1 {
+                let why = format!("{flag} must apply to one account, but it applies to {count}");
+                return Err(Failure::usage(why).hint("remove it, or add the accounts one by one"));
+            }
+            value.take_if(|_| !own.takes(flag));
+            Ok(())
+        }
+        let (mut it, own) = (self.clone(), place.0);
+        it.chain_id = Some(place.clone());
+        keep(&mut it.confirmations, "--confirmations", own, all)?;
+        keep(&mut it.first_block, "--first-block", own, all)?;
+        keep(&mut it.fee_asset, "--fee-asset", own, all)?;
+        keep(&mut it.files.rpc_cookie_path, "--rpc-cookie-path", own, all)?;
+        Ok(it)
+    }
+
     /// Fails if a flag does not apply to this chain.
     pub(crate) fn check(&self, chain: Chain) -> Outcome {
         chain.check_flags(&[

@@ -30,11 +30,17 @@ pub(crate) trait SetupFile: Serialize + DeserializeOwned {
     /// The step that writes it, and the step that reads it.
     const STEPS: [&str; 2];
 
+    /// The name of the account, unless it is the trustees' first.
+    fn account(&self) -> Option<&String> {
+        None
+    }
+
     fn read(path: &Path) -> Outcome<Self> {
-        let text = files::read_text(path)?
-            .replace("\r\n", "\n")
-            .replace('\r', "\n");
-        toml::from_str(&text).map_err(|error| {
+        Self::parse(&read_lines(path)?, path)
+    }
+
+    fn parse(text: &str, path: &Path) -> Outcome<Self> {
+        toml::from_str(text).map_err(|error| {
             // The line is not shown, because the user may have named a secret file by mistake.
             Failure::usage(format!(
                 "{} is not a valid {}: {}",
@@ -55,6 +61,95 @@ pub(crate) trait SetupFile: Serialize + DeserializeOwned {
         let text =
             format!("# This {kind} is for `quorate setup {next}`. It contains no secrets.\n{body}");
         files::write_atomically(path, text.as_bytes())
+    }
+}
+
+fn read_lines(path: &Path) -> Outcome<String> {
+    Ok(files::read_text(path)?
+        .replace("\r\n", "\n")
+        .replace('\r', "\n"))
+}
+
+/// Carries the unchanged documents of all accounts in one file. A release that knows no envelopes
+/// refuses it, because no document has these fields.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Envelope<T> {
+    /// The name of the first account. A document that came without an envelope has none.
+    pub(crate) first_account: Option<String>,
+    /// In a cluster file, the certificate of the cluster CA, in PEM.
+    pub(crate) ca: Option<String>,
+    pub(crate) accounts: Vec<T>,
+}
+
+impl<T: SetupFile> SetupFile for Envelope<T> {
+    const KIND: &str = T::KIND;
+    const STEPS: [&str; 2] = T::STEPS;
+}
+
+impl<T: SetupFile> Envelope<T> {
+    pub(crate) fn new(first_account: Option<String>, accounts: Vec<T>) -> Self {
+        Self {
+            first_account,
+            ca: None,
+            accounts,
+        }
+    }
+
+    /// Reads an envelope or a single document. The result has at least one account.
+    pub(crate) fn open(path: &Path) -> Outcome<Self> {
+        let text = read_lines(path)?;
+        if !text
+            .parse::<toml::Table>()
+            .is_ok_and(|it| it.contains_key("accounts"))
+        {
+            return Ok(Self::new(None, vec![T::parse(&text, path)?]));
+        }
+        let all = Self::parse(&text, path)?;
+        let names = all
+            .accounts
+            .iter()
+            .filter_map(|it| account_name(all.name(it)?).ok());
+        if BTreeSet::from_iter(names).len() != all.accounts.len()
+            || all.accounts.first().is_none_or(|it| it.account().is_some())
+        {
+            return Err(Failure::usage(format!(
+                "{} is not a valid {}: it must begin with the first account, and name each account once",
+                path.display(),
+                T::KIND
+            )));
+        }
+        Ok(all)
+    }
+
+    /// Whether the file is for all accounts, and not a single document.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.first_account.is_some()
+    }
+
+    /// The name of a document's account, if the file is for all accounts.
+    pub(crate) fn name<'a>(&'a self, part: &'a T) -> Option<&'a str> {
+        let first = self.first_account.as_ref()?;
+        Some(part.account().unwrap_or(first))
+    }
+
+    /// The name under which this file, or the answer to it, is sent. That of a single added account
+    /// has the account in its middle.
+    pub(crate) fn file_name(&self, stem: &str, ending: &str) -> String {
+        match self.accounts.first().and_then(T::account) {
+            Some(account) => format!("{stem}.{account}.{ending}"),
+            None => format!("{stem}.{ending}"),
+        }
+    }
+
+    /// Writes the file to the working directory, and returns its name.
+    pub(crate) fn save(&self, stem: &str, ending: &str) -> Outcome<String> {
+        let file = self.file_name(stem, ending);
+        match &*self.accounts {
+            [only] if !self.is_whole() => only.write(file.as_ref())?,
+            _ => self.write(file.as_ref())?,
+        }
+        Ok(file)
     }
 }
 
@@ -131,17 +226,6 @@ pub(crate) fn account_name(text: &str) -> Result<String, String> {
             "{text:?} is not a valid name for an account: use 1 to 63 characters from a-z 0-9 -"
         )),
     }
-}
-
-/// The name of a set-up file. That of an added account has the account in its middle.
-pub(crate) fn file_name(stem: &str, account: Option<&String>, ending: &str) -> String {
-    Vec::from_iter(
-        [stem]
-            .into_iter()
-            .chain(account.map(|it| &**it))
-            .chain([ending]),
-    )
-    .join(".")
 }
 
 /// Whether two member records have a key in common.
@@ -282,9 +366,9 @@ impl Invitation {
         self.terms.as_ref()?.first_protocol
     }
 
-    /// The name of the account, unless it is the trustees' first.
-    pub(crate) fn account(&self) -> Option<&String> {
-        self.account.as_ref().map(|it| &it.name)
+    /// The name of a first account that nobody has named.
+    pub(crate) fn usual_name(&self) -> String {
+        self.chain().flag().replace("none", "main")
     }
 
     /// The invited trustees, for a message.
@@ -345,6 +429,10 @@ impl Invitation {
 impl SetupFile for Invitation {
     const KIND: &str = "invitation";
     const STEPS: [&str; 2] = ["invite", "join"];
+
+    fn account(&self) -> Option<&String> {
+        self.account.as_ref().map(|it| &it.name)
+    }
 }
 
 /// What a trustee sends back.
@@ -363,6 +451,19 @@ pub(crate) struct Enrolment {
 }
 
 impl Enrolment {
+    /// The enrolment of each account in a file.
+    pub(crate) fn read_all(path: &Path) -> Outcome<Vec<Self>> {
+        Ok(Envelope::open(path)?.accounts)
+    }
+
+    /// A file's enrolment for this added account, or for the first account.
+    pub(crate) fn read_for(path: &Path, account: Option<&String>) -> Outcome<Self> {
+        let mut all = Self::read_all(path)?;
+        let found = all.iter().position(|it| it.account() == account);
+        let own = all.swap_remove(found.unwrap_or(0));
+        own.check_account(account, path).map(|()| own)
+    }
+
     /// Checks that the keys are for this added account, or for the first account.
     pub(crate) fn check_account(&self, account: Option<&String>, path: &Path) -> Outcome {
         if self.account.as_ref() == account {
@@ -374,7 +475,7 @@ impl Enrolment {
             })
         });
         Err(Failure::usage(format!("{} is for {is}, not for {wanted}", path.display()))
-            .hint("each account has its own enrolments. Those of an added account are named TRUSTEE.ACCOUNT.enrolment"))
+            .hint("each account has its own keys. `quorate setup join`, without a file, writes an enrolment for all accounts that the trustee has joined"))
     }
 
     /// Verifies the member record. Errors name the file `path`.
@@ -389,6 +490,10 @@ impl Enrolment {
 impl SetupFile for Enrolment {
     const KIND: &str = "enrolment";
     const STEPS: [&str; 2] = ["join", "finish"];
+
+    fn account(&self) -> Option<&String> {
+        self.account.as_ref()
+    }
 }
 
 /// What the founder makes of all enrolments.
@@ -416,6 +521,10 @@ pub(crate) struct ClusterNode {
 impl SetupFile for ClusterFile {
     const KIND: &str = "cluster file";
     const STEPS: [&str; 2] = ["finish", "accept"];
+
+    fn account(&self) -> Option<&String> {
+        self.account.as_ref()
+    }
 }
 
 /// Base64 in lines that are short enough for email.

@@ -1,5 +1,8 @@
 //! Sets keys in a configuration file or an address book, and keeps everything else in the file.
 
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::Path;
 
 use quorate_crypto::file;
@@ -29,13 +32,29 @@ pub fn get(config: &Path, key: &str) -> Option<Value> {
     table.get(section)?.get(key).cloned()
 }
 
-/// Changes the file.
+/// Changes the file. It keeps its owner and its mode, so that the node can still read it.
 ///
 /// # Errors
 /// Fails without a change if the file cannot be read or written, and as [`with`] does.
 pub fn set(config: &Path, settings: &[Setting]) -> Outcome {
     let text = edited(config, &files::read_text(config)?, settings)?;
-    files::write_atomically(config, text.as_bytes())
+    let replace = || -> io::Result<()> {
+        let (path, old) = (config.canonicalize()?, config.metadata()?);
+        file::write_atomic(&path, text.as_bytes(), file::SECRET).map_err(io::Error::other)?;
+        let new = File::open(&path)?;
+        let (opened, named) = (new.metadata()?, path.symlink_metadata()?);
+        // Root must follow no link that another user has put there meanwhile.
+        if (opened.dev(), opened.ino()) != (named.dev(), named.ino()) {
+            return Err(io::Error::other("another program has replaced it"));
+        }
+        new.set_permissions(old.permissions())?;
+        match fchown(&new, Some(old.uid()), Some(old.gid())) {
+            // Only root can give a file away, and a file that all can read needs no certain owner.
+            Err(_) if old.mode() & 0o004 != 0 => Ok(()),
+            result => result,
+        }
+    };
+    replace().map_err(|why| Failure::failed(format!("cannot update {}: {why}", config.display())))
 }
 
 /// Like [`with`], for the text that was read from `path`. It restores a UTF-8 byte order mark.

@@ -1,6 +1,7 @@
 //! Tests trustees that run several accounts.
 
 mod bench;
+mod ceremony;
 mod dev;
 mod trustees;
 

@@ -5,7 +5,7 @@ use quorate_testkit::servers::{DevnetNode, free_port};
 
 use super::says;
 use crate::common::trustee::{CONFIG, Trustee, finish};
-use crate::common::{Running, has, until};
+use crate::common::{Running, has, text, until};
 
 const ADDED: &str = "own/accounts/hub/config.toml";
 const ACCOUNTS: [&str; 2] = ["votes", "hub"];
@@ -301,4 +301,16 @@ fn trustees_add_an_account_and_pay_no_id_twice() {
         "doctor --verbose",
         "3 of alice, bob, carol, dave on each account",
     );
+
+    // Bob still has the first cluster file, whose address is retired.
+    bob.until_json("rules show --account hub", |it| it["epoch"] == 2);
+    for running in [added, Vec::new()] {
+        let said = says(&bob.home, 0, "setup accept club.hub.cluster");
+        has(&said, &["epoch 2 or later"]);
+        assert!(
+            !said.contains("send money") && !said.contains(text(&account)),
+            "{said}"
+        );
+        drop(running);
+    }
 }

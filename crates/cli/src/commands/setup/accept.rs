@@ -1,41 +1,40 @@
 //! `quorate setup accept` checks the cluster file, and completes the trustee's configuration.
 //! Nothing of the file is installed before all of it has been checked.
 
+mod steps;
+mod tls;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use clap::Args;
-use quorate_bitcoin_commands::{descriptor, root_steps};
-use quorate_chains::genesis::make_genesis;
+use prost::Message as _;
+use quorate_chains::genesis::{make_genesis, read_rules};
 use quorate_crypto::read_member;
 use quorate_node::config::Explained;
 use quorate_node::run::keys::open_keys;
 use quorate_protocol::chain_key::ChainKey;
 use quorate_protocol::rules::Member;
 use quorate_protocol::{Address, ClusterId, NodeId, Rules};
-use quorate_tls::pki::{self, NodeFiles, Verify};
-use quorate_tls::{Identity, TlsMaterial, TlsPaths};
-use serde_json::json;
+use quorate_tls::Identity;
+use quorate_tls::pki::NodeFiles;
 
-use super::account;
-use super::home::{Home, renew_crl};
-use crate::chains::{creation_step, deposit_address, profile};
-use crate::commands::rules;
-use crate::config_file::{self, path, text};
+use super::home::Home;
+use super::{account, fingerprint, in_force};
+use crate::commands::policy::write_starting_files;
+use crate::config_file::{self, Setting, path, text};
 use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files;
-use crate::handover;
 use crate::output::Out;
 use crate::prompt::or_ask;
-use crate::setup_files::{ClusterFile, Invitation, SetupFile as _};
+use crate::setup_files::{ClusterFile, Envelope, Invitation, SetupFile as _};
 
 const EXAMPLES: &str = "\
 Example:
-  quorate setup accept treasury.cluster --cluster-id <64 hex digits>
+  quorate setup accept treasury.cluster --fingerprint <64 hex digits>
 
-Every trustee must accept the same cluster id, so compare it with all of them over a channel that
+Every trustee must accept the same fingerprint, so compare it with all of them over a channel that
 you trust. Otherwise the founder could give you rules in which it holds the others' keys.
 
 Repeat the command with a newer cluster file to install a renewed TLS certificate or revocation
@@ -49,7 +48,11 @@ pub(super) struct AcceptArgs {
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// The cluster id that all trustees have agreed on [default: the one accepted earlier]
+    /// The fingerprint that all trustees have agreed on. A new account or a new cluster CA needs it
+    #[arg(long, value_name = "HEX", value_parser = |it: &str| blake3::Hash::from_hex(it).map_err(|why| why.to_string()))]
+    fingerprint: Option<blake3::Hash>,
+
+    /// The agreed cluster id, for a file without a fingerprint [default: the one accepted earlier]
     #[arg(long, value_name = "HEX")]
     cluster_id: Option<ClusterId>,
 
@@ -57,98 +60,341 @@ pub(super) struct AcceptArgs {
     home: Home,
 }
 
-pub(super) fn run(args: AcceptArgs, out: Out) -> Outcome {
-    let cluster = ClusterFile::read(&args.file)?;
-    let home = &args.home.of(cluster.account.as_ref())?;
-    let name: NodeId = home
-        .setting("node.node_id")
-        .and_then(|it| it.parse().ok())
-        .ok_or_else(|| {
-            Failure::usage(format!(
-                "cannot read node.node_id from {}",
-                home.config().display()
-            ))
-            .hint("run `quorate setup join` first, as the same user and with the same --dir")
-        })?;
-    let (invitation, files) = (
-        Invitation::read(&home.invitation())?,
-        NodeFiles::in_dir(&home.file(""), &name),
-    );
-    let (_, own) = read_member(&files.member).map_err(Failure::failed)?;
-    let pinned: Option<ClusterId> = home
-        .setting("consensus.cluster_id")
-        .and_then(|it| it.parse().ok());
-    let question =
-        "Which cluster id have all trustees agreed on? Get it in another way than the file.";
-    let agreed = or_ask(out, args.cluster_id.or(pinned), "--cluster-id", question)?;
+/// One account of a cluster file, which has been checked.
+struct Account<'a> {
+    /// The name, if the file is for all accounts.
+    name: Option<&'a str>,
+    home: Home,
+    invitation: Invitation,
+    /// The rules in the file.
+    offered: Arc<Rules>,
+    /// The newest rules that the file, the disk or the node has.
+    rules: Arc<Rules>,
+    /// Whether the account is accepted for the first time.
+    is_new: bool,
+    /// Whether the trustee's running node has confirmed `rules`.
+    is_live: bool,
+    /// Whether this command has written the starting policy.
+    got_policy: bool,
+    peers: Vec<String>,
+    wallet: Option<ChainKey>,
+}
 
-    let refuse = |why: String| {
-        Failure::failed(format!("{} was not accepted: {why}", args.file.display())).hint(
+fn own_name(home: &Home) -> Outcome<NodeId> {
+    let name = home.setting("node.node_id").and_then(|it| it.parse().ok());
+    name.ok_or_else(|| {
+        Failure::usage(format!(
+            "cannot read node.node_id from {}",
+            home.config().display()
+        ))
+        .hint("run `quorate setup join` first, as the same user and with the same --dir")
+    })
+}
+
+fn stage(dir: &Path, name: &str, bytes: &[u8]) -> Outcome<PathBuf> {
+    files::write_atomically(&dir.join(name), bytes).map(|()| dir.join(name))
+}
+
+impl AcceptArgs {
+    fn refuse(&self, why: impl std::fmt::Display) -> Failure {
+        Failure::failed(format!("{} was not accepted: {why}", self.file.display())).hint(
             "tell all other trustees, and send no money to this cluster until you know the reason",
         )
+    }
+
+    /// Checks one account against the invitation, the trustee's keys and the rules in force.
+    async fn check<'a>(
+        &self,
+        name: Option<&'a str>,
+        part: &ClusterFile,
+        offered: Arc<Rules>,
+        out: Out,
+    ) -> Outcome<Account<'a>> {
+        let home = self.home.of(part.account())?;
+        let (own, pinned) = (own_name(&home)?, home.pinned());
+        let invitation = Invitation::read(&home.invitation())?;
+        let (_, member) =
+            read_member(&NodeFiles::in_dir(&home.dir, &own).member).map_err(Failure::failed)?;
+        let question =
+            "Which cluster id have all trustees agreed on? Get it in another way than the file.";
+        let agreed = match name {
+            None => Some(or_ask(
+                out,
+                self.cluster_id.or(pinned),
+                "--cluster-id",
+                question,
+            )?),
+            Some(_) => self.cluster_id.filter(|_| home.added.is_none()),
+        };
+        if let Some(other) = pinned
+            .into_iter()
+            .chain(agreed)
+            .find(|it| *it != offered.cluster_id())
+        {
+            return Err(self.refuse(format!("its rules do not have the cluster id {other}")));
+        }
+        let (rules, is_live) = match pinned {
+            Some(_) => in_force::newest(offered.clone(), &home, out).await?,
+            None => (offered.clone(), false),
+        };
+        let known = rules
+            .find(&offered.digest())
+            .and_then(|it| it.handover_segment());
+        if known
+            .zip(offered.handover_segment())
+            .is_some_and(|(own, other)| own != other)
+        {
+            let why = format!(
+                "its epoch {} began at another segment than yours",
+                offered.epoch()
+            );
+            return Err(self
+                .refuse(why)
+                .hint("see \"The segment that began the epoch\" in docs/operate/rules.md"));
+        }
+        check_rules(&rules, &invitation, &member).map_err(|it| self.refuse(it))?;
+        let peers = peers(part, &rules, &own).map_err(|it| self.refuse(it))?;
+        Ok(Account {
+            name,
+            home,
+            invitation,
+            offered,
+            rules,
+            is_new: pinned.is_none(),
+            is_live,
+            peers,
+            wallet: None,
+            got_policy: false,
+        })
+    }
+
+    /// Returns the accounts to install, and the reasons against others. An added account that does not
+    /// fit must not keep a running trustee from renewing its TLS certificate.
+    async fn check_all<'a>(
+        &self,
+        file: &'a Envelope<ClusterFile>,
+        offered: Vec<Arc<Rules>>,
+        out: Out,
+    ) -> Outcome<(Vec<Account<'a>>, Vec<String>)> {
+        let (own, mut all, mut unfit) =
+            (own_name(&self.home)?, Vec::<Account<'_>>::new(), Vec::new());
+        for (part, rules) in file.accounts.iter().zip(offered) {
+            let (name, home) = (file.name(part), self.home.of(part.account())?);
+            let is_awaited = home.config().exists() && home.pinned().is_none();
+            if !all.is_empty() && (home.is_retired() || !rules.is_member(&own) && !is_awaited) {
+                out.note(format!(
+                    "warning: the account {} is left out, because you are not its trustee or have \
+                     removed it from accounts.all",
+                    name.unwrap_or_default()
+                ));
+                continue;
+            }
+            let checked = self.check(name, part, rules, out).await.and_then(|it| {
+                match all.first().filter(|_| it.is_founded_now()) {
+                    Some(first) => {
+                        in_force::check_nobody_has_left(&it.rules, &first.rules).map(|()| it)
+                    }
+                    None => Ok(it),
+                }
+            });
+            match checked.map_err(|it| it.on_account(name)) {
+                Err(why) if all.first().is_some_and(|it| !it.is_new) => {
+                    unfit.push(why.message().to_owned())
+                }
+                checked => all.push(checked?),
+            }
+        }
+        all.retain(|it| unfit.is_empty() || !it.is_new);
+        Ok((all, unfit))
+    }
+
+    /// Demands the fingerprint if the file brings anything that the trustee has not accepted before.
+    /// No message shows the file's own fingerprint, because the trustee could then copy it.
+    fn compare(&self, found: blake3::Hash, news: Option<&str>, out: Out) -> Outcome {
+        let question = format!(
+            "This file {}. Which fingerprint have all trustees agreed on for it? Get it in another way than the file.",
+            news.unwrap_or_default()
+        );
+        let known = news.is_none().then_some(found);
+        match or_ask(out, self.fingerprint.or(known), "--fingerprint", &question)? {
+            agreed if agreed == found => Ok(()),
+            agreed => Err(self.refuse(format!("it does not have the fingerprint {agreed}"))),
+        }
+    }
+}
+
+pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
+    let (file, home) = (Envelope::<ClusterFile>::open(&args.file)?, &args.home);
+    if args.fingerprint.is_some() && !file.is_whole() {
+        return Err(args
+            .refuse("it is for a single account, and has no fingerprint")
+            .hint("ask the founder for the file from `quorate setup finish --all-accounts`"));
+    }
+    let (own, scratch) = (
+        own_name(home)?,
+        tempfile::tempdir().map_err(Failure::failed)?,
+    );
+    let read = |it: &ClusterFile| {
+        read_rules(&stage(scratch.path(), "rules", &it.rules)?).map_err(|it| args.refuse(it))
     };
-    let scratch = tempfile::tempdir().map_err(Failure::failed)?;
-    let staged = Staged::write(scratch.path(), &cluster, &name)?;
-    let rules = quorate_chains::genesis::read_rules(&staged.rules).map_err(refuse)?;
-    if let Some(other) = pinned
-        .into_iter()
-        .chain([agreed])
-        .find(|it| *it != rules.cluster_id())
-    {
-        return Err(refuse(format!(
-            "its rules do not have the cluster id {other}"
-        )));
-    }
-    check_rules(&rules, &invitation, &own).map_err(refuse)?;
-    let peers = peers(&cluster, &rules, &name).map_err(refuse)?;
-    if home.added.is_none() {
-        let identity = Identity::node(&invitation.cluster, name.clone());
-        staged
-            .check_certificate(home, &files, &identity)
-            .map_err(refuse)?;
-        files::write_atomically(&files.clients_ca_crl, &files::read(&staged.lists)?)?;
-        renew_crl(
-            files.clients_ca_cert,
-            files.clients_ca_key,
-            files.clients_ca_crl,
+    let offered = file
+        .accounts
+        .iter()
+        .map(read)
+        .collect::<Outcome<Vec<_>>>()?;
+    let fingerprint = fingerprint(&file, offered.iter().map(|it| it.cluster_id()))?;
+    let (mut all, unfit) = args.check_all(&file, offered, out).await?;
+    let was_set_up = home.pinned().is_some();
+    let new_ca = file
+        .ca
+        .as_deref()
+        .filter(|it| !was_set_up || !home.trusts(it));
+    let replaces_ca = was_set_up && new_ca.is_some();
+    if let Some(found) = fingerprint {
+        let adds = all
+            .iter()
+            .any(|it| it.is_new)
+            .then_some("has a new account");
+        args.compare(
+            found,
+            replaces_ca.then_some("replaces the cluster CA").or(adds),
+            out,
         )?;
-        files::write_atomically(&files.cert, &files::read(&staged.certificate)?)?;
+        let is_listed = |name| file.accounts.iter().any(|it| it.account == name);
+        for it in home
+            .each()
+            .iter()
+            .filter(|it| !is_listed(it.added.clone().map(|it| it.0)))
+        {
+            out.note(format!(
+                "warning: the file lacks the account that you have joined in {}",
+                it.dir.display()
+            ));
+        }
     }
-    files::write_atomically(&home.file("cluster.rules"), &cluster.rules)?;
-    let mut settings = Vec::new();
-    let known = config_file::get(&home.config(), "network.bootstrap_peers");
-    if pinned.is_none() || known.is_none_or(|it| it.as_array().is_some_and(Vec::is_empty)) {
-        settings.push(("network.bootstrap_peers".into(), peers.into()));
+    if let Some(first) = file.accounts.iter().find(|it| it.account.is_none()) {
+        let identity = Identity::node(&all[0].invitation.cluster, own);
+        let staged = tls::Staged::check(scratch.path(), home, (first, new_ca), &identity);
+        staged
+            .map_err(|why| {
+                args.refuse(format!(
+                    "your node's TLS certificate or the revocation list is unusable: {why}"
+                ))
+            })?
+            .install(home)?;
     }
-    // This comes first, so that an added account can never start without its claims.
-    let added = invitation
-        .account
-        .as_ref()
-        .map(|it| account::register(home, it, agreed));
-    let first_restarts = added.transpose()?.unwrap_or(false);
-    if pinned.is_none() {
-        settings.push(text("consensus.cluster_id", agreed));
-        settings.push(path("consensus.rules_path", &home.file("cluster.rules")));
+    let was_single = was_set_up && home.list("accounts.all").is_empty();
+    for it in &mut all {
+        it.install(out).map_err(|why| why.on_account(it.name))?;
     }
-    if !settings.is_empty() {
-        config_file::set(&home.config(), &settings)?;
+    if !unfit.is_empty() {
+        return Err(Failure::failed(format!("your TLS certificate was installed, but no new account and none of these: {}", unfit.join("; ")))
+.hint("tell all other trustees, and send no money to these accounts until you know the reason. If you have lost an account's files, restore them"));
     }
-    pin_in_contexts(home, agreed)?;
-    let explained = Explained::load(Some(&home.config()), &[]).map_err(Failure::usage)?;
-    let read_by_node = explained.files().into_iter().map(|(_, path)| path);
-    home.hand_over(
-        &explained.config.node.data_dir,
-        read_by_node.chain([home.config()]),
-    )?;
-    let keys = open_keys(&explained.config, &rules).map_err(Failure::usage)?;
-    print(
+    let first_restarts = was_single && !home.list("accounts.all").is_empty();
+    steps::print(
         out,
-        home,
-        &rules,
-        keys.wallet.map(|it| it.id()),
-        first_restarts,
+        &all,
+        &steps::Changes {
+            home,
+            fingerprint,
+            first_restarts,
+            replaces_ca,
+        },
     );
     Ok(())
+}
+
+impl Account<'_> {
+    fn install(&mut self, out: Out) -> Outcome {
+        let (home, id) = (&self.home, self.rules.cluster_id());
+        let file = home.file("cluster.rules");
+        let (names, is_first_time) = (
+            self.invitation.account.clone(),
+            self.is_new || !file.exists(),
+        );
+        // This comes first, so that an added account can never start without its claims.
+        if let Some(names) = names.as_ref().filter(|_| is_first_time) {
+            account::register(home, names)?;
+        }
+        let kept = match read_rules(&file).ok().filter(|it| it.cluster_id() == id) {
+            Some(earlier) => in_force::newer(earlier, self.offered.clone())?,
+            None => self.offered.clone(),
+        };
+        files::write_atomically(&file, &kept.file().encode_to_vec())?;
+        self.invitation.ca = files::read_text(&home.first().file("ca.crt"))?;
+        self.invitation.write(&home.invitation())?;
+        self.update_peers(out)?;
+        if self.is_new {
+            self.got_policy = self.write_policy(out)?;
+            let pins = [
+                text("consensus.cluster_id", id),
+                path("consensus.rules_path", &file),
+            ];
+            config_file::set(&home.config(), &pins)?;
+        }
+        pin_in_contexts(home, id)?;
+        if let Some(names) = &names {
+            account::add_to_contexts(home, names, is_first_time)?;
+        }
+        let explained = Explained::load(Some(&home.config()), &[]).map_err(Failure::usage)?;
+        let read_by_node = explained.files().into_iter().map(|(_, path)| path);
+        home.hand_over(
+            &explained.config.node.data_dir,
+            read_by_node.chain([home.config()]),
+        )?;
+        let keys = open_keys(&explained.config, &self.rules).map_err(Failure::usage)?;
+        self.wallet = keys.wallet.map(|it| it.id());
+        Ok(())
+    }
+
+    /// Only a new account gets these files, because a node that has lost its policy must sign nothing.
+    /// Returns whether the policy was written.
+    fn write_policy(&self, out: Out) -> Outcome<bool> {
+        let file = |key| self.home.setting(key).map(|it| self.home.file(&it));
+        let book = file("node.address_book")
+            .or(file("node.data_dir").map(|it| it.join("address-book.toml")));
+        let Some((policy, book)) = self.name.and(file("node.policy")).zip(book) else {
+            return Ok(false);
+        };
+        let written = write_starting_files(&policy, &book, &self.rules)?;
+        for file in &written {
+            out.line(format!("wrote {}", file.display()));
+        }
+        Ok(written.contains(&policy))
+    }
+
+    /// Follows the members and their addresses, but keeps what the operator has entered by hand. The
+    /// file `peers.txt` tells the two apart, because it has the entries of the previous cluster file.
+    fn update_peers(&self, out: Out) -> Outcome {
+        const KEY: &str = "network.bootstrap_peers";
+        let name = |entry: &str| entry.split_once('@')?.0.parse::<NodeId>().ok();
+        let (record, before) = (self.home.file("peers.txt"), self.home.list(KEY));
+        let earlier = files::read_text(&record).unwrap_or_default();
+        let was_sent = |entry: &str| earlier.lines().any(|it| it == entry);
+        let mut now = before.clone();
+        now.retain(|it| !self.is_new && name(it).is_none_or(|it| self.rules.is_member(&it)));
+        let (is_empty, is_old) = (now.is_empty(), self.offered.epoch() < self.rules.epoch());
+        for new in self.peers.iter().filter(|_| is_empty || !is_old) {
+            match now.iter_mut().find(|it| name(it) == name(new)) {
+                None if was_sent(new) && !is_empty => {}
+                None => now.push(new.clone()),
+                Some(old) if old == new || was_sent(old) => old.clone_from(new),
+                Some(old) => out.note(format!(
+                    "warning: {KEY} in {} keeps {old}, but the cluster file has {new}",
+                    self.home.config().display()
+                )),
+            }
+        }
+        if self.is_new || now != before {
+            let setting: Setting = (KEY.into(), now.into());
+            config_file::set(&self.home.config(), &[setting])?;
+        }
+        match is_old {
+            true => Ok(()),
+            false => files::write_atomically(&record, self.peers.join("\n").as_bytes()),
+        }
+    }
 }
 
 /// Checks that these are the rules that the trustee was invited to.
@@ -198,65 +444,6 @@ fn peers(cluster: &ClusterFile, rules: &Rules, own: &NodeId) -> Result<Vec<Strin
         .collect()
 }
 
-/// The parts of a cluster file, as temporary files.
-struct Staged {
-    rules: PathBuf,
-    certificate: PathBuf,
-    crl: PathBuf,
-    /// The trustee's revocation lists, together with the new one.
-    lists: PathBuf,
-}
-
-impl Staged {
-    fn write(dir: &Path, cluster: &ClusterFile, own: &NodeId) -> Outcome<Self> {
-        let certificate = cluster
-            .nodes
-            .get(own.as_str())
-            .map_or("", |it| &it.certificate);
-        let stage =
-            |name, bytes| files::write_atomically(&dir.join(name), bytes).map(|()| dir.join(name));
-        Ok(Self {
-            rules: stage("rules", &cluster.rules)?,
-            certificate: stage("certificate", certificate.as_bytes())?,
-            crl: stage("revocation-list", cluster.crl.as_bytes())?,
-            lists: dir.join("revocation-lists"),
-        })
-    }
-
-    /// Checks that the invitation's CA has certified this node's TLS key, and has not revoked it.
-    fn check_certificate(
-        &self,
-        home: &Home,
-        files: &NodeFiles,
-        own: &Identity,
-    ) -> Result<(), String> {
-        let checked = || -> anyhow::Result<()> {
-            let (ca, crl) = (home.file("ca.crt"), Some(self.lists.clone()));
-            std::fs::copy(&files.clients_ca_crl, &self.lists)?;
-            pki::adopt_crl(&self.crl, &ca, &self.lists)?;
-            let facts = pki::verify(&Verify {
-                cert: self.certificate.clone(),
-                ca: ca.clone(),
-                crl,
-                now: SystemTime::now(),
-            })?;
-            anyhow::ensure!(facts.identity? == *own, "the certificate is not for {own}");
-            let paths = TlsPaths {
-                ca_cert: ca,
-                clients_ca: None,
-                node_cert: self.certificate.clone(),
-                node_key: files.key.clone(),
-                crl: None,
-            };
-            TlsMaterial::load(paths)?;
-            Ok(())
-        };
-        checked().map_err(|why| {
-            format!("your node's TLS certificate or the revocation list is unusable: {why}")
-        })
-    }
-}
-
 fn pin_in_contexts(home: &Home, cluster_id: ClusterId) -> Outcome {
     let path = Contexts::path()?;
     let mut all = Contexts::load(&path)?;
@@ -268,66 +455,4 @@ fn pin_in_contexts(home: &Home, cluster_id: ClusterId) -> Outcome {
         context.cluster_id = Some(cluster_id.to_string());
     }
     all.save(&path)
-}
-
-fn print(out: Out, home: &Home, rules: &Rules, wallet: Option<ChainKey>, first_restarts: bool) {
-    let (config, account) = (home.config(), rules.settlement().account());
-    let account = account.as_deref();
-    out.json_pretty(&json!({
-        "cluster_id": rules.cluster_id().to_string(), "config": config,
-        "handover_segment": handover::json(rules),
-        "account": account, "gas_wallet": wallet.map(|it| it.to_string()),
-    }));
-    rules::print_text(out, rules);
-    let config = config.display();
-    let mut steps =
-        vec!["Tell all other trustees that you have accepted this cluster id.".to_owned()];
-    steps.extend(rules.handover_segment().map(|_| handover::COMPARE.into()));
-    let gas = profile(rules.chain().kind()).and_then(|it| it.gas_money.zip(wallet));
-    steps.extend(gas.map(|(money, it)| format!("Send {money} to your gas wallet, {it}")));
-    steps.extend(
-        creation_step(rules, &config).map(|it| format!("One trustee creates the account: {it}")),
-    );
-    steps.extend(descriptor(rules).map(|_| {
-        "Keep the descriptor with the backup of your chain key, because spending needs the public \
-         keys of all trustees."
-            .into()
-    }));
-    steps.extend(first_restarts.then(|| {
-        "When it is your turn, restart the node of your first account, so that the two nodes pay no id twice.".into()
-    }));
-    steps.push(match (home.is_system(), &home.added) {
-        (true, None) => "Start your node: systemctl enable --now quorate".into(),
-        (true, Some((name, _))) => {
-            format!("Start this account's node: systemctl enable --now quorate@{name}")
-        }
-        (false, _) => format!("Start your node: quorate run --config {config}"),
-    });
-    steps.extend(home.added.as_ref().map(|(name, _)| {
-        let address = home.setting("node.advertise_addr").unwrap_or_default();
-        format!(
-            "Let the other trustees reach {address}. From now on commands need --account or \
-             QUORATE_ACCOUNT, so change your scripts. Write a policy and an address book for this account, which has no limits until then. Commands reach it with --account {name}"
-        )
-    }));
-    steps.extend((rules.chain().adopted && rules.epoch() == 1).then(|| {
-        format!(
-            "One after the other, all trustees accept the Safe: quorate safe adopt --config {config}. Its \
-             owners execute the last trustee's file when all nodes run"
-        )
-    }));
-    steps.extend(root_steps(rules, &config));
-    steps.push("When the other nodes run too, check your node: quorate doctor".into());
-    steps.extend(
-        account.map(|_| format!("Check the account: quorate chain check --config {config}")),
-    );
-    steps.extend(
-        deposit_address(rules)
-            .filter(|_| !rules.chain().adopted)
-            .map(|it| format!("Only when every trustee has come this far, send money to {it}")),
-    );
-    out.line("The rules have your keys and match your invitation. Next:");
-    for (number, step) in (1..).zip(steps) {
-        out.line(format!("  {number}. {step}"));
-    }
 }

@@ -1,18 +1,19 @@
 //! The parts of `join` and `accept` that add an account to a trustee who is set up already.
 
+use std::fmt::Display;
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown};
 use std::path::Path;
+use std::str::FromStr;
 
 use quorate_crypto::read_member;
 use quorate_node::Config;
 use quorate_protocol::rules::Member;
-use quorate_protocol::{Address, ClusterId, NodeId};
+use quorate_protocol::{Address, NodeId};
 use quorate_tls::pki::NodeFiles;
 
 use super::home::Home;
-use crate::account_files;
 use crate::config_file::{self, Setting, path, text};
 use crate::contexts::{Account, Contexts};
 use crate::failure::{Failure, Outcome};
@@ -22,33 +23,35 @@ use crate::setup_files::{AccountNames, Invitation, SetupFile as _, account_name,
 /// share a machine for a test then do not pick each other's ports.
 const PORTS_APART: u16 = 100;
 
-/// Checks that the invitation is from the founder of this trustee's first account.
+/// Checks that the invitation fits this trustee's first account. With `is_whole`, the CA is left to
+/// the fingerprint.
 pub(super) fn check_invitation(
     first: &Home,
     invitation: &Invitation,
     names: &AccountNames,
+    is_whole: bool,
 ) -> Outcome {
-    let ca = |it: &Invitation| String::from_iter(it.ca.split_whitespace());
     let own = Invitation::read(&first.invitation()).ok();
-    let why =
-        if !own.is_some_and(|it| it.cluster == invitation.cluster && ca(&it) == ca(invitation)) {
-            format!(
-                "{} is not set up for the cluster {} and its CA",
-                first.dir.display(),
-                invitation.cluster
-            )
-        } else if names.name == names.first
-            || first
-                .setting("accounts.name")
-                .is_some_and(|it| it != names.first)
-        {
-            format!(
-                "the invitation calls your first account {}, which does not fit",
-                names.first
-            )
-        } else {
-            return account_name(&names.first).map(drop).map_err(Failure::usage);
-        };
+    let why = if !own.is_some_and(|it| {
+        it.cluster == invitation.cluster && (is_whole || first.trusts(&invitation.ca))
+    }) {
+        format!(
+            "{} is not set up for the cluster {} and its CA",
+            first.dir.display(),
+            invitation.cluster
+        )
+    } else if names.name == names.first
+        || first
+            .setting("accounts.name")
+            .is_some_and(|it| it != names.first)
+    {
+        format!(
+            "the invitation calls your first account {}, which does not fit",
+            names.first
+        )
+    } else {
+        return account_name(&names.first).map(drop).map_err(Failure::usage);
+    };
     Err(Failure::usage(why).hint(
         "an account is added to a trustee that has joined already, so give that trustee's --dir",
     ))
@@ -56,16 +59,54 @@ pub(super) fn check_invitation(
 
 /// The directories of the trustee's other accounts, including those that are not accepted yet.
 fn others(home: &Home) -> Vec<Home> {
-    let (first, mut all) = (home.first(), vec![home.first()]);
-    for entry in fs::read_dir(first.file("accounts"))
-        .into_iter()
-        .flatten()
-        .flatten()
-    {
-        all.extend(first.of(Some(&entry.file_name().to_string_lossy().into())));
-    }
-    all.retain(|it| it.dir != home.dir && it.config().exists());
+    let mut all = home.each();
+    all.retain(|it| it.dir != home.dir);
     all
+}
+
+/// The address with the same host and another port.
+pub(super) fn with_port(address: &Address, port: u16) -> Option<Address> {
+    format!("{}:{port}", address.to_string().rsplit_once(':')?.0)
+        .parse()
+        .ok()
+}
+
+/// The value for the account `own` of a flag that takes `[ACCOUNT=]VALUE`. A value without a name is
+/// for the only account in `usual`. No error repeats a value, because it may hold a password.
+pub(super) fn value_for<T: FromStr<Err: Display>>(
+    (flag, values): (&str, &[String]),
+    own: &str,
+    all: &[&str],
+    usual: &[&str],
+) -> Outcome<Option<T>> {
+    let mut found = None;
+    for value in values {
+        let named = value
+            .split_once('=')
+            .filter(|it| !all.is_empty() && account_name(it.0).is_ok());
+        let (name, value) = match (named, usual) {
+            (Some(named), _) if all.contains(&named.0) => named,
+            (None, [only]) => (*only, &**value),
+            _ => {
+                return Err(Failure::usage(format!(
+                    "{flag} must name one of the accounts {}",
+                    all.join(", ")
+                ))
+                .hint(format!(
+                    "give {flag} ACCOUNT=… for each account that needs it"
+                )));
+            }
+        };
+        if name == own && found.replace(value).is_some() {
+            return Err(Failure::usage(format!(
+                "{flag} is given twice for one account"
+            )));
+        }
+    }
+    found
+        .map(str::parse)
+        .transpose()
+        .map_err(|why| Failure::usage(format!("{flag}: {why}")))
 }
 
 /// The addresses of an added account's node.
@@ -104,11 +145,8 @@ pub(super) fn free_ports(home: &Home) -> Outcome<Ports> {
             let at = SocketAddr::new(at.ip(), at.port().checked_add(step)?);
             (!used.contains(&at.port()) && TcpListener::bind(at).is_ok()).then_some(at)
         };
-        let host = address.to_string().rsplit_once(':')?.0.to_owned();
         Some(Ports {
-            address: format!("{host}:{}", address.port().checked_add(step)?)
-                .parse()
-                .ok()?,
+            address: with_port(&address, address.port().checked_add(step)?)?,
             listen: free(first.listen_addr)?,
             health: match first.health_addr {
                 Some(at) => free(at)?.to_string(),
@@ -169,7 +207,7 @@ pub(super) fn check_keys_are_new(home: &Home, name: &NodeId, own: &Member) -> Ou
                 other.dir.display()
             ),
         )
-        .hint("every account needs keys of its own. Name new keys, or leave the key flags out")),
+        .hint("every account needs keys of its own. Name new keys, or leave the key flags out. With --account, the flags apply to one account of the invitation")),
     }
 }
 
@@ -194,11 +232,10 @@ pub(super) fn create_like_parent(dir: &Path) -> Outcome {
     create().map_err(|why| Failure::failed(format!("cannot create {}: {why}", dir.display())))
 }
 
-/// Enters an accepted account in the configurations of all accounts, and in the user's contexts.
-/// Returns whether it is the second account, for which the first one's node must restart.
-pub(super) fn register(home: &Home, names: &AccountNames, cluster_id: ClusterId) -> Outcome<bool> {
+/// Enters an accepted account in the configurations of all accounts.
+pub(super) fn register(home: &Home, names: &AccountNames) -> Outcome {
     let first = home.first();
-    let mut all = account_files::names(&first.config());
+    let mut all = first.list("accounts.all");
     all.extend(all.is_empty().then(|| names.first.clone()));
     all.extend((!all.contains(&names.name)).then(|| names.name.clone()));
     let claims_dir = first
@@ -217,7 +254,15 @@ pub(super) fn register(home: &Home, names: &AccountNames, cluster_id: ClusterId)
             &settings,
         )?;
     }
+    Ok(())
+}
 
+/// Enters an added account in the user's contexts. An existing entry stays, unless the node has moved.
+pub(super) fn add_to_contexts(home: &Home, names: &AccountNames, has_moved: bool) -> Outcome {
+    let first = home.first();
+    let Some(cluster_id) = home.pinned().filter(|_| !home.is_retired()) else {
+        return Ok(());
+    };
     let (file, port) = (Contexts::path()?, |home: &Home, key| {
         Some(home.setting(key)?.rsplit(':').next()?.to_owned())
     });
@@ -245,11 +290,17 @@ pub(super) fn register(home: &Home, names: &AccountNames, cluster_id: ClusterId)
         let endpoint = Vec::from_iter(context.endpoint.split(',').filter_map(moved)).join(",");
         context.account = Some(names.first.clone());
         let account = Account {
-            endpoint,
+            endpoint: endpoint.clone(),
             cluster_id: Some(cluster_id.to_string()),
             rpc_url: None,
         };
-        context.accounts.insert(names.name.clone(), account);
+        let entry = context
+            .accounts
+            .entry(names.name.clone())
+            .or_insert(account);
+        if has_moved {
+            (entry.endpoint, entry.cluster_id) = (endpoint, Some(cluster_id.to_string()));
+        }
     }
-    contexts.save(&file).map(|()| all.len() == 2)
+    contexts.save(&file)
 }

@@ -2,7 +2,7 @@
 //! certificates, and writes the cluster file.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
@@ -13,24 +13,25 @@ use quorate_crypto::Ed25519Verifier;
 use quorate_protocol::rules::Member;
 use quorate_protocol::wire::SignedMemberRecord;
 use quorate_protocol::{Address, NodeId, Rules};
-use quorate_tls::pki::{self, NodeFiles, SignRequest, Validity};
+use quorate_tls::pki::{self, NodeFiles, PkiError, Renew, SignRequest, Validity};
 use serde_json::json;
 
 use super::home::{Founder, renew_crl};
+use super::{account, fingerprint, in_force};
 use crate::commands::rules;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;
 use crate::setup_files::{
-    ClusterFile, ClusterNode, Enrolment, Invitation, SetupFile as _, account_name, file_name,
+    ClusterFile, ClusterNode, Enrolment, Envelope, Invitation, SetupFile as _, account_name,
 };
 
 const EXAMPLES: &str = "\
 Examples:
   quorate setup finish *.enrolment
-  quorate setup finish *.base.enrolment                         for an added account
-  quorate setup finish frank.enrolment --rules cluster.rules    after the trustees have added frank
-  quorate setup finish                   after `certs renew` or `certs revoke`: write the file again
+  quorate setup finish frank.enrolment    after the trustees have added frank
+  quorate setup finish --renew            every year: renew the nodes' TLS certificates
+  quorate setup finish                    after `certs revoke`: write the file again
 
 The cluster CA signs a TLS certificate for every enrolment that you give, so make sure that each
 one comes from its trustee.";
@@ -43,9 +44,13 @@ pub(super) struct FinishArgs {
     #[arg(value_name = "FILE")]
     enrolments: Vec<PathBuf>,
 
-    /// For a trustee that joins later: the current rules, from `quorate rules export`
+    /// An account's current rules from `quorate rules export`, if your node is not on this machine
     #[arg(long, value_name = "FILE")]
-    rules: Option<PathBuf>,
+    rules: Vec<PathBuf>,
+
+    /// Renew the TLS certificates of all present members' nodes
+    #[arg(long, conflicts_with = "account")]
+    renew: bool,
 
     #[command(flatten)]
     founder: Founder,
@@ -59,14 +64,26 @@ struct Received {
     member: Member,
 }
 
-pub(super) fn run(mut args: FinishArgs, out: Out) -> Outcome {
-    let first = args.founder.first_name();
-    if args.founder.account.is_none() {
-        let named = args
-            .enrolments
-            .iter()
-            .map(|it| Ok(Enrolment::read(it)?.account));
-        let named = named.collect::<Outcome<BTreeSet<_>>>()?;
+/// One account, with the rules that its cluster file will have.
+struct Account {
+    founder: Founder,
+    rules: Arc<Rules>,
+    received: BTreeMap<String, Received>,
+}
+
+/// Chooses the account of a single document, or returns true if the file is for all accounts.
+fn choose(args: &mut FinishArgs) -> Outcome<bool> {
+    let (founder, mut named) = (&mut args.founder, BTreeSet::new());
+    let (first, mut is_whole) = (founder.first_name(), founder.all_accounts);
+    if founder.account.is_none() {
+        for path in &args.enrolments {
+            let file = Envelope::<Enrolment>::open(path)?;
+            is_whole |= file.is_whole();
+            named.extend(file.accounts.into_iter().map(|it| it.account));
+        }
+        if is_whole || founder.list().exists() && (named.len() != 1 || named.contains(&None)) {
+            return Ok(true);
+        }
         if named.len() > 1 {
             let all = Vec::from_iter(
                 named
@@ -74,96 +91,270 @@ pub(super) fn run(mut args: FinishArgs, out: Out) -> Outcome {
                     .map(|it| it.as_deref().unwrap_or("the first account")),
             )
             .join(", ");
-            return Err(Failure::usage(format!("the enrolments are for different accounts: {all}"))
-                .hint("give those of one account. The enrolments of an added account are named TRUSTEE.ACCOUNT.enrolment"));
+            return Err(Failure::usage(format!(
+                "the enrolments are for different accounts: {all}"
+            ))
+            .hint("give those of one account, or add --all-accounts"));
         }
         let only = named.into_iter().next().flatten();
-        args.founder.account = only
+        founder.account = only
             .map(|it| account_name(&it))
             .transpose()
             .map_err(Failure::usage)?;
     }
-    args.founder
-        .account
-        .take_if(|it| first.as_ref() == Some(it));
+    founder.account.take_if(|it| first.as_ref() == Some(it));
+    Ok(false)
+}
+
+/// Checks the enrolments of all accounts, before anything is signed.
+fn check(args: &FinishArgs, is_whole: bool, out: Out) -> Outcome<Vec<Account>> {
+    let mut given = args
+        .rules
+        .iter()
+        .map(|it| Ok((it, rules::read(it)?)))
+        .collect::<Outcome<Vec<_>>>()?;
+    let (mut enrolments, mut all) = (Vec::new(), Vec::<Account>::new());
+    for path in &args.enrolments {
+        let found = match is_whole {
+            true => Enrolment::read_all(path)?,
+            false => vec![Enrolment::read_for(path, args.founder.account.as_ref())?],
+        };
+        enrolments.extend(found.into_iter().map(|it| (path.clone(), it)));
+    }
+    for founder in if is_whole {
+        args.founder.each()
+    } else {
+        vec![args.founder.clone()]
+    } {
+        let named = |it: Failure| it.on_account(founder.account.as_deref());
+        let invitation = Invitation::read(&founder.invitation())?;
+        let own = enrolments.extract_if(.., |it| it.1.account == founder.account);
+        let mut received = receive(own, &invitation).map_err(named)?;
+        let running = all.first().filter(|it| it.founder.rules().exists());
+        let missing = invitation
+            .trustees
+            .iter()
+            .find(|it| !received.contains_key(*it));
+        let mut rules = match (
+            founder.rules().exists(),
+            running.and(founder.account.as_ref()).zip(missing),
+        ) {
+            (true, _) => rules::read(&founder.rules())?,
+            (_, Some((name, trustee))) => {
+                out.note(format!("warning: the new account {name} is left out, because it has no enrolment of {trustee}"));
+                continue;
+            }
+            _ => genesis(&invitation, &received).map_err(named)?,
+        };
+        if let Some(first) = running.filter(|_| !founder.rules().exists()) {
+            in_force::check_nobody_has_left(&rules, &first.rules).map_err(named)?;
+        }
+        let id = rules.cluster_id();
+        for (_, later) in given.extract_if(.., |it| it.1.cluster_id() == id) {
+            rules = in_force::newer(rules, later)?;
+        }
+        keep_members(&mut received, &rules, out).map_err(named)?;
+        all.push(Account {
+            founder,
+            rules,
+            received,
+        });
+    }
+    for (path, it) in enrolments {
+        let (path, name) = (path.display(), it.account.unwrap_or_default());
+        out.note(format!(
+            "warning: {path} also has the account {name:?}, which is not in the latest invitation"
+        ));
+    }
+    match given.first() {
+        None => Ok(all),
+        Some((path, _)) => Err(Failure::usage(format!(
+            "{} does not continue the rules of this cluster",
+            path.display()
+        ))
+        .hint("export the current rules with `quorate rules export`")),
+    }
+}
+
+/// Leaves out the keys that the trustees have removed, and refuses those that they have not added.
+fn keep_members(
+    received: &mut BTreeMap<String, Received>,
+    rules: &Arc<Rules>,
+    out: Out,
+) -> Outcome {
+    let has = |rules: &Rules, it: &Received| rules.member(&it.member.node_id) == Some(&it.member);
+    for stranger in received.values().filter(|it| !has(rules, it)) {
+        let (file, epoch) = (stranger.path.display(), rules.epoch());
+        let why = format!("the rules of epoch {epoch} do not have the keys in {file}");
+        if !rules.history().any(|old| has(old, stranger)) {
+            return Err(Failure::usage(why).hint(format!(
+                "the trustees must accept these keys first, with `quorate rules change --add {file} \
+                 --allow` or --replace-key. Repeat this command when that change is in force. To \
+                 start over with a cluster that has never run, use another --founder-dir"
+            )));
+        }
+        out.note(format!("warning: {why} any more, so they are left out"));
+    }
+    received.retain(|_, it| has(rules, it));
+    Ok(())
+}
+
+pub(super) async fn run(mut args: FinishArgs, out: Out) -> Outcome {
+    in_force::refresh(&args.founder, out).await?;
+    let is_whole = choose(&mut args)?;
     let (founder, dir) = (&args.founder, &args.founder.founder_dir);
     let invitation = Invitation::read(&founder.invitation()).map_err(|it| {
-        it.hint("run this command where you ran `quorate setup invite`, or give --founder-dir")
+        it.hint("run this command where you ran `quorate setup invite`, or give --founder-dir. If the founder has left, run `quorate setup invite --take-over`")
     })?;
-    let received = receive(&args.enrolments, &invitation)?;
-    let rules = match founder.rules().exists() || args.rules.is_some() {
-        true => current_rules(&args)?,
-        false => genesis(&invitation, &received)?,
-    };
-    if let Some(stranger) = received
-        .values()
-        .find(|it| rules.member(&it.member.node_id) != Some(&it.member))
-    {
-        let file = stranger.path.display();
-        return Err(Failure::usage(format!(
-            "the rules of epoch {} do not have the keys in {file}",
-            rules.epoch()
-        ))
-        .hint(format!(
-            "the trustees must accept these keys first: run `quorate rules propose --add {file}` \
-             or --replace-key, and have them vote. Then run `quorate rules export -o \
-             cluster.rules`, and repeat this command with --rules cluster.rules. To start over \
-             with a cluster that has never run, use another --founder-dir"
-        )));
-    }
-    received.values().try_for_each(|it| certify(founder, it))?;
-    let mut nodes = BTreeMap::new();
-    for name in rules
-        .members()
-        .map(|it| &it.node_id)
-        .filter(|it| stored(founder, it).exists())
-    {
-        let address = Enrolment::read(&stored(founder, name))?.address;
-        let certificate = match founder.account {
-            None => files::read_text(&NodeFiles::in_dir(&founder.nodes(), name).cert)?,
-            Some(_) => String::new(),
-        };
-        nodes.insert(
-            name.to_string(),
-            ClusterNode {
-                address,
-                certificate,
-            },
-        );
-    }
+    let accounts = check(&args, is_whole, out)?;
     renew_crl(
         pki::cluster_ca_cert(dir),
         pki::cluster_ca_key(dir),
         pki::cluster_crl(dir),
     )?;
-    let cluster = ClusterFile {
-        rules: rules.file().encode_to_vec(),
-        crl: files::read_text(&pki::cluster_crl(dir))?,
-        account: founder.account.clone(),
-        nodes,
+    let mut all = Envelope {
+        first_account: is_whole.then(|| founder.first_name().unwrap_or(invitation.usual_name())),
+        ca: Some(files::read_text(&pki::cluster_ca_cert(dir))?),
+        accounts: Vec::new(),
     };
-    files::write_atomically(&founder.rules(), &cluster.rules)?;
-    let file = file_name(&invitation.cluster, invitation.account(), "cluster");
-    cluster.write(file.as_ref())?;
-
-    out.json_pretty(&json!({ "cluster_file": file, "cluster_id": rules.cluster_id().to_string() }));
-    rules::print_text(out, &rules);
-    for (name, node) in &cluster.nodes {
-        out.line(format!("{name} is at {}", node.address));
+    for Account {
+        founder,
+        rules,
+        received,
+    } in &accounts
+    {
+        received.values().try_for_each(|it| certify(founder, it))?;
+        all.accounts.push(ClusterFile {
+            rules: rules.file().encode_to_vec(),
+            crl: files::read_text(&pki::cluster_crl(dir))?,
+            account: founder.account.clone(),
+            nodes: nodes(founder, rules, args.renew, out)?,
+        });
     }
+    let fingerprint = fingerprint(&all, accounts.iter().map(|it| it.rules.cluster_id()))?;
+    let mut listed = Vec::new();
+    for (Account { founder, rules, .. }, part) in accounts.iter().zip(&all.accounts) {
+        files::write_atomically(&founder.rules(), &part.rules)?;
+        if let Some(name) = all.name(part) {
+            out.line(out.bold(format!("The account {name}:")));
+        }
+        rules::print_text(out, rules);
+        for (name, node) in &part.nodes {
+            out.line(format!("{name} is at {}", node.address));
+        }
+        listed.push(
+            json!({ "account": all.name(part), "cluster_id": rules.cluster_id().to_string() }),
+        );
+    }
+    if is_whole && !founder.list().exists() {
+        founder.write_list(all.first_account.as_slice())?;
+    }
+    let file = all.save(&invitation.cluster, "cluster")?;
+    let mut json = json!({ "cluster_file": file, "cluster_id": listed[0]["cluster_id"] });
+    if let Some(fingerprint) = fingerprint {
+        out.line(format!("fingerprint  {}", out.bold(fingerprint)));
+        (json["fingerprint"], json["accounts"]) = (fingerprint.to_string().into(), listed.into());
+    }
+    out.json_pretty(&json);
     out.line(format!(
-        "Next, send {file} to the trustees. Give them the cluster id in another way, where all of \
-         them see the same id, such as in a call.\nEach trustee then runs:\n  \
-         quorate setup accept {file}"
+        "Next, send {file} to the trustees. Give them the {} in another way, where all of \
+         them see the same one, such as in a call.\nEach trustee then runs:\n  \
+         quorate setup accept {file}",
+        if is_whole {
+            "fingerprint"
+        } else {
+            "cluster id"
+        }
     ));
     Ok(())
 }
 
-fn receive(paths: &[PathBuf], invitation: &Invitation) -> Outcome<BTreeMap<String, Received>> {
+/// The address and the TLS certificate of each present member.
+fn nodes(
+    founder: &Founder,
+    rules: &Rules,
+    renew: bool,
+    out: Out,
+) -> Outcome<BTreeMap<String, ClusterNode>> {
+    let mut nodes = BTreeMap::new();
+    for name in rules.members().map(|it| &it.node_id) {
+        let certificate = match founder.account {
+            None => certificate(founder, name, renew, out)?,
+            Some(_) => Some(String::new()),
+        };
+        if let Some((own, certificate)) = address(founder, name).zip(certificate) {
+            // All accounts are on the host that the TLS certificate names.
+            let moved =
+                address(&founder.first(), name).and_then(|it| account::with_port(&it, own.port()));
+            let address = moved.unwrap_or(own).to_string();
+            nodes.insert(
+                name.to_string(),
+                ClusterNode {
+                    address,
+                    certificate,
+                },
+            );
+        } else if founder.account.is_none() {
+            out.note(format!(
+                "warning: the file has no TLS certificate for {name}, whose node is shut out if the \
+                 CA is new. Repeat this command with the enrolment that `quorate setup join` writes for {name}"
+            ));
+        }
+    }
+    Ok(nodes)
+}
+
+/// A node's address from its enrolment, or else from the configuration of the founder's own node.
+fn address(founder: &Founder, name: &NodeId) -> Option<Address> {
+    if let Ok(enrolment) = Enrolment::read(&stored(founder, name)) {
+        return enrolment.address.parse().ok();
+    }
+    let home = founder.home.of(founder.account.as_ref()).ok()?;
+    if home.setting("node.node_id")? == name.as_str() {
+        return home.setting("node.advertise_addr")?.parse().ok();
+    }
+    let peers = home.list("network.bootstrap_peers");
+    peers
+        .iter()
+        .find_map(|it| it.strip_prefix(&format!("{name}@"))?.parse().ok())
+}
+
+fn is_from_ca(founder: &Founder, certificate: &Path) -> bool {
+    pki::serial_issued_by(certificate, &pki::cluster_ca_cert(&founder.founder_dir)).is_ok()
+}
+
+/// The certificate that this command or `quorate certs sign` has made with the present CA.
+fn certificate(founder: &Founder, name: &NodeId, renew: bool, out: Out) -> Outcome<Option<String>> {
+    let dir = &founder.founder_dir;
+    let places = [&founder.nodes(), dir].map(|it| NodeFiles::in_dir(it, name).cert);
+    let Some(cert) = places.into_iter().find(|it| is_from_ca(founder, it)) else {
+        return Ok(None);
+    };
+    let renewal = Renew {
+        cert: cert.clone(),
+        ca_cert: pki::cluster_ca_cert(dir),
+        ca_key: pki::cluster_ca_key(dir),
+        crl: Some(pki::cluster_crl(dir)),
+        new_key: None,
+        out: cert.clone(),
+        validity: Validity::leaf(),
+    };
+    match renew.then(|| pki::renew(&renewal)) {
+        Some(Err(PkiError::Revoked(_))) => out.note(format!(
+            "warning: the TLS certificate of {name} is revoked, so it was not renewed"
+        )),
+        Some(Err(why)) => return Err(Failure::failed(why)),
+        _ => {}
+    }
+    files::read_text(&cert).map(Some)
+}
+
+fn receive(
+    enrolments: impl Iterator<Item = (PathBuf, Enrolment)>,
+    invitation: &Invitation,
+) -> Outcome<BTreeMap<String, Received>> {
     let mut all = BTreeMap::<_, Received>::new();
-    for path in paths.iter().cloned() {
-        let enrolment = Enrolment::read(&path)?;
-        enrolment.check_account(invitation.account(), &path)?;
+    for (path, enrolment) in enrolments {
         let (record, member) = enrolment.open(&invitation.cluster, &path)?;
         let name = member.node_id.to_string();
         if let Some(other) = all.get(&name).filter(|it| it.enrolment != enrolment) {
@@ -213,24 +404,6 @@ fn genesis(invitation: &Invitation, received: &BTreeMap<String, Received>) -> Ou
     rules.map(Arc::new).map_err(Failure::usage)
 }
 
-fn current_rules(args: &FinishArgs) -> Outcome<Arc<Rules>> {
-    let known = rules::read(&args.founder.rules())?;
-    let Some(path) = &args.rules else {
-        return Ok(known);
-    };
-    let given = rules::read(path)?;
-    if given.find(&known.digest()).is_none() {
-        return Err(Failure::usage(format!(
-            "{} does not continue epoch {} of the cluster {}",
-            path.display(),
-            known.epoch(),
-            known.cluster_id()
-        ))
-        .hint("export the current rules with `quorate rules export`"));
-    }
-    Ok(given)
-}
-
 fn stored(founder: &Founder, name: &NodeId) -> PathBuf {
     founder.nodes().join(format!("{name}.enrolment"))
 }
@@ -250,7 +423,7 @@ fn certify(founder: &Founder, received: &Received) -> Outcome {
     let issued = founder
         .founder_dir
         .join(format!("issued/{name}-{:.16}.crt", request.to_hex()));
-    if issued.exists() {
+    if is_from_ca(founder, &issued) {
         return Ok(());
     }
     files::write_atomically(&files.csr, enrolment.csr.as_bytes())?;

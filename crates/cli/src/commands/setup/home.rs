@@ -6,7 +6,8 @@ use std::time::SystemTime;
 
 use clap::Args;
 use quorate_node::config::AccountsSection;
-use quorate_tls::pki::{self, LEAF_DAYS, Revoke, Validity};
+use quorate_protocol::ClusterId;
+use quorate_tls::pki::{self, InitCa, LEAF_DAYS, Revoke, Validity};
 
 use crate::config_file;
 use crate::failure::{Failure, Outcome};
@@ -18,42 +19,88 @@ const SYSTEM_DIR: &str = "/etc/quorate";
 const SYSTEM_DATA_DIR: &str = "/var/lib/quorate";
 const SYSTEM_ACCOUNTS_DIR: &str = "/var/lib/quorate-accounts";
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(super) struct Founder {
     /// The founder's directory, which holds the cluster CA. Keep it private and back it up
     #[arg(long, value_name = "DIR", default_value = "founder")]
     pub(super) founder_dir: PathBuf,
 
-    /// A further account of the same trustees, by the name that commands and spreadsheets will use
+    /// Write a file for only this added account, as earlier releases need it
     #[arg(long, value_name = "NAME", value_parser = account_name)]
     pub(super) account: Option<String>,
+
+    /// Write one file for all accounts. This is the default once it or `setup invite --on` has been used
+    #[arg(long, conflicts_with = "account")]
+    pub(super) all_accounts: bool,
+
+    #[command(flatten)]
+    pub(super) home: Home,
 }
 
 impl Founder {
+    /// The same founder's files of an added account, or of the first.
+    pub(super) fn of(&self, account: Option<&String>) -> Self {
+        Self {
+            account: account.cloned(),
+            ..self.clone()
+        }
+    }
+
     /// The same founder's files of the first account.
     pub(super) fn first(&self) -> Self {
-        Self {
-            founder_dir: self.founder_dir.clone(),
-            account: None,
+        self.of(None)
+    }
+
+    /// The file that names the accounts of the latest invitation to all accounts, in their order.
+    pub(super) fn list(&self) -> PathBuf {
+        self.founder_dir.join("accounts.txt")
+    }
+
+    fn listed(&self) -> Vec<String> {
+        let text = files::read_text(&self.list()).unwrap_or_default();
+        text.lines().flat_map(account_name).collect()
+    }
+
+    pub(super) fn write_list(&self, names: &[String]) -> Outcome {
+        files::write_atomically(&self.list(), (names.join("\n") + "\n").as_bytes())
+    }
+
+    /// Every account that is listed or finished, beginning with the first.
+    pub(super) fn each(&self) -> Vec<Self> {
+        let (listed, mut others) = (self.listed(), added_names(&self.founder_dir));
+        others.retain(|it| !listed.contains(it) && self.of(Some(it)).rules().exists());
+        let added = listed.iter().skip(1).chain(&others).map(Some);
+        [None]
+            .into_iter()
+            .chain(added)
+            .map(|it| self.of(it))
+            .collect()
+    }
+
+    /// The certificate of the cluster CA, which is created if there is none.
+    pub(super) fn ca(&self, cluster: &str) -> Outcome<String> {
+        let ca = pki::cluster_ca_cert(&self.founder_dir);
+        if !ca.exists() {
+            let init = InitCa {
+                dir: self.founder_dir.clone(),
+                cluster_name: cluster.into(),
+                validity: Validity::authority(),
+            };
+            pki::init_cluster_ca(&init).map_err(Failure::failed)?;
         }
+        files::read_text(&ca)
     }
 
     /// The name of the first account, once another has been added. This account's own invitation
     /// counts only when its set-up is finished, so that the founder can still correct the name.
     pub(super) fn first_name(&self) -> Option<String> {
-        let dirs = std::fs::read_dir(self.founder_dir.join("accounts"))
-            .ok()?
-            .flatten()
-            .map(|it| it.path());
-        let mut dirs = dirs.filter(|it| *it != self.dir() || self.rules().exists());
-        dirs.find_map(|it| {
-            Some(
-                Invitation::read(&it.join("invitation.toml"))
-                    .ok()?
-                    .account?
-                    .first,
-            )
-        })
+        let all = added_names(&self.founder_dir);
+        let named = all
+            .iter()
+            .map(|it| self.of(Some(it)))
+            .filter(|it| it.account != self.account || self.rules().exists())
+            .filter_map(|it| Some(Invitation::read(&it.invitation()).ok()?.account?.first));
+        self.listed().into_iter().chain(named).next()
     }
 
     fn dir(&self) -> PathBuf {
@@ -69,7 +116,7 @@ impl Founder {
         self.dir().join("invitation.toml")
     }
 
-    /// The latest rules that the founder has sent out.
+    /// The latest rules that the founder knows.
     pub(super) fn rules(&self) -> PathBuf {
         self.dir().join("cluster.rules")
     }
@@ -138,6 +185,43 @@ impl Home {
         Some(config_file::get(&self.config(), key)?.as_str()?.to_owned())
     }
 
+    /// The cluster id that this trustee has accepted.
+    pub(super) fn pinned(&self) -> Option<ClusterId> {
+        self.setting("consensus.cluster_id")?.parse().ok()
+    }
+
+    /// A list that the configuration file already has.
+    pub(super) fn list(&self, key: &str) -> Vec<String> {
+        let list = config_file::get(&self.config(), key);
+        list.and_then(|it| it.try_into().ok()).unwrap_or_default()
+    }
+
+    /// Whether the operator has taken this added account out of `accounts.all`.
+    pub(super) fn is_retired(&self) -> bool {
+        let all = self.first().list("accounts.all");
+        let is_missing = self.added.as_ref().is_some_and(|it| !all.contains(&it.0));
+        is_missing
+            && !all.is_empty()
+            && self.pinned().is_some()
+            && self.setting("accounts.name").is_some()
+    }
+
+    /// Every account that the trustee has joined, beginning with the first.
+    pub(super) fn each(&self) -> Vec<Self> {
+        let (first, names) = (self.first(), added_names(&self.first().dir));
+        let all = [None].into_iter().chain(names.iter().map(Some));
+        all.flat_map(|it| first.of(it))
+            .filter(|it| it.config().exists())
+            .collect()
+    }
+
+    /// Whether the trustee's nodes trust this cluster CA now.
+    pub(super) fn trusts(&self, ca: &str) -> bool {
+        let own = files::read_text(&self.first().file("ca.crt")).unwrap_or_default();
+        let digest = |it: &str| Some(pki::show(it.as_bytes()).ok()?.digest);
+        digest(ca).is_some_and(|ca| pem_blocks(&own).iter().any(|it| digest(it) == Some(ca)))
+    }
+
     pub(super) fn is_system(&self) -> bool {
         self.first().dir == Path::new(SYSTEM_DIR)
     }
@@ -178,6 +262,26 @@ impl Home {
         }
         Ok(())
     }
+}
+
+/// The added accounts that have a directory below that of a founder or a trustee.
+fn added_names(dir: &Path) -> Vec<String> {
+    let entries = std::fs::read_dir(dir.join("accounts"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut names =
+        Vec::from_iter(entries.flat_map(|it| account_name(&it.file_name().to_string_lossy())));
+    names.sort();
+    names
+}
+
+/// The certificates or revocation lists in a PEM text.
+pub(super) fn pem_blocks(text: &str) -> Vec<String> {
+    let blocks = text.split("-----BEGIN").skip(1);
+    blocks
+        .map(|it| format!("-----BEGIN{}\n", it.trim_end()))
+        .collect()
 }
 
 /// Signs a CA's revocation list again, or creates an empty one. The list lasts as long as a new TLS

@@ -1,9 +1,11 @@
 //! `quorate setup invite` creates the cluster CA and the invitation.
 
+mod all;
+
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use quorate_chains::CHAINS;
 use quorate_chains::genesis::{GenesisParams, make_genesis};
 use quorate_crypto::member::make_ed25519_record;
@@ -15,10 +17,11 @@ use quorate_protocol::rules::FIRST_PROTOCOL;
 use quorate_protocol::words::weak_threshold;
 use quorate_protocol::{NodeId, Rules};
 use quorate_review::start_warning;
-use quorate_tls::pki::{self, InitCa, Validity};
+use quorate_tls::pki;
 use serde_json::json;
 
 use super::home::Founder;
+use super::{account, in_force};
 use crate::chains::{Chain, NetworkArgs, Place, confirm_threshold};
 use crate::commands::rules;
 use crate::commands::rules::init::{Dissent, PolicyArgs, Protocol, Silence};
@@ -26,28 +29,27 @@ use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;
 use crate::prompt::or_ask;
-use crate::setup_files::{
-    AccountNames, Invitation, SetupFile as _, Terms, account_name, file_name,
-};
+use crate::setup_files::{AccountNames, Envelope, Invitation, SetupFile as _, Terms, account_name};
 
 const EXAMPLES: &str = "\
 Examples:
   quorate setup invite --cluster treasury --trustees alice,bob,carol,dave,erin --threshold 4 \\
-    --protocol latest --chain-id 11155111 --rpc-url https://sepolia.example.org/KEY
+    --on ethereum:11155111 --rpc-url https://sepolia.example.org/KEY
+  quorate setup invite --cluster vault --trustees alice,bob,carol,dave --threshold 3 \\
+    --on bitcoin:signet --rpc-url bitcoin=https://signet.example.org/KEY \\
+    --on hub=cosmos:cosmoshub --rpc-url hub=https://cosmos.example.org/KEY
   quorate setup invite --cluster treasury --trustees alice,bob,carol,dave --threshold 3 \\
     --chain-id 1 --rpc-url https://mainnet.example.org/KEY --safe 0xYOUR_SAFE
-  quorate setup invite --cluster vault --trustees alice,bob,carol,dave --threshold 3 \\
-    --chain bitcoin --network signet --rpc-url https://signet.example.org/KEY
-  quorate setup invite --cluster grants --trustees alice,bob,carol,dave --threshold 3 \\
-    --chain cosmos --network cosmoshub --rpc-url https://cosmos.example.org/KEY
-  quorate setup invite --cluster oracle --trustees a,b,c,d -t 3 --protocol latest --chain-id none
-  quorate setup invite --trustees frank         later: invite a trustee to the existing cluster
-  quorate setup invite --account base --chain-id 8453 --rpc-url https://base.example.org/KEY
-                                                later: add an account for the same trustees";
+  quorate setup invite --cluster oracle --trustees a,b,c,d -t 3 --on none
+Later:
+  quorate setup invite --trustees frank         invite a trustee to the existing cluster
+  quorate setup invite --on base=ethereum:8453 --rpc-url https://base.example.org/KEY
+                                                add an account for the same trustees
+  quorate setup invite --take-over              become the founder, with a new cluster CA";
 
 /// Step 1, for the founder: write the invitation for the trustees
-#[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[derive(Clone, Debug, Args)]
+#[command(after_help = EXAMPLES, group = ArgGroup::new("adds").args(["account", "on"]))]
 pub(super) struct InviteArgs {
     /// The cluster's name: 1 to 63 characters from a-z 0-9 -
     #[arg(long, value_name = "NAME")]
@@ -61,6 +63,15 @@ pub(super) struct InviteArgs {
     #[arg(short, long, value_name = "T")]
     threshold: Option<u32>,
 
+    /// An account, as in ethereum:1, bitcoin:signet, hub=cosmos:cosmoshub or none. Repeat the flag for
+    /// each account. --chain-id and --network list the networks
+    #[arg(long, value_name = "[NAME=]CHAIN:NETWORK", conflicts_with_all = ["chain", "chain_id", "network", "safe"])]
+    on: Vec<all::On>,
+
+    /// Become the founder of the cluster in which you are a trustee, with a new cluster CA
+    #[arg(long, conflicts_with = "account")]
+    take_over: bool,
+
     #[command(flatten)]
     policy: PolicyArgs,
 
@@ -68,7 +79,7 @@ pub(super) struct InviteArgs {
     founder: Founder,
 
     /// The name that the existing account gets when a second one is added [default: its chain's name, or main]
-    #[arg(long, value_name = "NAME", requires = "account", value_parser = account_name)]
+    #[arg(long, value_name = "NAME", requires = "adds", value_parser = account_name)]
     first_account: Option<String>,
 
     #[command(flatten)]
@@ -77,11 +88,11 @@ pub(super) struct InviteArgs {
     /// An endpoint with which the network is checked. It is not stored or sent
     #[arg(
         long,
-        value_name = "URL",
+        value_name = "[ACCOUNT=]URL",
         env = "QUORATE_RPC_URL",
         hide_env_values = true
     )]
-    rpc_url: Option<String>,
+    rpc_url: Vec<String>,
 
     /// On Ethereum, adopt this existing Safe instead of creating one
     #[arg(long, value_name = "0xADDRESS", requires = "chain_id")]
@@ -122,6 +133,24 @@ impl InviteArgs {
         matches!(self.network.place(), Ok(Some(it)) if it.lacks_network().is_none())
     }
 
+    /// The cluster's name, and the threshold for `n` trustees.
+    fn ask_for_terms(&self, n: usize, out: Out) -> Outcome<(String, u32)> {
+        let cluster = or_ask(
+            out,
+            self.cluster.clone(),
+            "--cluster",
+            "What is the cluster's name?",
+        )?;
+        let question = format!(
+            "How many of the {n} trustees must agree? {} is recommended.",
+            (2 * n).div_ceil(3)
+        );
+        Ok((
+            cluster,
+            or_ask(out, self.threshold, "--threshold", &question)?,
+        ))
+    }
+
     fn ask_for_place(&self, out: Out) -> Outcome<Place> {
         let question = "Which network does the cluster pay on? Give 1 for Ethereum mainnet, 11155111 \
                         for Sepolia, bitcoin, testnet4 or signet for Bitcoin, cosmos, solana, or none.";
@@ -152,10 +181,7 @@ fn inherit(args: &mut InviteArgs) -> Outcome<Option<AccountNames>> {
     let rules = rules::read(&args.founder.first().rules()).map_err(|it| {
         it.hint("an account is added to trustees whose set-up is finished. Run this command where you ran `quorate setup finish`, or leave out --account")
     })?;
-    let usual = Invitation::read(&args.founder.first().invitation())?
-        .chain()
-        .flag()
-        .replace("none", "main");
+    let usual = Invitation::read(&args.founder.first().invitation())?.usual_name();
     let first = args
         .first_account
         .clone()
@@ -178,17 +204,55 @@ fn inherit(args: &mut InviteArgs) -> Outcome<Option<AccountNames>> {
     Ok(Some(AccountNames { name, first }))
 }
 
+const WHO: &str = "Which trustees do you invite? Give short lower-case names, separated by commas.";
+
+/// An invitation that is a single document.
+async fn to_one_account(args: &mut InviteArgs, out: Out) -> Outcome<Invitation> {
+    let account = inherit(args)?;
+    let Names(trustees) = or_ask(out, args.trustees.clone(), "--trustees", WHO)?;
+    let (founder, is_finished) = (&args.founder, args.founder.rules().exists());
+    if is_finished && args.threshold.is_none() {
+        if founder.account.is_none() && founder.each().len() > 1 {
+            out.note("warning: this invitation is only for the first account. For all, add --all-accounts");
+        }
+        return to_existing_cluster(args, trustees);
+    }
+    let invitation = to_new_cluster(args, trustees, account, out).await?;
+    if !founder.first().rules().exists() && founder.list().exists() {
+        std::fs::remove_file(founder.list()).map_err(Failure::failed)?;
+    }
+    Ok(invitation)
+}
+
 pub(super) async fn run(mut args: InviteArgs, out: Out) -> Outcome {
-    let account = inherit(&mut args)?;
-    let question =
-        "Which trustees do you invite? Give short lower-case names, separated by commas.";
-    let Names(trustees) = or_ask(out, args.trustees.clone(), "--trustees", question)?;
-    let invitation = match args.founder.rules().exists() && args.threshold.is_none() {
-        true => to_existing_cluster(&args, trustees)?,
-        false => to_new_cluster(&args, trustees, account, out).await?,
+    let (founder, dir) = (&args.founder, args.founder.founder_dir.display());
+    if args.take_over {
+        let had_ca = pki::cluster_ca_cert(&founder.founder_dir).exists();
+        in_force::take_over(founder)?;
+        if had_ca {
+            out.note(format!(
+                "warning: the CA in {dir} was kept. For another CA, give a new --founder-dir"
+            ));
+        }
+    }
+    in_force::refresh(founder, out).await?;
+    let is_finished = founder.first().rules().exists();
+    if !is_finished && args.cluster.is_none() && founder.home.pinned().is_some() {
+        out.note(format!(
+            "warning: {dir} has no cluster, so this command begins a new one. For the cluster that \
+             you have, give its --founder-dir, or --take-over if its founder has left"
+        ));
+    }
+    let is_usual = is_finished
+        && founder.list().exists()
+        && founder.account.is_none()
+        && args.threshold.is_none();
+    let all = match is_usual || founder.all_accounts || args.take_over || !args.on.is_empty() {
+        true => all::invite(args.clone(), out).await?,
+        false => Envelope::new(None, vec![to_one_account(&mut args, out).await?]),
     };
-    let file = file_name(&invitation.cluster, invitation.account(), "invitation");
-    invitation.write(file.as_ref())?;
+    let invitation = &all.accounts[0];
+    let file = all.save(&invitation.cluster, "invitation")?;
     out.json_pretty(&json!({
         "invitation": file,
         "trustees": invitation.trustees,
@@ -197,13 +261,17 @@ pub(super) async fn run(mut args: InviteArgs, out: Out) -> Outcome {
     if invitation.terms.is_some() && invitation.named_protocol().is_none() {
         args.policy.note_old_protocol(out);
     }
-    out.line(invitation.summary());
+    all.accounts.iter().for_each(|it| out.line(it.summary()));
+    // Only a new account or a new CA needs the present trustees.
+    let newcomers = args
+        .trustees
+        .filter(|_| all.is_whole() && args.on.is_empty() && !args.take_over);
     out.line(format!(
         "The cluster CA is in {}. Keep that directory private, and back it up.\n\
          Next, send {file} to {}. Each of them runs this on its own server:\n  \
          quorate setup join {file}",
         files::absolute(&args.founder.founder_dir).display(),
-        invitation.names()
+        newcomers.map_or(invitation.names(), |it| Vec::from_iter(it.0).join(", "))
     ));
     Ok(())
 }
@@ -215,12 +283,12 @@ fn is_taken(founder: &Founder, cluster: &str) -> Failure {
     ))
     .hint(
         "to add a trustee, give only --trustees. To change that cluster, use `quorate rules \
-         propose`. To pay on another chain too, give a new --account. To found another cluster, give another --founder-dir",
+         propose`. To pay on another chain too, give --on NAME=CHAIN:NETWORK with a new name. To found another cluster, give another --founder-dir",
     )
 }
 
-fn to_existing_cluster(args: &InviteArgs, trustees: BTreeSet<String>) -> Outcome<Invitation> {
-    let first = Invitation::read(&args.founder.invitation())?;
+/// Refuses flags that contradict the existing cluster.
+fn check_terms(args: &InviteArgs, first: &Invitation) -> Outcome {
     let (flags, place, target) = (&args.network, first.place(), first.target());
     let is_elsewhere = |it: Place| it.0 != place.0 || !it.1.is_empty() && it != place;
     if args.cluster.as_ref().is_some_and(|it| *it != first.cluster)
@@ -237,12 +305,20 @@ fn to_existing_cluster(args: &InviteArgs, trustees: BTreeSet<String>) -> Outcome
     {
         return Err(is_taken(&args.founder, &first.cluster));
     }
-    flags.check(place.0)?;
+    flags.check(place.0)
+}
+
+fn to_existing_cluster(args: &InviteArgs, trustees: BTreeSet<String>) -> Outcome<Invitation> {
+    let first = Invitation::read(&args.founder.invitation())?;
+    if args.on.is_empty() {
+        check_terms(args, &first)?;
+    }
     let cluster_id = Some(rules::read(&args.founder.rules())?.cluster_id().to_string());
     Ok(Invitation {
         trustees,
         cluster_id,
         terms: None,
+        ca: files::read_text(&pki::cluster_ca_cert(&args.founder.founder_dir))?,
         ..first
     })
 }
@@ -269,17 +345,7 @@ async fn to_new_cluster(
     out: Out,
 ) -> Outcome<Invitation> {
     let (founder, policy, n) = (&args.founder, &args.policy, trustees.len());
-    let cluster = or_ask(
-        out,
-        args.cluster.clone(),
-        "--cluster",
-        "What is the cluster's name?",
-    )?;
-    let question = format!(
-        "How many of the {n} trustees must agree? {} is recommended.",
-        (2 * n).div_ceil(3)
-    );
-    let threshold = or_ask(out, args.threshold, "--threshold", &question)?;
+    let (cluster, threshold) = args.ask_for_terms(n, out)?;
     let place = args.ask_for_place(out)?;
     let (mut flags, mut url) = (args.network.clone(), String::new());
     // Trustees may have joined with the earlier invitation, so a repetition must not differ.
@@ -292,8 +358,9 @@ async fn to_new_cluster(
             .get_or_insert(earlier.target().first_block);
     }
     let ask = || {
-        let question = "What is the URL of an endpoint of that network?";
-        url = or_ask(out, args.rpc_url.clone(), "--rpc-url", question)?;
+        let question = format!("What is the URL of an endpoint of {} {}?", place.0, place.1);
+        let given = account::value_for(("--rpc-url", &args.rpc_url), "", &[], &[""])?;
+        url = or_ask(out, given, "--rpc-url", &question)?;
         Ok(url.clone())
     };
     let target = flags.target(&place, (threshold, n), ask, out).await?;
@@ -334,16 +401,7 @@ async fn to_new_cluster(
         out.note(format!("warning: {warning}"));
     }
     confirm_threshold(&rules, flags.yes, out)?;
-    let ca = pki::cluster_ca_cert(&founder.founder_dir);
-    if !ca.exists() {
-        let init = InitCa {
-            dir: founder.founder_dir.clone(),
-            cluster_name: invitation.cluster.clone(),
-            validity: Validity::authority(),
-        };
-        pki::init_cluster_ca(&init).map_err(Failure::failed)?;
-    }
-    (invitation.ca, invitation.terms) = (files::read_text(&ca)?, Some(terms));
+    (invitation.ca, invitation.terms) = (founder.ca(&invitation.cluster)?, Some(terms));
     if founder.invitation().exists() {
         let earlier = Invitation::read(&founder.invitation())?;
         if earlier.cluster != invitation.cluster

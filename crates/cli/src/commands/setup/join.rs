@@ -1,6 +1,7 @@
 //! `quorate setup join` creates a trustee's keys, TLS certificates, context and configuration.
 //! Whatever exists already is kept, so the command also continues after a failure.
 
+mod all;
 mod create;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -13,8 +14,10 @@ use quorate_protocol::ids::check_cluster_name;
 use quorate_protocol::{Address, NodeId};
 use quorate_signer::KeySource;
 use quorate_tls::pki::{self, NodeFiles};
-use serde_json::json;
+use serde_json::{Value, json};
 
+use self::all::Given;
+pub(super) use self::all::run;
 use super::account;
 use super::home::Home;
 use crate::config_file::{self, path, text};
@@ -24,7 +27,7 @@ use crate::files;
 use crate::keys::{self, KeyArgs};
 use crate::output::Out;
 use crate::prompt::or_ask;
-use crate::setup_files::{Invitation, SetupFile as _, file_name};
+use crate::setup_files::{Enrolment, Invitation, SetupFile as _};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -32,8 +35,10 @@ Examples:
     --rpc-url https://sepolia.example.org/KEY
 With the vote key and the chain key in a hardware security module, add:
     --pkcs11 'pkcs11:token=quorate?module-path=/usr/lib/hsm.so&pin-source=/etc/quorate/pin'
-A further account takes your name and your TLS certificates from the first, and picks free ports:
-  quorate setup join treasury.base.invitation --rpc-url https://base.example.org/KEY
+With several accounts, name the account of each endpoint. Further accounts get free ports:
+    --rpc-url ethereum=https://sepolia.example.org/KEY --rpc-url base=https://base.example.org/KEY
+Later, to move all your accounts to another host name:
+  quorate setup join --address new.example.org:9000
 
 A repeated command keeps your keys and your changes to the configuration. Repeat it to correct the
 address or the endpoint.";
@@ -44,56 +49,61 @@ const HEADER: &str = "# `quorate run --print-default-config` explains every key.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct JoinArgs {
-    /// The invitation from the founder
+    /// The invitation from the founder [default: the accounts that you have joined]
     #[arg(value_name = "FILE")]
-    invitation: PathBuf,
+    invitation: Option<PathBuf>,
+
+    /// Join only this account of the invitation now, so that the flags for keys apply only to it
+    #[arg(long, value_name = "NAME")]
+    account: Option<String>,
 
     /// Your name, as it is in the invitation
     #[arg(long, value_name = "NAME")]
     name: Option<NodeId>,
 
     /// The address at which the other trustees reach your node
-    #[arg(long, value_name = "HOST:PORT")]
-    address: Option<Address>,
+    #[arg(long, value_name = "[ACCOUNT=]HOST:PORT")]
+    address: Vec<String>,
 
     /// The address that your node listens on [default: all interfaces, with the port of --address]
-    #[arg(long, value_name = "IP:PORT")]
-    listen_addr: Option<SocketAddr>,
+    #[arg(long, value_name = "[ACCOUNT=]IP:PORT")]
+    listen_addr: Vec<String>,
 
     /// Your own endpoint of the cluster's chain. Trustees should use different providers
-    #[arg(long, value_name = "URL")]
-    rpc_url: Option<String>,
+    #[arg(long, value_name = "[ACCOUNT=]URL")]
+    rpc_url: Vec<String>,
 
     /// Bitcoin Core's cookie file, instead of a password in that URL
-    #[arg(long, value_name = "FILE")]
-    rpc_cookie_path: Option<PathBuf>,
+    #[arg(long, value_name = "[ACCOUNT=]FILE")]
+    rpc_cookie_path: Vec<String>,
 
     #[command(flatten)]
     home: Home,
 
     /// The node's data directory [default: /var/lib/quorate with /etc/quorate, otherwise DIR/data]
-    #[arg(long, value_name = "DIR")]
-    data_dir: Option<PathBuf>,
+    #[arg(long, value_name = "[ACCOUNT=]DIR")]
+    data_dir: Vec<String>,
 
-    /// The policy, without which the node then signs nothing. If the file does not exist, one that
-    /// restricts nothing is created [default with /etc/quorate: policy.toml in the data directory]
-    #[arg(long, value_name = "FILE")]
-    policy: Option<PathBuf>,
+    /// The policy, without which the node then signs nothing. The file is created if it does not exist
+    /// [default: policy.toml in the data directory. If the founder did not use --on, that needs
+    /// /etc/quorate or a first account with a policy]
+    #[arg(long, value_name = "[ACCOUNT=]FILE")]
+    policy: Vec<String>,
 
     #[command(flatten)]
     keys: KeyArgs,
 
     /// The pkcs11: URI of the gas wallet, which is generated if it does not exist, or awskms:ARN
     /// or azurekv:URL
-    #[arg(long, value_name = "URI")]
-    wallet_key_uri: Option<String>,
+    #[arg(long, value_name = "[ACCOUNT=]URI")]
+    wallet_key_uri: Vec<String>,
 }
 
 /// A join whose questions have been answered.
 struct Joining<'a> {
-    args: &'a JoinArgs,
+    args: &'a Given<'a>,
     home: Home,
-    invitation: Invitation,
+    invitation: &'a Invitation,
     name: NodeId,
     address: Address,
     listen: SocketAddr,
@@ -102,14 +112,11 @@ struct Joining<'a> {
     files: NodeFiles,
 }
 
-pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
-    let joining = Joining::ask(&args, out)?;
+/// Joins one account, and returns its enrolment and its part of the JSON result.
+async fn join(args: &Given<'_>, invitation: &Invitation, out: Out) -> Outcome<(Enrolment, Value)> {
+    let joining = Joining::ask(args, invitation, out)?;
     let Joining {
-        home,
-        invitation,
-        name,
-        files,
-        ..
+        home, name, files, ..
     } = &joining;
     let url = joining.ask_for_endpoint(out)?;
     let is_new = !home.config().exists();
@@ -140,6 +147,9 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
             .map(|it| path("chain.cookie_path", it)),
     );
     settings.extend(joining.health.iter().map(|it| text("node.health_addr", it)));
+    let has_moved = settings
+        .iter()
+        .any(|(key, it)| key.ends_with("_addr") && home.setting(key).as_deref() != it.as_str());
     let contexts = joining.contexts()?;
     let keys = if is_new {
         joining.create_keys(out).await?
@@ -161,7 +171,10 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
         )
         .map_err(Failure::failed)?;
     }
-    invitation.write(&home.invitation())?;
+    // Only `accept` may change the CA of an account that has been accepted.
+    if home.pinned().is_none() {
+        invitation.write(&home.invitation())?;
+    }
     if is_new {
         settings.extend(keys.into_iter().chain(joining.defaults()));
         settings.extend(joining.create_policy()?);
@@ -171,15 +184,16 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
         config_file::set(&home.config(), &settings)?;
     }
     contexts.save(&Contexts::path()?)?;
-    let file = file_name(name.as_str(), invitation.account(), "enrolment");
-    enrolment.write(file.as_ref())?;
+    if let Some(names) = &invitation.account {
+        account::add_to_contexts(home, names, has_moved)?;
+    }
 
     let (_, member) = enrolment.open(&invitation.cluster, &files.member)?;
     let chain_address = member.chain_key.map(|it| it.to_string());
-    out.json_pretty(&json!({
-        "enrolment": file, "config": home.config(), "context": joining.context_name(),
+    let json = json!({
+        "config": home.config(), "context": joining.context_name(),
         "peer_id": member.peer_id.to_string(), "chain_address": chain_address,
-    }));
+    });
     out.line(format!("configuration  {}", home.config().display()));
     out.line(format!("context        {}", joining.context_name()));
     out.line(format!("peer id        {}", member.peer_id));
@@ -193,41 +207,27 @@ pub(super) async fn run(args: JoinArgs, out: Out) -> Outcome {
             joining.context_name()
         ));
     }
-    if home.added.is_some() && is_new {
+    if home.added.is_some() && is_new && (!args.is_whole || home.first().pinned().is_some()) {
         out.note(
             "warning: every client certificate has its role on this account too. The account has its \
              own policy, limits, address book and notifications, and none of them is set yet",
         );
     }
-    let who = match (&invitation.terms, &home.added) {
-        (Some(_), _) => format!("who runs `quorate setup finish {file} …`"),
-        (None, None) => format!("who runs `quorate rules propose --add {file}`"),
-        (None, Some(_)) => format!("who runs `quorate rules change --add {file} …`"),
-    };
-    out.line(format!(
-        "Next, send {file} to the founder, {who}.\nYou will get {0} back. Then run:\n  \
-         quorate setup accept {0}{1}",
-        file_name(&invitation.cluster, invitation.account(), "cluster"),
-        if home.is_system() {
-            String::new()
-        } else {
-            format!(" --dir {}", home.first().dir.display())
-        }
-    ));
-    Ok(())
+    Ok((enrolment, json))
 }
 
 impl<'a> Joining<'a> {
-    fn ask(args: &'a JoinArgs, out: Out) -> Outcome<Self> {
-        let invitation = Invitation::read(&args.invitation)?;
+    fn ask(args: &'a Given<'a>, invitation: &'a Invitation, out: Out) -> Outcome<Self> {
         let home = args.home.of(invitation.account())?;
         if let Some(names) = &invitation.account {
-            account::check_invitation(&args.home, &invitation, names)?;
+            account::check_invitation(args.home, invitation, names, args.is_whole)?;
         }
         let invalid = |why: String| Failure::usage(format!("{}: {why}", args.invitation.display()));
         check_cluster_name(&invitation.cluster).map_err(|why| invalid(why.to_string()))?;
         pki::show(invitation.ca.as_bytes()).map_err(|why| invalid(format!("ca: {why}")))?;
-        out.line(invitation.summary());
+        if home.pinned().is_none() {
+            out.line(invitation.summary());
+        }
         let known = args
             .home
             .setting("node.node_id")
@@ -254,10 +254,17 @@ impl<'a> Joining<'a> {
                 invitation.names()
             )));
         }
-        let earlier = home
+        let earlier: Option<Address> = home
             .setting("node.advertise_addr")
             .and_then(|it| it.parse().ok())
             .or_else(|| Some(picked.as_ref()?.address.clone()));
+        let shared = args
+            .home
+            .setting("node.advertise_addr")
+            .filter(|_| home.added.is_some());
+        // An added account follows the host of the first, whose TLS certificate it uses.
+        let moved = || account::with_port(&shared?.parse().ok()?, earlier.as_ref()?.port());
+        let earlier = moved().or(earlier);
         let question = "At which host and port will the other trustees reach your node? An \
              example is node.example.org:9000.";
         let address = or_ask(
@@ -274,7 +281,7 @@ impl<'a> Joining<'a> {
                 "all accounts share one TLS certificate, which is for {}",
                 known.host()
             ))
-            .hint("give that host in --address, with any free port"));
+            .hint("give that host in --address, with any free port. To change the host, run `quorate setup join --address HOST:PORT` without a file"));
         }
         let all: IpAddr = match address.host().contains(':') {
             true => Ipv6Addr::UNSPECIFIED.into(),
@@ -361,7 +368,7 @@ impl<'a> Joining<'a> {
 
     /// Checks that the directory holds the result of the same command, and not another node.
     fn check_is_repeated(&self) -> Outcome {
-        let (home, now) = (&self.home, &self.invitation);
+        let (home, now) = (&self.home, self.invitation);
         let refuse = |what: &str| {
             Err(Failure::usage(format!(
                 "{} is already set up with {what}, so nothing was changed",
@@ -374,14 +381,27 @@ impl<'a> Joining<'a> {
         };
         let earlier = Invitation::read(&home.invitation()).ok();
         let ca = |it: &Invitation| String::from_iter(it.ca.split_whitespace());
-        if !earlier.is_some_and(|it| {
-            (&it.cluster, ca(&it), it.place(), &it.network)
-                == (&now.cluster, ca(now), now.place(), &now.network)
-        }) {
+        let is_same = |it: Invitation| {
+            let id = home
+                .pinned()
+                .map(|it| it.to_string())
+                .or(it.cluster_id.clone());
+            (&it.cluster, it.place(), &it.network) == (&now.cluster, now.place(), &now.network)
+                && match id.as_ref().zip(now.cluster_id.as_ref()) {
+                    Some((own, named)) => own == named,
+                    // An account that was never accepted can be offered again by a new founder.
+                    None => {
+                        ca(&it) == ca(now)
+                            || home.trusts(&now.ca)
+                            || self.args.is_whole && home.added.is_some()
+                    }
+                }
+        };
+        if !earlier.is_some_and(is_same) {
             return refuse("another cluster");
         }
         let mut asked = vec![text("node.node_id", &self.name)];
-        if self.args.keys != KeyArgs::default() {
+        if *self.args.keys != KeyArgs::default() {
             asked.extend(self.keys()?.settings());
         }
         if let Some(wallet) = self.given_wallet()? {

@@ -19,7 +19,7 @@ use crate::config_file::{Setting, path, text};
 use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
-use crate::setup_files::Enrolment;
+use crate::setup_files::{Enrolment, SetupFile as _};
 use crate::{files, keys};
 
 /// A node whose configuration names a policy signs nothing without the file.
@@ -116,7 +116,11 @@ impl Joining<'_> {
         if home.added.is_some() {
             return Ok(enrolment);
         }
-        if home.setting("node.advertise_addr").as_ref() != Some(&address) || !files.csr.exists() {
+        let written = |it: &PathBuf| it.metadata().and_then(|it| it.modified()).ok();
+        // A request from before `certs renew --new-key` would have the replaced key certified.
+        let is_stale =
+            !files.csr.exists() || self.args.is_whole && written(&files.csr) < written(&files.key);
+        if home.setting("node.advertise_addr").as_ref() != Some(&address) || is_stale {
             let request = Request {
                 dir: home.dir.clone(),
                 cluster_name: self.invitation.cluster.clone(),
@@ -126,7 +130,8 @@ impl Joining<'_> {
             };
             pki::request_certificate(&request).map_err(Failure::failed)?;
         }
-        if !home.config().exists() {
+        // With a fingerprint to come, the trustee trusts no CA until it has compared that.
+        if !home.config().exists() && !self.args.is_whole {
             files::write_atomically(&home.file("ca.crt"), self.invitation.ca.as_bytes())?;
         }
         renew_crl(
@@ -164,10 +169,14 @@ impl Joining<'_> {
     }
 
     /// Returns the setting that names the policy. The default is the file that the node would read
-    /// anyway. A directory other than the system's gets none, because its node may run on another
-    /// machine, as with the Helm chart, which would lack the file.
+    /// anyway. A data directory that is not here gets none, because its node runs on another machine,
+    /// as with the Helm chart. For an invitation to all accounts, `accept` writes the file.
     pub(super) fn create_policy(&self) -> Outcome<Option<Setting>> {
-        let dir = Some(self.data_dir()).filter(|it| self.home.is_system() && it.is_dir());
+        let home = &self.home;
+        let is_wanted =
+            self.args.is_whole || home.is_system() || home.first().setting("node.policy").is_some();
+        let is_here = |it: &PathBuf| it.is_dir() || it.starts_with(home.file(""));
+        let dir = Some(files::absolute(&self.data_dir())).filter(|it| is_wanted && is_here(it));
         let Some(policy) = self
             .args
             .policy
@@ -176,7 +185,7 @@ impl Joining<'_> {
         else {
             return Ok(None);
         };
-        if !policy.exists() {
+        if !policy.exists() && !self.args.is_whole {
             files::write_atomically(&policy, FIRST_POLICY.as_bytes())?;
             // The node's user must be able to read it, whatever root's umask is.
             fs::set_permissions(&policy, Permissions::from_mode(file::PUBLIC))

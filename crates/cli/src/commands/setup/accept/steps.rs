@@ -1,0 +1,215 @@
+//! Prints what a trustee has accepted, and one list of its next steps on all accounts.
+
+use quorate_bitcoin_commands::{descriptor, root_steps};
+use serde_json::json;
+
+use super::Account;
+use crate::chains::{creation_step, deposit_address, profile};
+use crate::commands::rules;
+use crate::commands::setup::{home::Home, print_json};
+use crate::handover;
+use crate::output::Out;
+
+/// What concerns the whole trustee.
+pub(super) struct Changes<'a> {
+    pub(super) home: &'a Home,
+    pub(super) fingerprint: Option<blake3::Hash>,
+    pub(super) first_restarts: bool,
+    pub(super) replaces_ca: bool,
+}
+
+impl Account<'_> {
+    /// Only such an account's address is named. Any later address may be retired, with a removed key
+    /// still signing for it, and even a running node may be behind or in the middle of a handover.
+    pub(super) fn is_founded_now(&self) -> bool {
+        self.is_new && self.invitation.terms.is_some() && self.rules.epoch() == 1
+    }
+
+    fn config(&self) -> String {
+        self.home.config().display().to_string()
+    }
+
+    fn preparations(&self) -> Vec<String> {
+        let rules = &self.rules;
+        let mut steps = Vec::from_iter(
+            rules
+                .handover_segment()
+                .map(|_| handover::COMPARE.to_owned()),
+        );
+        let gas = profile(rules.chain().kind()).and_then(|it| it.gas_money.zip(self.wallet));
+        steps.extend(gas.map(|(money, it)| format!("Send {money} to your gas wallet, {it}")));
+        steps.extend(
+            creation_step(rules, &self.config())
+                .map(|it| format!("One trustee creates the account: {it}")),
+        );
+        steps.extend(descriptor(rules).map(|_| {
+            "Keep the descriptor with the backup of your chain key, because spending needs the public \
+             keys of all trustees.".into()
+        }));
+        let address = self
+            .home
+            .added
+            .as_ref()
+            .and(self.home.setting("node.advertise_addr"));
+        steps.extend(address.map(|it| format!("Let the other trustees reach {it}.")));
+        steps
+    }
+
+    fn start(&self, is_addition: bool) -> String {
+        let command = match (self.home.is_system(), self.name, &self.home.added) {
+            (false, ..) => format!("quorate run --config {}", self.config()),
+(_, Some(_), _) if is_addition => return "Take turns with the other trustees to restart your services: systemctl enable quorate.target; systemctl restart quorate.target".into(),
+(_, Some(_), _) => "systemctl enable --now quorate.target".into(),
+            (.., Some((name, _))) => format!("systemctl enable --now quorate@{name}"),
+            _ => "systemctl enable --now quorate".into(),
+        };
+        format!("Start your node: {command}")
+    }
+
+    /// What the account needs before it can pay.
+    fn opening(&self) -> Vec<String> {
+        let (rules, config) = (&self.rules, self.config());
+        let mut steps = Vec::from_iter((rules.chain().adopted && rules.epoch() == 1).then(|| format!(
+            "One after the other, all trustees accept the Safe: quorate safe adopt --config {config}. Its \
+             owners execute the last trustee's file when all nodes run"
+        )));
+        steps.extend(
+            root_steps(rules, &config)
+                .into_iter()
+                .filter(|_| self.is_founded_now()),
+        );
+        steps
+    }
+
+    fn funding(&self) -> Vec<String> {
+        let rules = &self.rules;
+        let check = format!(
+            "Check the account: quorate chain check --config {}",
+            self.config()
+        );
+        let mut steps = Vec::from_iter(rules.settlement().account().and(Some(check)));
+        let address = deposit_address(rules).filter(|_| !rules.chain().adopted);
+        steps.extend(address.map(|it| {
+            match self.is_founded_now() {
+                true => format!("Only when every trustee has come this far, and your running node shows the same address, send money to {it}"),
+                false => {
+                    "The address can change, so take it only from your running node: quorate status"
+                        .into()
+                }
+            }
+        }));
+        steps
+    }
+}
+
+/// The file is named after the newest account, so that it replaces no earlier backup.
+fn backup(home: &Home, newest: &Account<'_>) -> String {
+    let (first, key) = match home.file("backup.pub") {
+        file if file.exists() => ("", format!("cat {}", file.display())),
+        _ => (
+            "age-keygen -o backup.key; ",
+            "age-keygen -y backup.key".into(),
+        ),
+    };
+    format!(
+        "Back up all your keys, and keep the backup and its key off this server: {first}quorate backup \
+         --config {} --encrypt-to \"$({key})\" backup-{:.8}.age",
+        home.config().display(),
+        newest.rules.cluster_id().to_string()
+    )
+}
+
+fn list(all: &[Account<'_>], changes: &Changes<'_>) -> Vec<String> {
+    let each = |of: &dyn Fn(&Account<'_>) -> Vec<String>| {
+        Vec::from_iter(all.iter().flat_map(|it| {
+            let name = it
+                .name
+                .filter(|_| all.len() > 1)
+                .map(|it| format!("{it}: "))
+                .unwrap_or_default();
+            of(it).into_iter().map(move |step| name.clone() + &step)
+        }))
+    };
+    let is_addition = all.iter().any(|it| it.is_new) && !all.iter().all(|it| it.is_new);
+    let compared = changes.fingerprint.map_or("cluster id", |_| "fingerprint");
+    let mut steps = vec![format!(
+        "Tell all other trustees that you have accepted this {compared}."
+    )];
+    steps.extend(changes.replaces_ca.then(|| {
+        format!(
+            "Your nodes now refuse every trustee that has not accepted the new CA. Give {} to your \
+         clients, and restart your gateway.",
+            changes.home.file("ca.crt").display()
+        )
+    }));
+    steps.extend(each(&|it| {
+        if it.is_live {
+            Vec::new()
+        } else {
+            it.preparations()
+        }
+    }));
+    steps.extend(changes.first_restarts.then(|| {
+        "When it is your turn, restart the node of your first account, so that the two nodes pay no id \
+         twice. From now on commands need --account or QUORATE_ACCOUNT, so change your scripts.".into()
+    }));
+    steps.extend(
+        all.iter()
+            .filter(|it| !it.is_live)
+            .map(|it| it.start(is_addition)),
+    );
+    steps.dedup();
+    let unsaved = all.iter().filter(|it| !it.is_live || changes.replaces_ca);
+    steps.extend(
+        unsaved
+            .max_by_key(|it| it.is_new)
+            .map(|it| backup(changes.home, it)),
+    );
+    steps.extend(each(&|it| it.opening()));
+    steps.push("When the other nodes run too, check your node: quorate doctor".into());
+    steps.extend(each(&|it| {
+        let now = match it.got_policy {
+            true => "The starting policy allows only small trial payments",
+            false => "The account has no limits unless you give it a policy",
+        };
+        let step = format!("{now}. Write your own, as docs/operate/policy.md describes.");
+        Vec::from_iter(it.is_new.then_some(step))
+    }));
+    steps.extend(each(&|it| it.funding()));
+    steps
+}
+
+pub(super) fn print(out: Out, all: &[Account<'_>], changes: &Changes<'_>) {
+    let mut results = Vec::new();
+    for it @ Account { rules, .. } in all {
+        let json = json!({
+            "cluster_id": rules.cluster_id().to_string(), "config": it.config(),
+            "handover_segment": handover::json(rules),
+            "account": rules.settlement().account(), "gas_wallet": it.wallet.map(|it| it.to_string()),
+        });
+        results.push((it.name, json));
+        if let Some(name) = it.name {
+            out.line(out.bold(format!("The account {name}:")));
+        }
+        if it.is_new {
+            rules::print_text(out, rules);
+        } else {
+            out.line(format!("cluster id  {}", rules.cluster_id()));
+            out.line(format!(
+                "cluster     {}, epoch {} or later",
+                rules.cluster_name(),
+                rules.epoch()
+            ));
+            handover::print(out, rules);
+        }
+    }
+    let fingerprint = changes.fingerprint.map(|it| it.to_string());
+    print_json(out, results, ("fingerprint", json!(fingerprint)));
+    if let Some(fingerprint) = fingerprint {
+        out.line(format!("fingerprint  {}", out.bold(fingerprint)));
+    }
+    out.line("The rules have your keys and match your invitation. Next:");
+    for (number, step) in (1..).zip(list(all, changes)) {
+        out.line(format!("  {number}. {step}"));
+    }
+}
