@@ -59,7 +59,9 @@ def blocks(section: str) -> list[str]:
 
 def render():
     shell("quorate setup invite --cluster treasury --trustees bob -t 1 --on ethereum:1 --rpc-url none")
-    shell(f"RPC_URL=http://127.0.0.1:{free_port()}; quorate setup join {from_page('quorate setup join')}")
+    # Set-up asks the node for the rules in force, so it must not use the default port.
+    join = f"quorate setup join {from_page('quorate setup join')} --listen-addr 127.0.0.1:{PORTS[9000]}"
+    shell(f"RPC_URL=http://127.0.0.1:{free_port()}; {join}")
     fingerprint = json.loads(shell("quorate setup finish bob.enrolment --json"))["fingerprint"]
     shell(f"FINGERPRINT={fingerprint}; quorate setup accept {from_page('quorate setup accept')}")
     Path("more.json").write_text(json.dumps(MORE))
@@ -168,7 +170,8 @@ def add_account() -> str:
     Path("workstation").rename("bob")
     shutil.copy("bob/config.toml", "stale.toml")
     shell("quorate setup invite --on base=ethereum:8453 --rpc-url none")
-    shell(f"BASE_URL=http://127.0.0.1:{free_port()}; quorate setup join {from_page('quorate setup join', ACCOUNTS)}")
+    join = f"quorate setup join {from_page('quorate setup join', ACCOUNTS)} --listen-addr base=127.0.0.1:{PORTS[9100]}"
+    shell(f"BASE_URL=http://127.0.0.1:{free_port()}; {join}")
     fingerprint = json.loads(shell("quorate setup finish bob.enrolment --json"))["fingerprint"]
     shell(f"FINGERPRINT={fingerprint}; quorate setup accept {from_page('quorate setup accept', ACCOUNTS)}")
     added = from_page(UPGRADE, ACCOUNTS)
@@ -332,7 +335,6 @@ def check_restore(arguments: str, configs: list[Path]) -> None:
             data_dir, recorded_dir = re.findall(r"^(?:data|recorded)_dir = (.*)", config.read_text(), re.MULTILINE)
             assert data_dir == recorded_dir
             stack.enter_context(running(config, lambda ready: "signing_stopped" in ready, free_port(), f"peers-{account}", port))
-            shell(f"quorate config set-context treasury-bob --account {account} --endpoint localhost:{port}")
         assert "has resumed" not in shell("! quorate resume --all-accounts 2>&1")
         assert shell(KUBECTL + confirm).count("has resumed") == 2
     print("the page's backup restores both accounts, each paused and in quarantine")
