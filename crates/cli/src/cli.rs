@@ -149,7 +149,7 @@ impl Cli {
             Command::Gateway(args) => gateway::run(args, out).await,
             Command::Benchmark(args) => benchmark::run(args, out).await,
             Command::DryRun(args) => dry_run::run(args, out).await,
-            Command::Doctor(args) => doctor::run(args, out).await,
+            Command::Doctor(args) => Box::pin(doctor::run(args, out)).await,
             Command::LogLevel(args) => log_level::run(args, out).await,
             Command::Drain(args) => drain::run(args, out).await,
             Command::Verify(args) => verify::run(args, out).await,

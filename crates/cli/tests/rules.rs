@@ -35,7 +35,12 @@ fn only_the_reviewed_change_gets_past_a_policy() {
     let change = "rules change --threshold 1 --yes";
     let allow = format!("{change} --allow {NODE1}");
     has(&says(home, 1, change), &["POLICY_REFUSED", "--allow"]);
-    says(home, 2, &allow.replace("node1", "node2"));
+    let other = NODE1.replace("--config ", "").replace("node1", "node2");
+    says(
+        home,
+        2,
+        &format!("rules change --threshold 1 --yes --allow --config {other}"),
+    );
     for words in [&allow, &format!("policy apply draft.toml {NODE1}")] {
         let mut elsewhere = home.command();
         elsewhere
@@ -47,7 +52,7 @@ fn only_the_reviewed_change_gets_past_a_policy() {
             "helm upgrade",
         );
     }
-    says(home, 4, &format!("{change} --abstain"));
+    says(home, 4, "rules change --threshold 1 --yes --abstain");
     run(home, "pause");
     has(&says(home, 1, &allow), &["PAUSED"]);
     has(&says(home, 0, "rules diff"), &["nothing is proposed"]);

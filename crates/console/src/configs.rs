@@ -7,7 +7,6 @@ use clap::Args;
 use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
-use crate::remote::Target;
 use crate::{config_file, files};
 
 /// The file in an account's `data_dir` that holds the time of its last backup, in RFC 3339.
@@ -110,9 +109,9 @@ fn usual(context: Option<&Context>) -> impl Iterator<Item = PathBuf> {
 }
 
 /// The configuration on this machine for the account that a command calls, if there is one.
-pub fn of_target(target: &Target) -> Option<PathBuf> {
-    let id = target.context.cluster_id.as_ref()?;
-    let configs = usual(Some(&target.context)).flat_map(|it| all(&it));
+pub fn of_context(context: &Context) -> Option<PathBuf> {
+    let id = context.cluster_id.as_ref()?;
+    let configs = usual(Some(context)).flat_map(|it| all(&it));
     configs
         .map(|it| it.1)
         .find(|it| setting(it, "consensus.cluster_id").as_ref() == Some(id))

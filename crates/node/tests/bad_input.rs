@@ -5,6 +5,7 @@ use crate::common::calls::{Callers, METHODS, call, truncated};
 use crate::common::*;
 use prost::Message as _;
 use quorate_engine::Written;
+use quorate_grpc::v1::request_service_client::RequestServiceClient;
 use quorate_node::{Parts, StartError};
 use quorate_protocol::wire::{
     self, BallotState, GetCertificateRequest, ListRequest, RulesChain, RulesDocument, RulesLink,
@@ -40,7 +41,7 @@ async fn bad_requests_are_typed_errors_and_change_nothing() {
             id_prefix: prefix.into(),
             items: vec![wire::RequestItem::default(); rows],
         };
-        let answer = crate::notify::requests(&cluster, 0, "client")
+        let answer = RequestServiceClient::new(channel.clone())
             .match_rows(request)
             .await;
         let answer = answer

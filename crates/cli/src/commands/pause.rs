@@ -127,7 +127,10 @@ pub(crate) async fn resume(mut args: ResumeArgs, out: Out) -> Outcome {
             Vec::from_iter(configs::all(&config).into_iter().map(|it| it.1))
         }
         None if args.revocations_checked => {
-            let found: Option<_> = targets.iter().map(configs::of_target).collect();
+            let found: Option<_> = targets
+                .iter()
+                .map(|it| configs::of_context(&it.context))
+                .collect();
             found.ok_or_else(|| {
                 Failure::usage("the restored node's configuration was not found on this machine")
                     .hint("run the command on the node's machine, with --config FILE")

@@ -120,7 +120,7 @@ impl FileArgs {
             Ok((client, rules))
         };
         let node: Outcome<_> = node.await;
-        let local = || configured(&configs::of_target(&remote.target().ok()?)?).ok();
+        let local = || configured(&configs::of_context(&remote.target().ok()?.context)?).ok();
         let book = local().map(|(it, _)| it.node.address_book);
         let loaded = self.load(node.as_ref().ok().map(|(_, rules)| &**rules), book)?;
         Ok((loaded, node))

@@ -140,7 +140,7 @@ pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
         RulesCommand::Init(args) => init::init(*args, out).await,
         RulesCommand::Accept(args) => accept(args, out),
         RulesCommand::Propose(args) => change::propose(*args, out).await,
-        RulesCommand::Change(args) => members::run(args, out).await,
+        RulesCommand::Change(args) => Box::pin(members::run(args, out)).await,
         RulesCommand::Diff(args) => change::diff(args, out).await,
         RulesCommand::Vote(args) => change::vote(args, out).await,
         RulesCommand::Export(args) => history::export(args, out).await,

@@ -35,7 +35,8 @@ pub(super) fn trustee(target: &Target) -> String {
 
 /// The configuration of a called node, or why it cannot be read here.
 pub(crate) fn local(target: &Target) -> Result<(PathBuf, Config), String> {
-    let path = configs::of_target(target).ok_or("the node's files were not found from here")?;
+    let path =
+        configs::of_context(&target.context).ok_or("the node's files were not found from here")?;
     let config = Config::load(Some(&path), &[]).map_err(|it| it.to_string())?;
     // A workstation that has prepared a node for Kubernetes has only its configuration.
     if !config.node.data_dir.join("journal.db").exists() {

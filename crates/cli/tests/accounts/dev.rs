@@ -23,14 +23,22 @@ fn every_account_starts_with_its_own_policy(home: &Home) {
     until("all accounts to resume", || {
         (try_run(home, "resume --all-accounts").code == 0).then_some(())
     });
-    let config = "--config cluster/node1/config.toml";
+    let config = "cluster/node1/config.toml";
     for (name, amount) in ALL
         .into_iter()
         .zip(["0.002 ETH", "0.0002 BTC", "1 ATOM", "0.02 SOL"])
     {
         let on = format!("--account {name}");
-        let said = says(home, 0, &format!("policy init {name}.toml {config} {on}"));
-        says(home, 0, &format!("policy check {name}.toml {config} {on}"));
+        let said = says(
+            home,
+            0,
+            &format!("policy init {name}.toml --config {config} --account {name}"),
+        );
+        says(
+            home,
+            0,
+            &format!("policy check {name}.toml --config {config} --account {name}"),
+        );
         let applied = run(home, crate::rules::printed(&said));
         assert_eq!(
             [&applied["taken"], &applied["warnings"]],
@@ -55,13 +63,13 @@ fn every_account_starts_with_its_own_policy(home: &Home) {
         &says(
             home,
             2,
-            &format!("policy apply anvil.toml {config} --account solana"),
+            &format!("policy apply anvil.toml --config {config} --account solana"),
         ),
         &["another account"],
     );
     run(home, "rules propose --dissent outvote --account bitcoin");
     let said = says(home, 0, "rules diff --account bitcoin");
-    let vote = format!("{} {config}", crate::rules::printed(&said));
+    let vote = format!("{} --config {config}", crate::rules::printed(&said));
     has(&says(home, 0, &vote), &["allowed", "recorded"]);
 }
 

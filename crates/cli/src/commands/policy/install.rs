@@ -205,7 +205,7 @@ pub(crate) async fn check_node(client: &Client, config: &Config, rules: &Rules) 
 }
 
 pub(super) async fn apply(mut args: ApplyArgs, out: Out) -> Outcome {
-    let called = || configs::of_target(&args.remote.target().ok()?);
+    let called = || configs::of_context(&args.remote.target().ok()?.context);
     let given = args.config.clone().or_else(called);
     let is_guessed = given.is_none();
     let path = configs::select(given.as_deref(), args.remote.account.as_deref())?;

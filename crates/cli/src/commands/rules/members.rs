@@ -276,7 +276,7 @@ impl ChangeArgs {
         (target, access): (&Target, &Access),
         out: Out,
     ) -> Outcome<Review> {
-        let local = || configs::of_target(target).filter(|_| access.rpc_url.is_none());
+        let local = || configs::of_context(&target.context).filter(|_| access.rpc_url.is_none());
         let access = &Access {
             config: access.config.clone().or_else(local),
             ..access.clone()

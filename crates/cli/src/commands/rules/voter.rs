@@ -129,7 +129,7 @@ impl Voter {
         }
         let path = config
             .map(Path::to_owned)
-            .or_else(|| configs::of_target(&self.target));
+            .or_else(|| configs::of_context(&self.target.context));
         let (config, rules) = configured(&path.ok_or_else(|| {
             Failure::usage("--allow needs the node's configuration, and none was found")
                 .hint("run the command on the node's machine, with --config FILE")

@@ -144,7 +144,7 @@ async fn look(target: &Target) -> Outcome<Account> {
     let rules = rules.map_err(|failure| {
         it.failure = Some(failure);
         // A node that has never started has no data yet.
-        it.config = quorate_console::configs::of_target(target);
+        it.config = quorate_console::configs::of_context(&target.context);
         NO_ANSWER.to_owned()
     });
     it.json["error"] = json!(it.failure.as_ref().map(Failure::to_json));
