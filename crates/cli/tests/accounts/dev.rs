@@ -28,7 +28,6 @@ fn every_account_starts_with_its_own_policy(home: &Home) {
         .into_iter()
         .zip(["0.002 ETH", "0.0002 BTC", "1 ATOM", "0.02 SOL"])
     {
-        let on = format!("--account {name}");
         let said = says(
             home,
             0,
