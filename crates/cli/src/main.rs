@@ -15,6 +15,7 @@ mod handover;
 mod help;
 mod screen;
 mod setup_files;
+mod shell;
 mod systemd;
 
 use std::process::ExitCode;

@@ -41,12 +41,20 @@ pub(crate) trait SetupFile: Serialize + DeserializeOwned {
 
     fn parse(text: &str, path: &Path) -> Outcome<Self> {
         toml::from_str(text).map_err(|error| {
+            let is_for = |step: &&str| {
+                text.lines()
+                    .next()
+                    .is_some_and(|it| it.contains(&format!("is for `quorate setup {step}`")))
+            };
+            let why = match ["join", "finish", "accept"].into_iter().find(is_for) {
+                Some(step) if step != Self::STEPS[1] => format!("it is for `quorate setup {step}`"),
+                _ => error.message().to_owned(),
+            };
             // The line is not shown, because the user may have named a secret file by mistake.
             Failure::usage(format!(
-                "{} is not a valid {}: {}",
+                "{} is not a valid {}: {why}",
                 path.display(),
-                Self::KIND,
-                error.message()
+                Self::KIND
             ))
             .hint(format!(
                 "give the unchanged file that `quorate setup {}` wrote",

@@ -53,10 +53,14 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
     let [alice, bob, carol] = &all;
     alice.run("setup invite --cluster club --trustees alice,bob,carol --threshold 2 --chain-id none --protocol latest");
     all.iter().for_each(|it| drop(it.join(alice, "")));
+    has(&alice.try_run("status").expect(2).stderr, &["setup accept"]);
     finish(&all);
     let config = &format!("--config {CONFIG}");
     alice.try_run("status --save-certificate x").expect(2);
-    alice.try_run("status").expect(3);
+    has(
+        &alice.try_run("status").expect(3).stderr,
+        &["quorate run --config"],
+    );
     let wanted = [
         "no policy",
         "no backup",
@@ -70,7 +74,9 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
 
     let first = alice.start();
     alice.until(STATUS, "may be out of date");
-    until_problems(alice, "", &["no policy", "no backup", "to bob", "to carol"]).expect(1);
+    let alone =
+        until_problems(alice, "", &["no policy", "no backup", "to bob", "to carol"]).expect(1);
+    has(&alone.stdout, &["setup accept"]);
     let [_second, third] = [bob, carol].map(Trustee::start);
     for flags in ["", config] {
         until_problems(alice, flags, &["no policy", "no backup"]).expect(0);
@@ -78,8 +84,20 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
     assert_eq!(follow(alice, "", "age-keygen")["last_backup_ms"], 0);
     alice.write("own/data/last-backup", "2020-01-01T00:00:00Z\n");
     until_problems(alice, "", &["no policy", "the last backup is dated"]);
-    alice.run(&format!("backup {config} saved"));
+    let key = alice.read("own/backup.pub");
+    has(
+        text(&alice.run(STATUS)["next"]["command"]),
+        &["--include", "/founder "],
+    );
+    assert!(!text(&alice.run(STATUS)["next"]["command"]).contains("age-keygen"));
+    let lacks =
+        |flags: &str| alice.run(&format!("backup {config} {flags}"))["left_out"].to_string();
+    has(&lacks("saved"), &["the cluster CA"]);
     until_problems(alice, "", &["no policy"]);
+
+    assert!(
+        !lacks(&format!("--include founder --encrypt-to {key} all.age")).contains("the cluster CA")
+    );
 
     bob.run("request rent --value 1 --yes");
     let own = follow(alice, "", "inbox");
@@ -128,13 +146,20 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
     drop(third);
     until_problems(alice, "", &["no policy", "no_node_to_spare"]);
     std::fs::remove_dir_all(carol.home.path().join("own/data")).unwrap();
-    carol.run(&format!("restore saved {config}"));
+    has(
+        &carol
+            .try_run(&format!("restore saved {config}"))
+            .expect(0)
+            .stdout,
+        &["quarantine"],
+    );
     let _third = carol.start();
     carol.until_ready_says("paused");
     until_problems(carol, "", &["no policy", "quarantine"]).expect(1);
     until_problems(carol, config, &["no policy", "quarantine"]).expect(0);
     follow(carol, "", "--revocations-checked");
     assert_eq!(carol.run(STATUS)["accounts"][0]["paused"], false);
+    has(text(&carol.run(STATUS)["next"]["why"]), &["quarantine"]);
 
     change_rules(&all[..2], "--remove carol", || {});
     for flags in ["", config] {

@@ -177,6 +177,10 @@ impl Search {
             self.add(&invitation, Kind::Public);
             self.directory(dir, true);
         }
+        if let Some(dir) = crate::commands::setup::founder_dir(&path) {
+            let why = "it is the key of the cluster CA, so give its directory with --include";
+            self.leave_out(whole(&pki::cluster_ca_key(&dir)), why);
+        }
     }
 
     /// Reads the policy as plain TOML, so that a mistake in a rule does not hide its files.

@@ -138,7 +138,8 @@ fn next_steps(chosen: &[Staged], is_whole: bool) -> String {
         "The {} is restored, and paused. Next, as docs/recover/data.md describes:\n  \
          1. Repeat every revocation, and every change of the rules file, the policy, the \
          address book and the gateway's tokens, since the backup.\n  \
-         2. Add any secret that is listed as missing, and start with {start}.\n  \
+         2. Add any secret that is listed as missing, and start with {start}. A restored node is \
+         in quarantine, for 7 minutes by default. Do not restart it, because the wait would begin again.\n  \
          3. Confirm: quorate resume --config {}{} --revocations-checked --policy-checked",
         if is_whole { "trustee" } else { "account" },
         config.display(),

@@ -24,6 +24,7 @@ use quorate_protocol::ClusterId;
 use quorate_tls::pki;
 use serde_json::Value;
 
+pub(crate) use self::home::founder_dir;
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::setup_files::{ClusterFile, Envelope};

@@ -60,6 +60,11 @@ pub(crate) fn has_left(info: &InfoResponse) -> bool {
     words.iter().any(|it| info.signing_stopped.contains(it))
 }
 
+/// Whether the node signs nothing for a while, because its sign guard is old or missing.
+pub(crate) fn is_quarantined(info: &InfoResponse) -> bool {
+    info.signing_stopped.contains("(quarantine)")
+}
+
 /// Reports one node's health. `missing` is the cause of an earlier finding about an unreachable peer.
 pub(crate) fn examine(
     name: &str,
@@ -76,7 +81,7 @@ pub(crate) fn examine(
         // The other nodes refuse this one, which explains everything else that it reports.
         return findings.caused_by(format!("removal of {own}"));
     }
-    let is_quarantined = stopped.contains("(quarantine)");
+    let is_quarantined = is_quarantined(info);
     let unsigned = (!stopped.is_empty()).then(|| {
         let (cause, advice) = match is_quarantined {
             true => (
@@ -309,7 +314,8 @@ fn streams(name: &str, info: &InfoResponse, peers: &[PeerNode], findings: &mut F
             }
             _ => {
                 "check that the peer is running and that the two nodes can reach each other. \
-                 Then run `quorate doctor --config FILE` on the peer's machine"
+                 Then run `quorate doctor --config FILE` on the peer's machine. If the cluster CA has \
+                 changed, both trustees must run `quorate setup accept` with the latest cluster file"
             }
         };
         let found = format!("its stream to {} is: {word}", peer.node_id);

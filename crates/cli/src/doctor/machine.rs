@@ -538,7 +538,8 @@ async fn peers(config: &Config, rules: Option<&Arc<Rules>>, findings: &mut Findi
                 "peers",
                 (peer, error),
                 "check that the peer is running and reachable from this machine, and that its \
-                 TLS certificate contains this host name",
+                 TLS certificate contains this host name. If the cluster CA has \
+                 changed, both trustees must run `quorate setup accept` with the latest cluster file",
             ),
         }
         findings.caused_by(peer.node_id.as_ref().map(|it| health::absent(it.as_str())));

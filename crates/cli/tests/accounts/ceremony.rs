@@ -7,7 +7,7 @@ use quorate_testkit::servers::free_port;
 
 use super::says;
 use crate::common::trustee::{CONFIG, Trustee, accept_with, finish};
-use crate::common::{Running, has, text};
+use crate::common::{Running, has, text, until};
 
 const INVITE: &str = "setup invite --cluster club --trustees alice,bob -t 2";
 const ACCEPT: &str = "setup accept club.cluster";
@@ -177,7 +177,38 @@ fn a_single_account_grows_and_a_renewal_keeps_the_operators_changes() {
         ])
         .expect(0);
     all.iter().for_each(|it| drop(it.join(alice, "")));
-    conclude(all, "");
+    has(&says(&bob.home, 2, "status"), &["setup accept"]);
+    has(
+        &says(&bob.home, 2, "setup accept club.invitation"),
+        &["is for `quorate setup join`"],
+    );
+    let agreed = send_cluster_file(all, "");
+    bob.write("backup.key", "");
+    for it in all {
+        let said = it.try_run(&format!("{ACCEPT} {agreed}")).expect(0).stdout;
+        for words in ["--include", "age-keygen -o"] {
+            assert_eq!(said.contains(words), it.name == "alice", "{said}");
+        }
+        assert!(!said.contains("trial payments"), "{said}");
+    }
+
+    // Last year's file undoes no renewal.
+    bob.write("old.cluster", &bob.read("club.cluster"));
+    has(
+        &alice.try_run("setup finish --renew").expect(0).stdout,
+        &["does not change the fingerprint"],
+    );
+    alice.send("club.cluster", bob);
+    let renewed = bob.try_run(ACCEPT).expect(0);
+    has(&renewed.stdout, &["expires at", "certs renew"]);
+    assert!(!renewed.stderr.contains("outdated"));
+    has(
+        &says(&bob.home, 0, "setup accept old.cluster"),
+        &["is outdated"],
+    );
+    assert_eq!(bob.read("own/bob.crt"), alice.read("founder/nodes/bob.crt"));
+    assert!(!says(&bob.home, 0, ACCEPT).contains("outdated"));
+
     assert!(exists(bob, "own/data/policy.toml") && !bob.read(CONFIG).contains("[accounts]"));
     let config = bob.home.path().join(CONFIG);
     std::fs::set_permissions(&config, Permissions::from_mode(0o660)).expect("a file");
@@ -296,6 +327,7 @@ fn a_trustee_takes_over_and_replaces_the_founder_on_all_accounts() {
     let (before, after) = (&all[..3], &all[1..]);
     alice.run("setup invite --cluster club --trustees alice,bob,carol -t 2 --on wills=none --on deeds=none");
     before.iter().for_each(|it| join(it, alice));
+    let founded = std::time::Instant::now();
     let old = conclude(before, "");
     let mut nodes = Vec::from_iter(before.iter().map(start));
     before.iter().for_each(Trustee::until_ready);
@@ -310,13 +342,16 @@ fn a_trustee_takes_over_and_replaces_the_founder_on_all_accounts() {
         &says(&alice.home, 2, "setup invite --take-over"),
         &["new --founder-dir"],
     );
+    until("a CA to get a later date", || {
+        (founded.elapsed().as_secs() > 0).then_some(())
+    });
     bob.home
         .run(&["setup", "invite", "--take-over", "--trustees", "dave"])
         .expect(0);
     join(dave, bob);
     has(
         &says(&bob.home, 2, "setup finish dave.enrolment"),
-        &["must accept these keys first"],
+        &["must accept these keys first", "only wait", "--remove"],
     );
     let on_each = |it: &Trustee, words: &str, wanted| {
         for name in ["wills", "deeds"] {
@@ -352,7 +387,7 @@ fn a_trustee_takes_over_and_replaces_the_founder_on_all_accounts() {
 
     // An old file neither restores a removed peer nor replaces newer rules.
     carol.run("rules export --account wills -o own/cluster.rules");
-    carol.run(ACCEPT);
+    has(&says(&carol.home, 0, ACCEPT), &["is outdated"]);
     assert_eq!(carol.run("rules show own/cluster.rules")["epoch"], 2);
     assert!(!carol.read(ADDED).contains("alice@"));
 
@@ -364,16 +399,30 @@ fn a_trustee_takes_over_and_replaces_the_founder_on_all_accounts() {
     assert_eq!(carol.read("own/ca.crt"), alice.read("founder/ca.crt"));
     conclude(after, "");
     assert_eq!(carol.read("own/ca.crt"), bob.read("founder/ca.crt"));
+    has(
+        &dave.try_run(ACCEPT).expect(0).stdout,
+        &["rules show --account wills", "rules show --account deeds"],
+    );
     nodes.push(start(dave));
     dave.until_ready();
     on_each(carol, "rules show", "dave");
-    alice.send("club.cluster", carol);
-    has(&says(&carol.home, 2, ACCEPT), &["replaces the cluster CA"]);
+    carol.write("club.cluster", &original);
+    has(
+        &says(&carol.home, 1, &format!("{ACCEPT} {old}")),
+        &["outdated. Its rules"],
+    );
 
     // Without any node, the rules on disk name the members.
     nodes.clear();
     alice.run("certs revoke founder/nodes/alice.crt --dir founder");
     alice.run("setup finish --renew");
+    let mut former: toml::Value = toml::from_str(&bob.read("club.cluster")).expect("TOML");
+    former["ca"] = alice.read("founder/ca.crt").into();
+    carol.write("club.cluster", &toml::to_string(&former).expect("TOML"));
+    has(
+        &says(&carol.home, 1, &format!("{ACCEPT} {old}")),
+        &["outdated. Its CA"],
+    );
     let expiring = dave.read("own/dave.crt");
     bob.run("setup finish --renew");
     accept_with(after, "club", |it| it.run(ACCEPT));

@@ -84,14 +84,8 @@ impl ReadArgs {
         ];
         let flag = |(name, text): (&str, Option<String>)| {
             let text = text?;
-            let is_plain = text
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || "-_.:/=".contains(c));
             let gap = if text.starts_with('-') { '=' } else { ' ' };
-            Some(match is_plain && !text.is_empty() {
-                true => format!(" --{name}{gap}{text}"),
-                false => format!(" --{name}{gap}'{}'", text.replace('\'', r"'\''")),
-            })
+            Some(format!(" --{name}{gap}{}", crate::shell::word(text)))
         };
         let all = all.into_iter().chain(columns).filter_map(flag);
         all.chain(self.round_down.then(|| " --round-down".to_owned()))

@@ -19,7 +19,7 @@ use quorate_protocol::{Address, ClusterId, NodeId, Rules};
 use quorate_tls::Identity;
 use quorate_tls::pki::NodeFiles;
 
-use super::home::Home;
+use super::home::{Home, pem_blocks};
 use super::{account, fingerprint, in_force};
 use crate::commands::policy::write_starting_files;
 use crate::config_file::{self, Setting, path, text};
@@ -208,6 +208,23 @@ impl AcceptArgs {
         Ok((all, unfit))
     }
 
+    /// An old file and its fingerprint must not bring back a CA that the trustees have replaced.
+    fn check_is_later(&self, ca: &str, has_old_rules: bool) -> Outcome {
+        let trusted = pem_blocks(&files::read_text(&self.home.file("ca.crt")).unwrap_or_default());
+        let is_older = |made| trusted.iter().any(|it| tls::made_ms(it) > Some(made));
+        let what = match has_old_rules {
+            true => "rules are",
+            false if tls::made_ms(ca).is_some_and(is_older) => "CA is",
+            false => return Ok(()),
+        };
+        let why = format!(
+            "it is outdated. Its {what} older than yours, so it cannot replace your cluster CA"
+        );
+        Err(self
+            .refuse(why)
+            .hint("ask the present founder for a new file from `quorate setup finish`"))
+    }
+
     /// Demands the fingerprint if the file brings anything that the trustee has not accepted before.
     /// No message shows the file's own fingerprint, because the trustee could then copy it.
     fn compare(&self, found: blake3::Hash, news: Option<&str>, out: Out) -> Outcome {
@@ -250,6 +267,10 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
         .as_deref()
         .filter(|it| !was_set_up || !home.trusts(it));
     let replaces_ca = was_set_up && new_ca.is_some();
+    let mut is_outdated = all.iter().any(|it| it.offered.epoch() < it.rules.epoch());
+    if let Some(ca) = new_ca.filter(|_| replaces_ca) {
+        args.check_is_later(ca, is_outdated)?;
+    }
     if let Some(found) = fingerprint {
         let adds = all
             .iter()
@@ -272,16 +293,27 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
             ));
         }
     }
+    let mut renews = false;
     if let Some(first) = file.accounts.iter().find(|it| it.account.is_none()) {
         let identity = Identity::node(&all[0].invitation.cluster, own);
         let staged = tls::Staged::check(scratch.path(), home, (first, new_ca), &identity);
-        staged
-            .map_err(|why| {
-                args.refuse(format!(
-                    "your node's TLS certificate or the revocation list is unusable: {why}"
-                ))
-            })?
-            .install(home)?;
+        let staged = staged.map_err(|why| {
+            args.refuse(format!(
+                "your node's TLS certificate or the revocation list is unusable: {why}"
+            ))
+        })?;
+        is_outdated |= staged.is_outdated;
+        renews = staged.renews;
+        let ends = quorate_date::Style::Plain
+            .format(staged.ends_ms)
+            .unwrap_or_default();
+        staged.install(home)?;
+        out.line(format!(
+            "Your node's TLS certificate expires at {ends} UTC."
+        ));
+    }
+    if is_outdated {
+        out.note(format!("warning: {} is outdated. Where your rules, TLS certificate or revocation list are newer, you keep them", args.file.display()));
     }
     let was_single = was_set_up && home.list("accounts.all").is_empty();
     for it in &mut all {
@@ -300,6 +332,7 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
             fingerprint,
             first_restarts,
             replaces_ca,
+            renews,
         },
     );
     Ok(())

@@ -16,7 +16,7 @@ use quorate_protocol::{Address, NodeId, Rules};
 use quorate_tls::pki::{self, NodeFiles, PkiError, Renew, SignRequest, Validity};
 use serde_json::json;
 
-use super::home::{Founder, renew_crl};
+use super::home::{FOUNDER_PATH, Founder, renew_crl};
 use super::{account, fingerprint, in_force};
 use crate::commands::rules;
 use crate::failure::{Failure, Outcome};
@@ -172,7 +172,7 @@ fn check(args: &FinishArgs, is_whole: bool, out: Out) -> Outcome<Vec<Account>> {
             "{} does not continue the rules of this cluster",
             path.display()
         ))
-        .hint("export the current rules with `quorate rules export`")),
+        .hint("export the current rules with `quorate rules export`, adding --account NAME if you have several")),
     }
 }
 
@@ -188,9 +188,11 @@ fn keep_members(
         let why = format!("the rules of epoch {epoch} do not have the keys in {file}");
         if !rules.history().any(|old| has(old, stranger)) {
             return Err(Failure::usage(why).hint(format!(
-                "the trustees must accept these keys first, with `quorate rules change --add {file} \
-                 --allow` or --replace-key. Repeat this command when that change is in force. To \
-                 start over with a cluster that has never run, use another --founder-dir"
+                "if the change of the rules is already SUBMITTED, only wait until it is CONFIRMED, and \
+                 repeat this command. Otherwise the trustees must accept these keys first, with \
+                 `quorate rules change --add {file} --allow`, adding --remove NAME to replace a \
+                 trustee, or with --replace-key. To start over with a cluster that has never run, \
+                 use another --founder-dir"
             )));
         }
         out.note(format!("warning: {why} any more, so they are left out"));
@@ -250,22 +252,33 @@ pub(super) async fn run(mut args: FinishArgs, out: Out) -> Outcome {
         founder.write_list(all.first_account.as_slice())?;
     }
     let file = all.save(&invitation.cluster, "cluster")?;
+    let home = &founder.home;
+    if Invitation::read(&home.invitation()).is_ok_and(|it| it.cluster == invitation.cluster)
+        && let Err(why) = files::write_atomically(
+            &home.file(FOUNDER_PATH),
+            files::absolute(dir).as_os_str().as_encoded_bytes(),
+        )
+    {
+        out.note(format!(
+            "warning: backups will not remind you of the cluster CA: {why}"
+        ));
+    }
     let mut json = json!({ "cluster_file": file, "cluster_id": listed[0]["cluster_id"] });
     if let Some(fingerprint) = fingerprint {
         out.line(format!("fingerprint  {}", out.bold(fingerprint)));
         (json["fingerprint"], json["accounts"]) = (fingerprint.to_string().into(), listed.into());
     }
     out.json_pretty(&json);
-    out.line(format!(
-        "Next, send {file} to the trustees. Give them the {} in another way, where all of \
-         them see the same one, such as in a call.\nEach trustee then runs:\n  \
-         quorate setup accept {file}",
-        if is_whole {
-            "fingerprint"
-        } else {
-            "cluster id"
-        }
-    ));
+    let compared = fingerprint.map_or("cluster id", |_| "fingerprint");
+    let is_known =
+        args.renew && args.enrolments.is_empty() && all.ca.is_some_and(|it| home.trusts(&it));
+    let call = match is_known {
+        true => format!("A renewal does not change the {compared}."),
+        false => format!(
+            "Give them the {compared} in another way, where all of them see the same one, such as in a call."
+        ),
+    };
+    out.line(format!("Next, send {file} to the trustees. {call}\nEach trustee then runs:\n  quorate setup accept {file}"));
     Ok(())
 }
 

@@ -19,6 +19,9 @@ const SYSTEM_DIR: &str = "/etc/quorate";
 const SYSTEM_DATA_DIR: &str = "/var/lib/quorate";
 const SYSTEM_ACCOUNTS_DIR: &str = "/var/lib/quorate-accounts";
 
+/// The file in which `setup finish` tells its own trustee where the founder's directory is.
+pub(super) const FOUNDER_PATH: &str = "founder.txt";
+
 #[derive(Clone, Debug, Args)]
 pub(super) struct Founder {
     /// The founder's directory, which holds the cluster CA. Keep it private and back it up
@@ -262,6 +265,18 @@ impl Home {
         }
         Ok(())
     }
+}
+
+/// The directory with the key of this configuration's cluster CA, if this trustee is the founder.
+pub(crate) fn founder_dir(config: &Path) -> Option<PathBuf> {
+    let home = Home {
+        dir: config.with_file_name(""),
+        added: None,
+    };
+    let recorded = files::read_text(&home.file(FOUNDER_PATH)).unwrap_or("founder".into());
+    let dir = files::absolute(Path::new(recorded.trim_end()));
+    let ca = files::read_text(&pki::cluster_ca_cert(&dir)).ok()?;
+    (home.trusts(&ca) && pki::cluster_ca_key(&dir).exists()).then_some(dir)
 }
 
 /// The added accounts that have a directory below that of a founder or a trustee.

@@ -35,7 +35,7 @@ pub(super) fn newer(one: Arc<Rules>, other: Arc<Rules>) -> Outcome<Arc<Rules>> {
             one.epoch(),
             one.cluster_id()
         ))
-        .hint("compare `quorate rules show --history` with the other trustees")),
+        .hint("compare `quorate rules show --history` with the other trustees, adding --account NAME if you have several")),
     }
 }
 

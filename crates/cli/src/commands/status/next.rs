@@ -7,8 +7,8 @@ use quorate_console::configs;
 use super::trustee::Account;
 use crate::doctor::Level;
 use crate::doctor::health::RESTORER;
-use crate::output::clock_ms;
 use crate::remote::RemoteArgs;
+use crate::shell::{self, word};
 
 /// Returns the reason for the most urgent step, and its command.
 pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (String, String) {
@@ -73,6 +73,12 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
             ),
         );
     }
+    if all.iter().any(|it| it.is_quarantined) {
+        return run(
+            "A node is in quarantine, which ends by itself. Do not restart it, because the wait would begin again. See the time left, and any other problem:",
+            &format!("doctor{chosen}"),
+        );
+    }
     if let Some(it) = first(&|it| it.findings.count(Level::Bad) > 0) {
         return examine(it, "A node has a problem.");
     }
@@ -89,13 +95,9 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
         );
     }
     if let Some(config) = failing("backup").and_then(|it| it.config.as_ref()) {
-        return backup(
-            configs::all(config)
-                .first()
-                .map(|it| &it.1)
-                .filter(|it| it.exists())
-                .unwrap_or(config),
-        );
+        let first = configs::all(config).into_iter().next().map(|it| it.1);
+        return ("No recent backup is recorded. Make one, and keep the file and its key off this machine, in separate places:".into(),
+shell::backup(first.as_ref().filter(|it| it.exists()).unwrap_or(config)));
     }
     if all.iter().any(|it| it.inbox > 0) {
         run(
@@ -124,28 +126,16 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
     }
 }
 
-fn backup(config: &Path) -> (String, String) {
-    let public = config.with_file_name("backup.pub");
-    let time = quorate_date::Style::Iso
-        .format(clock_ms())
-        .unwrap_or_default()
-        .replace(':', "");
-    let (config, key) = (word(config), word(&public));
-    let (keygen, what) = match public.exists() {
-        true => (String::new(), "the file off this machine"),
-        false => (
-            format!(
-                "age-keygen -o backup-{time}.key && age-keygen -y backup-{time}.key > {key} && "
-            ),
-            "the file and its key off this machine, to separate places",
-        ),
+/// Says how to start the nodes of a trustee that `quorate setup` has made.
+pub(super) fn start(config: &Path) -> String {
+    let each = configs::all(config)
+        .into_iter()
+        .map(|it| format!("`quorate run --config {}`", word(it.1)));
+    let how = match config.starts_with("/etc/quorate") {
+        true => "`systemctl enable --now quorate.target`".into(),
+        false => Vec::from_iter(each).join(" and "),
     };
-    (
-        format!("No recent backup is recorded. Make one, and move {what}:"),
-        format!(
-            "{keygen}quorate backup --config {config} --encrypt-to \"$(cat {key})\" backup-{time}.age"
-        ),
-    )
+    format!("if your nodes belong on this machine and do not run yet, start them with {how}")
 }
 
 /// The flags with which another command reaches the same trustee as the same client.
@@ -165,16 +155,4 @@ fn node_flags(remote: &RemoteArgs, trustee: &str) -> String {
         .into_iter()
         .filter_map(|(flag, value)| Some(format!(" --{flag} {}", value?)))
         .collect()
-}
-
-/// Quotes a value for a shell, if necessary.
-fn word(text: impl AsRef<Path>) -> String {
-    let text = text.as_ref().display().to_string();
-    match text
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "/._-:,".contains(c))
-    {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
 }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use quorate_console::configs;
 use quorate_invoice::listed;
 use quorate_node::Config;
 use quorate_wire::v1::{
@@ -38,6 +39,7 @@ pub(super) struct Account {
     pub(super) is_operator: bool,
     /// Whether the node is a member that follows the replicated log.
     pub(super) is_current: bool,
+    pub(super) is_quarantined: bool,
     pub(super) paused: Option<Paused>,
     pub(super) inbox: u32,
     pub(super) open: u32,
@@ -83,6 +85,14 @@ impl Account {
 
 pub(super) async fn run(remote: &RemoteArgs, out: Out) -> Outcome {
     let trustee = remote.trustee()?;
+    let beside = |name| trustee.context.cacert.with_file_name(name);
+    if beside("invitation.toml").exists()
+        && trustee.context.cluster_id.is_none()
+        && !beside("cluster.rules").exists()
+    {
+        return Err(Failure::usage("this trustee has joined, but has accepted no cluster file yet")
+.hint("send your enrolment to the founder, and run `quorate setup accept FILE` with the file that you get back"));
+    }
     let targets = remote.on_every_account(vec![trustee.clone()])?;
     let all = futures_util::future::try_join_all(targets.iter().map(look)).await?;
     for (target, account) in targets.iter().zip(&all) {
@@ -142,9 +152,18 @@ async fn look(target: &Target) -> Outcome<Account> {
         ..Account::default()
     };
     let rules = rules.map_err(|failure| {
-        it.failure = Some(failure);
         // A node that has never started has no data yet.
-        it.config = quorate_console::configs::of_context(&target.context);
+        it.config = configs::of_context(&target.context);
+        let set_up = it
+            .config
+            .as_ref()
+            .filter(|it| it.with_file_name("invitation.toml").exists());
+        it.failure = Some(match set_up {
+            Some(config) if failure.message().contains("Connection refused") => {
+                failure.hint(super::next::start(config))
+            }
+            _ => failure,
+        });
         NO_ANSWER.to_owned()
     });
     it.json["error"] = json!(it.failure.as_ref().map(Failure::to_json));
@@ -159,6 +178,7 @@ async fn look(target: &Target) -> Outcome<Account> {
     );
     let address = rules.and_then(|it| address(&it, info.as_ref().ok(), serves == Some(true)));
     it.is_current = address.is_ok();
+    it.is_quarantined = info.as_ref().is_ok_and(health::is_quarantined);
     let (book, waiting) = (
         address.clone().and(it.read(book)),
         address.clone().and(waiting),
@@ -226,6 +246,9 @@ async fn look(target: &Target) -> Outcome<Account> {
             let mut text = if info.ready { "ready" } else { "not ready" }.to_owned();
             if causes.len() + warnings.len() > 0 {
                 text += &format!(" ({})", listed(causes.iter().chain(&warnings), 6));
+            }
+            if !info.signing_stopped.is_empty() {
+                text += &format!("\n{}", info.signing_stopped);
             }
             (
                 json!({ "ready": info.ready, "causes": causes, "warnings": warnings }),

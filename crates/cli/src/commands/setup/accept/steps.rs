@@ -9,6 +9,7 @@ use crate::commands::rules;
 use crate::commands::setup::{home::Home, print_json};
 use crate::handover;
 use crate::output::Out;
+use crate::shell::{self, word};
 
 /// What concerns the whole trustee.
 pub(super) struct Changes<'a> {
@@ -16,6 +17,7 @@ pub(super) struct Changes<'a> {
     pub(super) fingerprint: Option<blake3::Hash>,
     pub(super) first_restarts: bool,
     pub(super) replaces_ca: bool,
+    pub(super) renews: bool,
 }
 
 impl Account<'_> {
@@ -26,16 +28,17 @@ impl Account<'_> {
     }
 
     fn config(&self) -> String {
-        self.home.config().display().to_string()
+        word(self.home.config())
     }
 
     fn preparations(&self) -> Vec<String> {
         let rules = &self.rules;
-        let mut steps = Vec::from_iter(
-            rules
-                .handover_segment()
-                .map(|_| handover::COMPARE.to_owned()),
-        );
+        let show = match self.home.setting("accounts.name") {
+            Some(name) => format!("rules show --account {name}"),
+            None => "rules show".into(),
+        };
+        let compare = handover::COMPARE.replace("rules show", &show);
+        let mut steps = Vec::from_iter(rules.handover_segment().and(Some(compare)));
         let gas = profile(rules.chain().kind()).and_then(|it| it.gas_money.zip(self.wallet));
         steps.extend(gas.map(|(money, it)| format!("Send {money} to your gas wallet, {it}")));
         steps.extend(
@@ -102,23 +105,6 @@ impl Account<'_> {
     }
 }
 
-/// The file is named after the newest account, so that it replaces no earlier backup.
-fn backup(home: &Home, newest: &Account<'_>) -> String {
-    let (first, key) = match home.file("backup.pub") {
-        file if file.exists() => ("", format!("cat {}", file.display())),
-        _ => (
-            "age-keygen -o backup.key; ",
-            "age-keygen -y backup.key".into(),
-        ),
-    };
-    format!(
-        "Back up all your keys, and keep the backup and its key off this server: {first}quorate backup \
-         --config {} --encrypt-to \"$({key})\" backup-{:.8}.age",
-        home.config().display(),
-        newest.rules.cluster_id().to_string()
-    )
-}
-
 fn list(all: &[Account<'_>], changes: &Changes<'_>) -> Vec<String> {
     let each = |of: &dyn Fn(&Account<'_>) -> Vec<String>| {
         Vec::from_iter(all.iter().flat_map(|it| {
@@ -132,9 +118,13 @@ fn list(all: &[Account<'_>], changes: &Changes<'_>) -> Vec<String> {
     };
     let is_addition = all.iter().any(|it| it.is_new) && !all.iter().all(|it| it.is_new);
     let compared = changes.fingerprint.map_or("cluster id", |_| "fingerprint");
-    let mut steps = vec![format!(
-        "Tell all other trustees that you have accepted this {compared}."
-    )];
+    let is_news = changes.replaces_ca || all.iter().any(|it| it.is_new);
+    let mut steps = Vec::from_iter(
+        is_news.then(|| format!("Tell all other trustees that you have accepted this {compared}.")),
+    );
+    steps.extend(changes.renews.then(|| format!(
+"Renew your clients' TLS certificates too, including any on other machines: for file in {}/*.crt; do quorate certs renew \"$file\" --dir {}; done",
+word(changes.home.file("clients")), word(changes.home.file("")))));
     steps.extend(changes.replaces_ca.then(|| {
         format!(
             "Your nodes now refuse every trustee that has not accepted the new CA. Give {} to your \
@@ -159,16 +149,19 @@ fn list(all: &[Account<'_>], changes: &Changes<'_>) -> Vec<String> {
             .map(|it| it.start(is_addition)),
     );
     steps.dedup();
-    let unsaved = all.iter().filter(|it| !it.is_live || changes.replaces_ca);
-    steps.extend(
-        unsaved
-            .max_by_key(|it| it.is_new)
-            .map(|it| backup(changes.home, it)),
-    );
+    if changes.replaces_ca || all.iter().any(|it| !it.is_live) {
+        steps.push(format!(
+            "Back up all your keys, and keep the backup and its key off this server: {}",
+            shell::backup(&changes.home.config())
+        ));
+    }
     steps.extend(each(&|it| it.opening()));
     steps.push("When the other nodes run too, check your node: quorate doctor".into());
     steps.extend(each(&|it| {
         let now = match it.got_policy {
+            true if it.invitation.chain().profile().is_none() => {
+                "The account has a starting policy"
+            }
             true => "The starting policy allows only small trial payments",
             false => "The account has no limits unless you give it a policy",
         };
@@ -183,7 +176,7 @@ pub(super) fn print(out: Out, all: &[Account<'_>], changes: &Changes<'_>) {
     let mut results = Vec::new();
     for it @ Account { rules, .. } in all {
         let json = json!({
-            "cluster_id": rules.cluster_id().to_string(), "config": it.config(),
+            "cluster_id": rules.cluster_id().to_string(), "config": it.home.config().display().to_string(),
             "handover_segment": handover::json(rules),
             "account": rules.settlement().account(), "gas_wallet": it.wallet.map(|it| it.to_string()),
         });

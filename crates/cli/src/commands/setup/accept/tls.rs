@@ -4,14 +4,20 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use quorate_tls::pki::{self, NodeFiles, Verify};
 use quorate_tls::{Identity, TlsMaterial, TlsPaths};
 
 use crate::commands::setup::home::{Home, pem_blocks, renew_crl};
 use crate::failure::Outcome;
 use crate::files;
+use crate::output::clock_ms;
 use crate::setup_files::ClusterFile;
+
+/// When a certificate was made. A date in the future must not block every later certificate.
+pub(super) fn made_ms(pem: &str) -> Option<u64> {
+    Some(pki::show(pem.as_bytes()).ok()?.not_before_ms).filter(|it| *it <= clock_ms())
+}
 
 /// Temporary files that are ready to replace the trustee's own.
 pub(super) struct Staged {
@@ -20,6 +26,12 @@ pub(super) struct Staged {
     certificate: PathBuf,
     /// The trustee's revocation lists, together with the new one.
     lists: PathBuf,
+    /// Whether the trustee keeps a certificate or a list that is newer than the file's.
+    pub(super) is_outdated: bool,
+    /// Whether the certificate replaces another.
+    pub(super) renews: bool,
+    /// When the certificate expires.
+    pub(super) ends_ms: u64,
 }
 
 impl Staged {
@@ -65,27 +77,49 @@ impl Staged {
         }
         let lists = stage("revocation-lists", &kept)?;
         pki::adopt_crl(&stage("revocation-list", &cluster.crl)?, &ca, &lists)?;
-        let facts = pki::verify(&Verify {
-            cert: certificate.clone(),
-            ca: ca.clone(),
-            crl: Some(lists.clone()),
-            now: SystemTime::now(),
-        })?;
-        ensure!(
-            facts.identity? == *identity,
-            "the certificate is not for {identity}"
-        );
-        TlsMaterial::load(TlsPaths {
-            ca_cert: ca.clone(),
-            clients_ca: None,
-            node_cert: certificate.clone(),
-            node_key: own.key.clone(),
-            crl: None,
+        let usable = |cert: &Path, ca: &Path| -> anyhow::Result<u64> {
+            let facts = pki::verify(&Verify {
+                cert: cert.into(),
+                ca: ca.into(),
+                crl: Some(lists.clone()),
+                now: SystemTime::now(),
+            })?;
+            ensure!(
+                facts.identity? == *identity,
+                "the certificate is not for {identity}"
+            );
+            TlsMaterial::load(TlsPaths {
+                ca_cert: ca.into(),
+                clients_ca: None,
+                node_cert: cert.into(),
+                node_key: own.key.clone(),
+                crl: None,
+            })?;
+            Ok(facts.not_after_ms)
+        };
+        let bare = |it: &str| String::from_iter(it.split_whitespace());
+        let adopted = bare(&fs::read_to_string(&lists)?);
+        let has_newer_list = !pem_blocks(&cluster.crl)
+            .iter()
+            .any(|it| adopted.contains(&bare(it)));
+        let installed = files::read_text(&own.cert).unwrap_or_default();
+        // The lists are numbered, so they order two certificates of the same second.
+        let is_newer = (made_ms(&installed), has_newer_list) > (made_ms(&node.certificate), false);
+        let newer = issuers
+            .iter()
+            .filter(|_| is_newer)
+            .find_map(|it| usable(&own.cert, &stage("issuer", it).ok()?).ok());
+        let offered = usable(&certificate, &ca).map_err(|why| match newer {
+            Some(_) => anyhow!("{why}. The file is outdated, and you keep your newer certificate"),
+            None => why,
         })?;
         Ok(Self {
+            is_outdated: has_newer_list || newer.is_some(),
+            renews: newer.is_none() && !installed.is_empty() && installed != node.certificate,
+            ends_ms: newer.unwrap_or(offered),
+            certificate: newer.map_or(certificate, |_| own.cert.clone()),
             own,
             new_ca: new_ca.and(Some(ca)),
-            certificate,
             lists,
         })
     }

@@ -164,7 +164,9 @@ pub(in crate::commands::setup) async fn run(args: JoinArgs, out: Out) -> Outcome
     let first = &all.accounts[0];
     let who = match first.terms.is_some() || home.of(first.account())?.pinned().is_some() {
         true => format!("the founder, who runs `quorate setup finish {file} …`"),
-        false => format!("all trustees, who run `quorate rules change --add {file} --allow`"),
+        false => format!(
+            "all trustees, who run `quorate rules change --add {file} --allow`, adding --remove NAME if you replace a trustee"
+        ),
     };
     let dir = (!home.is_system()).then(|| format!(" --dir {}", home.dir.display()));
     out.line(format!(
