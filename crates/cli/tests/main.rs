@@ -43,3 +43,4 @@ mod setup;
 mod sim;
 mod spreadsheets;
 mod status;
+mod year;

@@ -128,7 +128,7 @@ impl Trustee {
         self.spawn(&mut self.home.command_of(program), &self.config(), more)
     }
 
-    fn spawn(&self, command: &mut Command, config: &str, more: &[&str]) -> Running {
+    pub(crate) fn spawn(&self, command: &mut Command, config: &str, more: &[&str]) -> Running {
         let log = self.home.path().join("log");
         let log = std::fs::File::options().create(true).append(true).open(log);
         command.args(["run", "--config", config]).args(more);
