@@ -14,6 +14,7 @@ mod doctor;
 mod handover;
 mod help;
 mod screen;
+mod setup_dirs;
 mod setup_files;
 mod shell;
 mod systemd;

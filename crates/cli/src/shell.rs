@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::commands::setup::founder_dir;
 use crate::output::clock_ms;
+use crate::setup_dirs::founder_dir;
 
 /// Quotes a value for a shell, if necessary.
 pub(crate) fn word(text: impl AsRef<Path>) -> String {

@@ -177,7 +177,7 @@ impl Search {
             self.add(&invitation, Kind::Public);
             self.directory(dir, true);
         }
-        if let Some(dir) = crate::commands::setup::founder_dir(&path) {
+        if let Some(dir) = crate::setup_dirs::founder_dir(&path) {
             let why = "it is the key of the cluster CA, so give its directory with --include";
             self.leave_out(whole(&pki::cluster_ca_key(&dir)), why);
         }

@@ -14,7 +14,6 @@
 mod accept;
 mod account;
 mod finish;
-mod home;
 mod in_force;
 mod invite;
 mod join;
@@ -24,7 +23,6 @@ use quorate_protocol::ClusterId;
 use quorate_tls::pki;
 use serde_json::Value;
 
-pub(crate) use self::home::founder_dir;
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::setup_files::{ClusterFile, Envelope};
@@ -94,7 +92,7 @@ fn fingerprint(
     let ca = file
         .ca
         .as_ref()
-        .filter(|it| home::pem_blocks(it).len() == 1);
+        .filter(|it| crate::setup_dirs::pem_blocks(it).len() == 1);
     let ca = ca.and_then(|it| pki::show(it.as_bytes()).ok());
     let ca = ca.ok_or_else(|| Failure::usage("a cluster file must have exactly one cluster CA"))?;
     let mut hash = blake3::Hasher::new_derive_key("quorate setup fingerprint v1");

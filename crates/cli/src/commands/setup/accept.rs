@@ -19,7 +19,6 @@ use quorate_protocol::{Address, ClusterId, NodeId, Rules};
 use quorate_tls::Identity;
 use quorate_tls::pki::NodeFiles;
 
-use super::home::{Home, pem_blocks};
 use super::{account, fingerprint, in_force};
 use crate::commands::policy::write_starting_files;
 use crate::config_file::{self, Setting, path, text};
@@ -28,6 +27,7 @@ use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;
 use crate::prompt::or_ask;
+use crate::setup_dirs::{Home, pem_blocks};
 use crate::setup_files::{ClusterFile, Envelope, Invitation, SetupFile as _};
 
 const EXAMPLES: &str = "\

@@ -13,10 +13,10 @@ use quorate_protocol::rules::Member;
 use quorate_protocol::{Address, NodeId};
 use quorate_tls::pki::NodeFiles;
 
-use super::home::Home;
 use crate::config_file::{self, Setting, path, text};
 use crate::contexts::{Account, Contexts};
 use crate::failure::{Failure, Outcome};
+use crate::setup_dirs::Home;
 use crate::setup_files::{AccountNames, Invitation, SetupFile as _, account_name, share_a_key};
 
 /// The ports of an added account are those of the first plus a multiple of this. Trustees who

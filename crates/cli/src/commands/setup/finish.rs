@@ -16,12 +16,12 @@ use quorate_protocol::{Address, NodeId, Rules};
 use quorate_tls::pki::{self, NodeFiles, PkiError, Renew, SignRequest, Validity};
 use serde_json::json;
 
-use super::home::{FOUNDER_PATH, Founder, renew_crl};
 use super::{account, fingerprint, in_force};
 use crate::commands::rules;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;
+use crate::setup_dirs::{FOUNDER_PATH, Founder, renew_crl};
 use crate::setup_files::{
     ClusterFile, ClusterNode, Enrolment, Envelope, Invitation, SetupFile as _, account_name,
 };

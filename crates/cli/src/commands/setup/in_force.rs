@@ -7,7 +7,6 @@ use prost::Message as _;
 use quorate_protocol::Rules;
 use quorate_tls::pki;
 
-use super::home::{Founder, Home};
 use crate::client::Client;
 use crate::commands::rules;
 use crate::contexts::{Context, Contexts};
@@ -15,6 +14,7 @@ use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;
 use crate::remote::Target;
+use crate::setup_dirs::{Founder, Home};
 use crate::setup_files::{Invitation, SetupFile as _};
 
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);

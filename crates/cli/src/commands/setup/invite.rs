@@ -20,7 +20,6 @@ use quorate_review::start_warning;
 use quorate_tls::pki;
 use serde_json::json;
 
-use super::home::Founder;
 use super::{account, in_force};
 use crate::chains::{Chain, NetworkArgs, Place, confirm_threshold};
 use crate::commands::rules;
@@ -29,6 +28,7 @@ use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Out;
 use crate::prompt::or_ask;
+use crate::setup_dirs::Founder;
 use crate::setup_files::{AccountNames, Envelope, Invitation, SetupFile as _, Terms, account_name};
 
 const EXAMPLES: &str = "\

@@ -19,7 +19,6 @@ use serde_json::{Value, json};
 use self::all::Given;
 pub(super) use self::all::run;
 use super::account;
-use super::home::Home;
 use crate::config_file::{self, path, text};
 use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
@@ -27,6 +26,7 @@ use crate::files;
 use crate::keys::{self, KeyArgs};
 use crate::output::Out;
 use crate::prompt::or_ask;
+use crate::setup_dirs::Home;
 use crate::setup_files::{Enrolment, Invitation, SetupFile as _};
 
 const EXAMPLES: &str = "\

@@ -6,9 +6,10 @@ use serde_json::json;
 use super::Account;
 use crate::chains::{creation_step, deposit_address, profile};
 use crate::commands::rules;
-use crate::commands::setup::{home::Home, print_json};
+use crate::commands::setup::print_json;
 use crate::handover;
 use crate::output::Out;
+use crate::setup_dirs::Home;
 use crate::shell::{self, word};
 
 /// What concerns the whole trustee.

@@ -8,10 +8,10 @@ use anyhow::{Context as _, anyhow, ensure};
 use quorate_tls::pki::{self, NodeFiles, Verify};
 use quorate_tls::{Identity, TlsMaterial, TlsPaths};
 
-use crate::commands::setup::home::{Home, pem_blocks, renew_crl};
 use crate::failure::Outcome;
 use crate::files;
 use crate::output::clock_ms;
+use crate::setup_dirs::{Home, pem_blocks, renew_crl};
 use crate::setup_files::ClusterFile;
 
 /// When a certificate was made. A date in the future must not block every later certificate.

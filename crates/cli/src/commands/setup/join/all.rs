@@ -9,10 +9,10 @@ use serde_json::json;
 use super::{JoinArgs, join};
 use crate::chains::Chain;
 use crate::commands::setup::account::value_for;
-use crate::commands::setup::home::Home;
 use crate::failure::{Failure, Outcome};
 use crate::keys::KeyArgs;
 use crate::output::Out;
+use crate::setup_dirs::Home;
 use crate::setup_files::{Envelope, Invitation, SetupFile as _};
 
 /// What the command line says about one account.

@@ -14,11 +14,11 @@ use quorate_tls::pki::{self, Issue, NodeFiles, PersonFiles, Request, Validity};
 
 use super::Joining;
 use crate::commands::setup::account;
-use crate::commands::setup::home::renew_crl;
 use crate::config_file::{Setting, path, text};
 use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
+use crate::setup_dirs::renew_crl;
 use crate::setup_files::{Enrolment, SetupFile as _};
 use crate::{files, keys};
 

@@ -20,29 +20,29 @@ const SYSTEM_DATA_DIR: &str = "/var/lib/quorate";
 const SYSTEM_ACCOUNTS_DIR: &str = "/var/lib/quorate-accounts";
 
 /// The file in which `setup finish` tells its own trustee where the founder's directory is.
-pub(super) const FOUNDER_PATH: &str = "founder.txt";
+pub(crate) const FOUNDER_PATH: &str = "founder.txt";
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct Founder {
+pub(crate) struct Founder {
     /// The founder's directory, which holds the cluster CA. Keep it private and back it up
     #[arg(long, value_name = "DIR", default_value = "founder")]
-    pub(super) founder_dir: PathBuf,
+    pub(crate) founder_dir: PathBuf,
 
     /// Write a file for only this added account, as earlier releases need it
     #[arg(long, value_name = "NAME", value_parser = account_name)]
-    pub(super) account: Option<String>,
+    pub(crate) account: Option<String>,
 
     /// Write one file for all accounts. This is the default once it or `setup invite --on` has been used
     #[arg(long, conflicts_with = "account")]
-    pub(super) all_accounts: bool,
+    pub(crate) all_accounts: bool,
 
     #[command(flatten)]
-    pub(super) home: Home,
+    pub(crate) home: Home,
 }
 
 impl Founder {
     /// The same founder's files of an added account, or of the first.
-    pub(super) fn of(&self, account: Option<&String>) -> Self {
+    pub(crate) fn of(&self, account: Option<&String>) -> Self {
         Self {
             account: account.cloned(),
             ..self.clone()
@@ -50,12 +50,12 @@ impl Founder {
     }
 
     /// The same founder's files of the first account.
-    pub(super) fn first(&self) -> Self {
+    pub(crate) fn first(&self) -> Self {
         self.of(None)
     }
 
     /// The file that names the accounts of the latest invitation to all accounts, in their order.
-    pub(super) fn list(&self) -> PathBuf {
+    pub(crate) fn list(&self) -> PathBuf {
         self.founder_dir.join("accounts.txt")
     }
 
@@ -64,12 +64,12 @@ impl Founder {
         text.lines().flat_map(account_name).collect()
     }
 
-    pub(super) fn write_list(&self, names: &[String]) -> Outcome {
+    pub(crate) fn write_list(&self, names: &[String]) -> Outcome {
         files::write_atomically(&self.list(), (names.join("\n") + "\n").as_bytes())
     }
 
     /// Every account that is listed or finished, beginning with the first.
-    pub(super) fn each(&self) -> Vec<Self> {
+    pub(crate) fn each(&self) -> Vec<Self> {
         let (listed, mut others) = (self.listed(), added_names(&self.founder_dir));
         others.retain(|it| !listed.contains(it) && self.of(Some(it)).rules().exists());
         let added = listed.iter().skip(1).chain(&others).map(Some);
@@ -81,7 +81,7 @@ impl Founder {
     }
 
     /// The certificate of the cluster CA, which is created if there is none.
-    pub(super) fn ca(&self, cluster: &str) -> Outcome<String> {
+    pub(crate) fn ca(&self, cluster: &str) -> Outcome<String> {
         let ca = pki::cluster_ca_cert(&self.founder_dir);
         if !ca.exists() {
             let init = InitCa {
@@ -96,7 +96,7 @@ impl Founder {
 
     /// The name of the first account, once another has been added. This account's own invitation
     /// counts only when its set-up is finished, so that the founder can still correct the name.
-    pub(super) fn first_name(&self) -> Option<String> {
+    pub(crate) fn first_name(&self) -> Option<String> {
         let all = added_names(&self.founder_dir);
         let named = all
             .iter()
@@ -115,35 +115,35 @@ impl Founder {
     }
 
     /// The invitation that the genesis is made from.
-    pub(super) fn invitation(&self) -> PathBuf {
+    pub(crate) fn invitation(&self) -> PathBuf {
         self.dir().join("invitation.toml")
     }
 
     /// The latest rules that the founder knows.
-    pub(super) fn rules(&self) -> PathBuf {
+    pub(crate) fn rules(&self) -> PathBuf {
         self.dir().join("cluster.rules")
     }
 
     /// The directory of the enrolments and the TLS certificates that were signed for them.
-    pub(super) fn nodes(&self) -> PathBuf {
+    pub(crate) fn nodes(&self) -> PathBuf {
         self.dir().join("nodes")
     }
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct Home {
+pub(crate) struct Home {
     /// The directory for this trustee's keys, TLS certificates and configuration
     #[arg(long, value_name = "DIR", env = "QUORATE_SETUP_DIR", default_value = SYSTEM_DIR)]
-    pub(super) dir: PathBuf,
+    pub(crate) dir: PathBuf,
 
     /// The name of an added account, and the directory of the first.
     #[arg(skip)]
-    pub(super) added: Option<(String, PathBuf)>,
+    pub(crate) added: Option<(String, PathBuf)>,
 }
 
 impl Home {
     /// The directory of an added account, or this one for the first account.
-    pub(super) fn of(&self, account: Option<&String>) -> Outcome<Self> {
+    pub(crate) fn of(&self, account: Option<&String>) -> Outcome<Self> {
         let Some(name) = account else {
             return Ok(self.clone());
         };
@@ -155,7 +155,7 @@ impl Home {
     }
 
     /// The directory of the first account, which has the TLS certificates of all accounts.
-    pub(super) fn first(&self) -> Self {
+    pub(crate) fn first(&self) -> Self {
         Self {
             dir: self.added.as_ref().map_or(&self.dir, |it| &it.1).clone(),
             added: None,
@@ -163,44 +163,44 @@ impl Home {
     }
 
     /// The directory in which the nodes of all accounts claim ids.
-    pub(super) fn claims_dir(&self) -> PathBuf {
+    pub(crate) fn claims_dir(&self) -> PathBuf {
         match self.is_system() {
             true => SYSTEM_ACCOUNTS_DIR.into(),
             false => self.first().file("accounts"),
         }
     }
 
-    pub(super) fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         files::absolute(&self.dir.join(name))
     }
 
-    pub(super) fn config(&self) -> PathBuf {
+    pub(crate) fn config(&self) -> PathBuf {
         self.file("config.toml")
     }
 
     /// The invitation that this trustee has agreed to.
-    pub(super) fn invitation(&self) -> PathBuf {
+    pub(crate) fn invitation(&self) -> PathBuf {
         self.file("invitation.toml")
     }
 
     /// A text that the configuration file already has.
-    pub(super) fn setting(&self, key: &str) -> Option<String> {
+    pub(crate) fn setting(&self, key: &str) -> Option<String> {
         Some(config_file::get(&self.config(), key)?.as_str()?.to_owned())
     }
 
     /// The cluster id that this trustee has accepted.
-    pub(super) fn pinned(&self) -> Option<ClusterId> {
+    pub(crate) fn pinned(&self) -> Option<ClusterId> {
         self.setting("consensus.cluster_id")?.parse().ok()
     }
 
     /// A list that the configuration file already has.
-    pub(super) fn list(&self, key: &str) -> Vec<String> {
+    pub(crate) fn list(&self, key: &str) -> Vec<String> {
         let list = config_file::get(&self.config(), key);
         list.and_then(|it| it.try_into().ok()).unwrap_or_default()
     }
 
     /// Whether the operator has taken this added account out of `accounts.all`.
-    pub(super) fn is_retired(&self) -> bool {
+    pub(crate) fn is_retired(&self) -> bool {
         let all = self.first().list("accounts.all");
         let is_missing = self.added.as_ref().is_some_and(|it| !all.contains(&it.0));
         is_missing
@@ -210,7 +210,7 @@ impl Home {
     }
 
     /// Every account that the trustee has joined, beginning with the first.
-    pub(super) fn each(&self) -> Vec<Self> {
+    pub(crate) fn each(&self) -> Vec<Self> {
         let (first, names) = (self.first(), added_names(&self.first().dir));
         let all = [None].into_iter().chain(names.iter().map(Some));
         all.flat_map(|it| first.of(it))
@@ -219,17 +219,17 @@ impl Home {
     }
 
     /// Whether the trustee's nodes trust this cluster CA now.
-    pub(super) fn trusts(&self, ca: &str) -> bool {
+    pub(crate) fn trusts(&self, ca: &str) -> bool {
         let own = files::read_text(&self.first().file("ca.crt")).unwrap_or_default();
         let digest = |it: &str| Some(pki::show(it.as_bytes()).ok()?.digest);
         digest(ca).is_some_and(|ca| pem_blocks(&own).iter().any(|it| digest(it) == Some(ca)))
     }
 
-    pub(super) fn is_system(&self) -> bool {
+    pub(crate) fn is_system(&self) -> bool {
         self.first().dir == Path::new(SYSTEM_DIR)
     }
 
-    pub(super) fn default_data_dir(&self) -> PathBuf {
+    pub(crate) fn default_data_dir(&self) -> PathBuf {
         match (self.is_system(), &self.added) {
             (true, None) => SYSTEM_DATA_DIR.into(),
             (true, Some((name, _))) => self.claims_dir().join(name),
@@ -240,7 +240,7 @@ impl Home {
     /// When root sets up a node that runs as another user, gives that user the files in this
     /// directory that the node reads. The owner of the data directory is taken to be that user. The
     /// keys of the clients and of their CA stay with root, so that the node cannot use them.
-    pub(super) fn hand_over(
+    pub(crate) fn hand_over(
         &self,
         data_dir: &Path,
         files: impl Iterator<Item = PathBuf>,
@@ -292,7 +292,7 @@ fn added_names(dir: &Path) -> Vec<String> {
 }
 
 /// The certificates or revocation lists in a PEM text.
-pub(super) fn pem_blocks(text: &str) -> Vec<String> {
+pub(crate) fn pem_blocks(text: &str) -> Vec<String> {
     let blocks = text.split("-----BEGIN").skip(1);
     blocks
         .map(|it| format!("-----BEGIN{}\n", it.trim_end()))
@@ -301,7 +301,7 @@ pub(super) fn pem_blocks(text: &str) -> Vec<String> {
 
 /// Signs a CA's revocation list again, or creates an empty one. The list lasts as long as a new TLS
 /// certificate, so that both are renewed together.
-pub(super) fn renew_crl(ca_cert: PathBuf, ca_key: PathBuf, crl: PathBuf) -> Outcome {
+pub(crate) fn renew_crl(ca_cert: PathBuf, ca_key: PathBuf, crl: PathBuf) -> Outcome {
     let validity = Validity::days(SystemTime::now(), LEAF_DAYS);
     let renewed = pki::revoke(&Revoke {
         ca_cert,
