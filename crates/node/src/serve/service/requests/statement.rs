@@ -298,7 +298,7 @@ impl Making<'_> {
         Ok(())
     }
 
-    /// The line of a movement that is no payment.
+    /// The line of a movement that is not a payment.
     fn movement(&mut self, it: &Movement, hash: String, (kind, units): Entry) -> AccountLine {
         let other = it.counterparty.iter();
         let mut line = AccountLine {
