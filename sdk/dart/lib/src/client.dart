@@ -1,0 +1,221 @@
+import 'dart:convert';
+import 'dart:io';
+import 'dart:typed_data';
+
+import 'errors.dart';
+import 'json.dart';
+import 'models.dart';
+import 'transport.dart';
+
+/// A client of one account at a trustee's gateway.
+///
+/// Every method repeats its call after a temporary failure, and throws a [GatewayException] on a
+/// refusal or after the timeout.
+final class Client {
+  /// [url] is the gateway's address without `/v1`. The client uses the first account, unless
+  /// [account] or a path that ends in `/accounts/NAME` names another. [securityContext] can hold a
+  /// private CA, and a TLS client certificate in the place of the [token].
+  factory Client(
+    Uri url, {
+    String? token,
+    String? account,
+    SecurityContext? securityContext,
+    Duration timeout = const Duration(seconds: 30),
+  }) {
+    final path = RegExp(r'^(.*?)(?:/accounts/([^/]+))?/*$').firstMatch(url.path)!;
+    final transport = Transport(url, token?.trim(), securityContext);
+    return Client._(transport, url.replace(path: '${path[1]}/'), account ?? path[2], timeout);
+  }
+
+  Client._(this._transport, this._root, this._account, this._timeout) {
+    if (_account != null && !RegExp(r'^[a-z0-9-]+$').hasMatch(_account)) {
+      throw ArgumentError.value(_account, 'account', 'is not a valid name of an account');
+    }
+  }
+
+  final Transport _transport;
+  final Uri _root;
+  final String? _account;
+  final Duration _timeout;
+
+  /// Returns a client of another account, which shares this client's connections.
+  Client account(String name) => Client._(_transport, _root, name, _timeout);
+
+  /// Ends all calls and streams, including those of the clients from [account].
+  void close() => _transport.close();
+
+  /// Returns the names of the caller's accounts. The list is empty if there is only one account.
+  Future<List<String>> accounts() async {
+    final first = Client._(_transport, _root, null, _timeout);
+    try {
+      return await first._get('accounts', null, (it) => it.list('accounts'));
+    } on GatewayException catch (error) {
+      if (error.reason != 'NO_SUCH_ROUTE') rethrow;
+      // The node knows only the accounts on its own machine.
+      final names = await _get('address-book', null, (it) => it.list<String>('accountNames'));
+      return names.length > 1 ? names : [];
+    }
+  }
+
+  /// Casts a vote. Check the ballot's state, because an aborted ballot is not an error.
+  Future<Ballot> vote(String txId, Vote vote, {Wait wait = Wait.recorded, Duration? timeout}) {
+    final body = {'txId': txId, ...vote.toJson(), 'wait': 'WAIT_FOR_${wait.name.toUpperCase()}'};
+    return _post('ballot/votes', body, _ballot, timeout);
+  }
+
+  /// Returns the ballot of a transaction. To follow a request, use [payments].
+  Future<Ballot> status(String txId) => _get('ballot', {'tx_id': txId}, _ballot);
+
+  /// Returns the requests of a transaction id, with the open ones first.
+  Future<List<Payment>> payments(String txId) => _get('payment', {'tx_id': txId}, _payments);
+
+  /// Waits for a ballot's decision certificate or abort proof, which a `Verifier` checks.
+  Future<Uint8List> proof(String txId) =>
+      _transport.call(_url('v1/ballot/proof', {'tx_id': txId}), null, _timeout, (it) => it);
+
+  /// Asks the trustees to approve up to 1,000 items, by default within 7 days.
+  Future<List<Payment>> request(List<RequestItem> items, {Duration? lifetime}) {
+    final all = [for (final item in items) item.json];
+    final body = {'items': all, 'lifetimeMs': ?lifetime?.inMilliseconds.toString()};
+    return _post('requests', body, _payments);
+  }
+
+  /// Returns everything that waits for this trustee on this account.
+  Future<List<Payment>> inbox() async {
+    final all = <Payment>[], query = {'scope': 'INBOX', 'page_size': '1000'};
+    do {
+      await _get('payments', query, (page) {
+        all.addAll(_payments(page));
+        query['page_token'] = page.text('nextPageToken');
+      });
+    } while (query['page_token'] != '');
+    return all;
+  }
+
+  /// Says what exactly this payment would do, and what speaks against it. Nothing is signed.
+  Future<Review> review(Payment payment) async {
+    final value = payment.value ?? (throw ArgumentError('has no value to review', 'payment'));
+    final review = await reviewItem(RequestItem.value(payment.txId, value));
+    if (review.payment.digest == payment.digest) return review;
+    throw GatewayException('WRONG_CLUSTER', '${payment.txId} is not a payment of this account');
+  }
+
+  /// Reviews an item that is built from your own data, whether or not it was requested.
+  Future<Review> reviewItem(RequestItem item) {
+    final items = [item.json];
+    return _post('requests/review', {'items': items}, (json) {
+      final review = _only(json, 'reviews');
+      if (review['payment'] == null) throw problem(review.field('error'));
+      return Review.fromJson(review, json.list('warnings'));
+    });
+  }
+
+  /// Approves exactly the reviewed value, after the person has seen all [Review.warnings].
+  ///
+  /// It throws `REVIEW_OUTDATED` if the node finds a further decisive warning, and `DECLINED` if
+  /// the trustee has declined. A person can overrule a decline on the payment's [page].
+  Future<Approval> approve(Review review) async {
+    final shown = {'reasons': review.warnings.map((it) => it.reason).toList()};
+    try {
+      final (payment, held) = await _answer('approvals', review.payment, shown: shown);
+      if (held.isEmpty) return Approved(payment);
+      return payment.needsPasskeys ? NeedsPasskey(payment, page(payment)) : Held(payment, held);
+    } on GatewayException catch (error) {
+      if (error.reason != 'PASSKEY_REQUIRED') rethrow;
+      return NeedsPasskey(review.payment, page(review.payment));
+    }
+  }
+
+  /// Declines a request. The other trustees see the reason.
+  Future<Payment> decline(Payment payment, {String reason = ''}) async =>
+      (await _answer('answers', payment, act: {'act': 'REQUEST_ACT_DECLINE', 'reason': reason})).$1;
+
+  /// Returns the link to a payment's page at the gateway. The link does not contain the token.
+  Uri page(Payment payment) => _url('payment', {'tx_id': payment.txId});
+
+  /// Stops the trustee's approvals and votes on **all** accounts, until an operator resumes them.
+  ///
+  /// It throws a [NotPausedException] unless every account confirms within [timeout].
+  Future<void> pause({String reason = '', Duration timeout = const Duration(seconds: 10)}) async {
+    final body = {'reason': _oneLine(reason)};
+    final paused = <String>[], failures = <String, GatewayException>{};
+    Client of(String? name) => Client._(_transport, _root, name, timeout);
+    Future<GatewayException?> stop(String? name) =>
+        _errorOf(of(name)._post('pause', body, (it) => it.field<Json>('paused')));
+
+    // This account does not wait for the list, and no account waits for another.
+    final own = stop(_account), names = <String>[];
+    if (await _errorOf(of(_account).accounts().then(names.addAll)) case final error?) {
+      failures['other accounts'] = error;
+    }
+    final ownName = _account ?? names.firstOrNull ?? 'first account';
+    final all = {ownName: own, for (final it in names.where((it) => it != ownName)) it: stop(it)};
+    for (final MapEntry(key: name, value: result) in all.entries) {
+      final error = await result;
+      error == null ? paused.add(name) : failures[name] = error;
+    }
+    if (failures.isNotEmpty) throw NotPausedException(paused, failures);
+  }
+
+  /// Yields each event of the replicated log once, and reconnects without a time limit.
+  ///
+  /// The stream starts [after] an [Event.id], or else at [fromRevision], or else with the first
+  /// event of [txId], or else when it first connects. With [pastOnly], it ends after the events
+  /// that exist now. [onRetry] learns of each failed connection.
+  Stream<Event> events({
+    String? txId,
+    String? after,
+    BigInt? fromRevision,
+    bool pastOnly = false,
+    void Function(GatewayException)? onRetry,
+  }) {
+    final query = {
+      'tx_id': ?txId,
+      'after': ?after,
+      if (fromRevision != null) 'from_revision': uint64Text(fromRevision, 'fromRevision'),
+      if (pastOnly) 'past_only': 'true',
+    };
+    return _transport.events(_url('v1/events', query), onRetry);
+  }
+
+  Future<(Payment, String)> _answer(String route, Payment payment, {Json? shown, Json? act}) {
+    final requests = [
+      {'txId': payment.txId, 'digest': payment.digest, 'shown': ?shown},
+    ];
+    return _post('requests/$route', {'requests': requests, ...?act}, (json) {
+      final result = _only(json, 'results');
+      if (result.optional('error', problem) case final error?) throw error;
+      return (Payment.fromJson(result.field('payment')), result.field<String>('held'));
+    });
+  }
+
+  Uri _url(String path, [Map<String, String>? query]) => _root
+      .resolve(_account == null ? path : 'accounts/$_account/$path')
+      .replace(queryParameters: query);
+
+  Future<T> _get<T>(String path, Map<String, String>? query, T Function(Json) read) =>
+      _transport.call(_url('v1/$path', query), null, _timeout, (it) => read(_json(it)));
+
+  Future<T> _post<T>(String path, Json body, T Function(Json) read, [Duration? timeout]) =>
+      _transport.call(_url('v1/$path'), body, timeout ?? _timeout, (it) => read(_json(it)));
+}
+
+Json _json(Uint8List bytes) => parseJson(utf8.decode(bytes));
+
+Ballot _ballot(Json json) => Ballot.fromJson(json.field('ballot'));
+
+List<Payment> _payments(Json json) => [...json.list<Json>('payments').map(Payment.fromJson)];
+
+Json _only(Json json, String name) =>
+    json.list<Json>(name).singleOrNull ?? (throw badResponse('$name must have one entry'));
+
+Future<GatewayException?> _errorOf(Future<void> call) =>
+    call.then<GatewayException?>((_) => null).onError<GatewayException>((error, _) => error);
+
+/// A reason that the node would refuse must not delay an emergency stop.
+String _oneLine(String reason) {
+  final refused = RegExp(r'[\p{Cc}\p{Cs}\u2028-\u202e\u2066-\u2069]', unicode: true);
+  var bytes = 0;
+  bool fits(int rune) => (bytes += utf8.encode(String.fromCharCode(rune)).length) <= 256;
+  return String.fromCharCodes(reason.trim().replaceAll(refused, ' ').runes.takeWhile(fits));
+}
