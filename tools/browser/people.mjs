@@ -10,41 +10,16 @@ import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 
-import { Home, chromium, inspect } from "./kit.mjs";
+import { Home, MARKUP, check, chromium, refresh } from "./kit.mjs";
 import { follow } from "./navigation.mjs";
-import { behindNginx } from "./nginx.mjs";
+import { peopleGateway, phone } from "./passkeys.mjs";
 
-const POLICY = `rule = [{ name = "two people", result = "hold", approvers = ["ann", "ben", "cleo"], needed = 2, passkey = true }]`;
-
-/** A phone with a passkey store, which counts the taps on its pages and the prompts of its passkeys. */
-async function phone(browser, troubles) {
-  const page = await browser.newPage({ ignoreHTTPSErrors: true, hasTouch: true, viewport: { width: 360, height: 640 } });
-  page.setDefaultTimeout(30_000);
-  page.on("pageerror", (error) => troubles.push(error.message));
-  page.on("console", (said) => said.text().includes("Content Security") && troubles.push(said.text()));
-  const devtools = await page.context().newCDPSession(page);
-  await devtools.send("WebAuthn.enable");
-  const options = { protocol: "ctap2", transport: "internal", hasResidentKey: true, hasUserVerification: true, isUserVerified: true };
-  const { authenticatorId } = await devtools.send("WebAuthn.addVirtualAuthenticator", { options });
-  const self = {
-    page,
-    taps: 0,
-    sees: (where, hasText) => page.locator(where, { hasText }).first().waitFor(),
-    tap: (name) => (self.taps++, page.getByRole("button", { name }).tap()),
-    unlocks: (isUserVerified) => devtools.send("WebAuthn.setUserVerified", { authenticatorId, isUserVerified }),
-    /** Reaches a control with the Tab key alone, and then presses a key. */
-    async keys(name, key = "Enter") {
-      const isThere = (wanted) => (document.activeElement.ariaLabel ?? document.activeElement.textContent).startsWith(wanted);
-      for (let left = 60; !(await page.evaluate(isThere, name)); left--) {
-        assert.ok(left > 0, `the keyboard does not reach ${name}`);
-        await page.keyboard.press("Tab");
-      }
-      await page.keyboard.press(key);
-    },
-  };
-  devtools.on("WebAuthn.credentialAsserted", () => self.taps++);
-  return self;
-}
+const POLICY = `
+limit = [{ name = "Daily total", amount = "50 ETH", window = "24h" }, { name = "Hosting ${MARKUP}", amount = "4 ETH", window = "30d", payees = ["acme"] }]
+rule = [
+  { name = "Too large ${MARKUP}", result = "refuse", above = "1000 ETH" },
+  { name = "Two people", result = "hold", approvers = ["ann", "ben", "cleo"], needed = 2, passkey = true },
+]`;
 
 const sha256 = (bytes) => createHash("sha256").update(bytes).digest();
 
@@ -52,28 +27,38 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
   const [home, browser, troubles] = [new Home(), await chromium(), []];
   t.after(() => browser.close().then(() => home.end()));
   const dev = await home.start("dev --base-port 0 --nodes 3 --threshold 2 --chain anvil");
-  const { config, endpoint } = dev.cluster.nodes[0];
-  const own = dirname(config);
+  const own = dirname(dev.cluster.nodes[0].config);
   writeFileSync(join(own, "data/policy.toml"), POLICY);
-  await home.run(`certs issue --name gateway --role reader --node-id node1 --dir ${own}`);
-  await home.run(`config set-context gateway --endpoint ${endpoint} --cacert ${own}/../ca/ca.crt --cert ${own}/gateway.crt --key ${own}/gateway.key`);
-  const site = await behindNginx(t, home, '[people]\ncontext = "gateway"');
-  const [ann, ben, dana] = await Promise.all([1, 2, 3].map(() => phone(browser, troubles)));
+  const site = await peopleGateway(t, home, dev);
+  const [ann, ben, dana, spare] = await Promise.all([1, 2, 3, 4].map(() => phone(browser, troubles)));
 
   await t.test("an invitation works once, and its passkey only after the activation", async () => {
     for (const [name, role, person] of [["ann", "approver", ann], ["ben", "approver", ben], ["dana", "requester", dana]]) {
       const { link } = await home.run(`people invite ${name} --role ${role} --url ${site}`);
       await person.page.goto(link);
-      if (person === dana) await inspect(dana.page, "invitation");
+      const opened = await person.page.locator("main").innerHTML();
+      if (person === dana) await check(dana.page, "invitation");
+      // Some password managers lack these methods. Ben's makes an RSA key, as Windows Hello does.
+      await person.page.evaluate((alg) => {
+        for (const it of ["getPublicKey", "getAuthenticatorData", "getTransports"]) delete AuthenticatorAttestationResponse.prototype[it];
+        const create = navigator.credentials.create.bind(navigator.credentials);
+        navigator.credentials.create = ({ publicKey }) => create({ publicKey: { ...publicKey, pubKeyCredParams: [{ type: "public-key", alg }] } });
+      }, { ann: -7, ben: -257, dana: -8 }[name]);
       await person.keys("Create a passkey");
       const code = await person.page.locator("#code").textContent();
       if (person === dana) {
-        await inspect(dana.page, "registered");
+        await check(dana.page, "registered");
+        // A second tab still shows the invitation.
+        const stored = await dana.stored();
+        await dana.page.locator("main").evaluate((it, html) => (it.innerHTML = html), opened);
+        await dana.tap("Create a passkey");
+        await dana.sees(".trouble", "has been used");
+        assert.deepEqual(await dana.stored(), stored);
         await dana.page.goto(link);
         await dana.sees("#problem", "has been used");
         await dana.page.goto(site);
         await dana.tap("Sign in with a passkey");
-        await dana.sees("#problem", `Tell your operator the code ${code}`);
+        await dana.sees(".trouble", `Tell your operator the code ${code}`);
       }
       await home.run(`people activate ${name} --code ${code}`);
     }
@@ -82,69 +67,81 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
   await t.test("a requester cancels her mistake, and the correction has the same id", async () => {
     await dana.tap("Sign in with a passkey");
     await dana.sees("#me", "dana");
-    assert.deepEqual(await dana.page.locator("[aria-label=Sections] a").allTextContents(), ["Inbox", "Payments", "Balances", "Operations"]);
-    await follow(dana.page, "New request");
-    await dana.page.getByLabel("Id, such as").fill("inv-17");
+    assert.equal(await dana.page.getByRole("link", { name: /Pause|Operations/ }).count(), 0);
+    await follow(dana.page, "New payment");
+    await dana.page.getByLabel("Reference, such as").fill("inv-17");
     await dana.page.getByLabel(/^Payee/).fill("acme");
     await dana.page.getByLabel(/^Amount/).fill("2.5");
-    await dana.page.getByLabel(/^Memo/).fill("March hosting");
-    await dana.tap("Review");
+    await dana.page.getByLabel(/^Note/).fill(`March hosting ${MARKUP}`);
+    await dana.tap(/^Review$/);
     await dana.tap("Request 1 payment");
-    await dana.sees("dl", /Requestedby node1 \(you\)/);
+    await dana.sees("dl", /Requestedby you/);
     assert.equal(await dana.page.getByRole("button", { name: /Approve|Decline/ }).count(), 0);
-    await dana.tap("Cancel the request…");
-    await dana.sees("h1", "Cancel 1 request?");
-    await inspect(dana.page, "cancel");
-    await dana.tap("Cancel 1 request");
+    await dana.tap("Cancel…");
+    await dana.sees("h1", "Cancel 1 payment?");
+    await check(dana.page, "cancel");
+    await dana.tap("Cancel 1 payment");
     await dana.sees(".standing", "Cancelled");
     await follow(dana.page, "Request a correction");
     await dana.page.getByLabel(/^Amount/).fill("0.25");
-    await dana.tap("Review");
+    await dana.tap(/^Review$/);
     await dana.tap("Request 1 payment");
-    await dana.sees("dl", /0\.25 ETH.*March hosting/);
+    await dana.sees("#payment", /0\.25 ETH.*March hosting/);
   });
 
   await t.test("from a notification's link, a person signs in and approves in four taps", async () => {
     await ann.page.goto(`${site}payment?tx_id=inv-17`);
     assert.equal(await ann.page.locator("#problem").count(), 0);
-    await inspect(ann.page, "passkey-sign-in");
-    await ann.page.setViewportSize({ width: 360, height: 640 });
+    await check(ann.page, "passkey-sign-in");
     await ann.tap("Sign in with a passkey");
-    await ann.sees("#missing", "People of node1, with a passkey – any 2 of these: you, ben, cleo");
-    await inspect(ann.page, "passkey-review");
-    await ann.page.setViewportSize({ width: 360, height: 640 });
-    await ann.tap("Approve with your passkey");
-    await ann.sees(".standing", "you approved");
+    await ann.sees(".standing", "Waiting for any 2 of you, ben, cleo");
+    await check(ann.page, "passkey-review");
+    await ann.tap(/^Approve$/);
+    await ann.sees(".standing", "Approved. Waiting for ben or cleo, and for node2 or node3");
     assert.equal(ann.taps, 4, "two buttons and two prompts of the passkey");
-    await ann.sees("#missing", /any 1 of these: ben, cleo.*Trustees – any 2 of these: node1, node2, node3/);
-    await ann.page.getByRole("button", { name: "Withdraw…" }).waitFor();
-    await inspect(ann.page, "passkey-approved");
+    await ann.page.getByRole("button", { name: "Take back my approval…" }).waitFor();
+    await check(ann.page, "passkey-approved");
     await follow(ann.page, "Inbox");
-    await ann.sees("h1", "Needs your approval");
+    await ann.sees("h1", /Inbox|Needs your approval/);
     assert.equal(await ann.page.getByLabel("Select inv-17").count(), 0);
   });
 
-  await t.test("a colleague approves a list from the keyboard, after a passkey that stayed locked", async () => {
+  await t.test("a colleague approves a list from the keyboard, and each failed step leaves the list in place", async () => {
     await home.run("request inv-18 --pay globex --amount 0.1ETH --yes");
     await ben.page.goto(site);
     await ben.keys("Sign in with a passkey");
     await ben.sees("tr", /inv-17.*ann/);
     for (const id of ["inv-17", "inv-18"]) await ben.keys(`Select ${id}`, "Space");
     await ben.keys("Approve…");
-    await ben.sees("#totals", "0.35 ETH");
+    await ben.sees(".totals", "0.35 ETH");
     await ben.unlocks(false);
-    await ben.keys("Approve 2 requests");
-    await ben.sees(".trouble", "nothing has happened");
+    await ben.keys("Approve 2 payments");
+    await ben.sees(".trouble", /nothing has happened.*own browser/s);
     await ben.unlocks(true);
-    await ben.keys("Approve 2 requests");
-    await ben.sees("h1", "Approved 1 request");
-    await inspect(ben.page, "passkey-held");
+    const meanwhile = (work) => ben.page.route("**/confirm", work, { times: 1 });
+    await meanwhile((route) => route.abort());
+    await ben.keys("Approve 2 payments");
+    await ben.sees(".trouble", "again is safe");
+    await home.run("approve inv-18 --yes");
+    await meanwhile((route) => home.run("withdraw inv-18").finally(() => route.continue()));
+    await ben.keys("Approve 2 payments");
+    await ben.sees(".trouble", /meanwhile.*inv-18/);
+    await check(ben.page, "passkey-stale");
+    await home.run("people sign-out ben");
+    await ben.keys("Approve 2 payments");
+    await ben.tap("Sign in with a passkey");
+    await ben.sees(".totals", "0.35 ETH");
+    await home.run("request unrelated --pay acme --amount 1ETH --yes");
+    await meanwhile((route) => home.run("decline unrelated --reason wrong").finally(() => route.continue()));
+    await ben.keys("Approve 2 payments");
+    await ben.sees("h1", "Approved 2 payments");
+    await check(ben.page, "passkey-held");
     await home.run("approve inv-17 --yes --node node2");
     await ann.page.goto(`${site}payment?tx_id=inv-17`);
     await ann.sees(".standing", /^Paid/);
-    await ann.sees("dl", "node1 (you, ben), node2");
-    await inspect(ann.page, "passkey-paid");
-    assert.match(await (await ann.page.request.get(`${site}v1/export`)).text(), /^inv-17,.*,ann ben\r$/m);
+    await ann.sees("dl", "you, ben, node2");
+    await check(ann.page, "passkey-paid");
+    assert.match(await (await ann.page.request.get(`${site}v1/export`)).text(), /^inv-17,.*,ann ben,dana\r$/m);
     const today = new Date().toISOString().slice(0, 10);
     await ann.page.goto(`${site}statement?from=2026-01-01&to=${today}`);
     await ann.sees("main", "ann, ben");
@@ -153,13 +150,14 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
   await t.test("the button that approves goes when its request is replaced", async () => {
     await home.run("request inv-19 --pay acme --amount 3ETH --yes");
     await ann.page.goto(`${site}payment?tx_id=inv-19`);
-    await ann.sees("#review", /inv-19: 3.* ETH to acme/);
+    await ann.sees("h1", /^3\.00 ETH to acme/);
     await home.run("cancel inv-19");
     await home.run("request inv-19 --pay globex --amount 30ETH --yes");
-    await ann.sees("dl", /30.* ETH.*globex/);
-    assert.equal(await ann.page.getByRole("button", { name: "Approve with your passkey" }).count(), 0);
-    await follow(ann.page, "Review and approve ↓");
-    await ann.sees("#review", /inv-19: 30.* ETH to globex.*Approve with your passkey/);
+    await refresh(ann.page);
+    await ann.sees("h1", /30.* ETH.*globex/);
+    assert.equal(await ann.page.getByRole("button", { name: /^Approve$/ }).count(), 0);
+    await follow(ann.page, "Review it again");
+    await ann.sees("#review", "Approve");
   });
 
   await t.test("an auditor verifies the assertions without Quorate", () => {
@@ -176,16 +174,38 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
     assert.deepEqual(approved, ["ann inv-17", "ben inv-17 inv-18"]);
   });
 
+  await t.test("a spare passkey needs another device, and the settings show it with the rules", async () => {
+    const { link } = (await home.run("people add-passkey ann")).invitation;
+    for (const device of [ann, spare]) {
+      await device.page.goto(link);
+      await device.tap("Create a passkey");
+      if (device === ann) await ann.sees(".trouble", "already has a passkey of yours");
+    }
+    const code = await spare.page.locator("#code").textContent();
+    await home.run(`people activate ann --code ${code}`);
+    await spare.page.goto(`${site}settings`);
+    await spare.tap("Sign in with a passkey");
+    await spare.sees("#passkeys li:nth-child(2)", code);
+    await spare.sees("#colleagues", /ann \(you\).*ben.*danaMay request payments/);
+    await spare.sees(".limits", /3\.75 ETH left.*to acme may add up to 4 ETH in any 30 days/);
+    await check(spare.page, "settings", { dark: true });
+    await spare.page.goto(`${site}payment?tx_id=inv-19`);
+    await spare.tap(/^Approve$/);
+    await spare.sees(".standing", "Approved. Waiting for ben or cleo");
+    await dana.page.goto(`${site}policy`);
+    await dana.sees("ol", "A payment needs the approval of any 2 of ann, ben and cleo, by passkey.");
+  });
+
   await t.test("sessions end, and a removed person's approval is gone", async () => {
     await ann.page.goto(`${site}payment?tx_id=inv-18`);
     await ann.sees("dl", /Approved byben/);
     await follow(ben.page, "Inbox");
     await home.run("people remove ben");
     await ben.sees("#problem", "The session has ended");
-    await ann.sees("dl", /Approved bynobody/);
+    await ann.page.locator("dt", { hasText: "Approved by" }).waitFor({ state: "detached" });
     await ben.tap("Sign in with a passkey");
-    await ben.sees("#problem", "was removed");
-    const [{ name, value }] = await ann.page.context().cookies();
+    await ben.sees(".trouble", "was removed");
+    const { name, value } = (await ann.page.context().cookies()).find((it) => it.httpOnly);
     await ann.keys("Sign out");
     await ann.sees("h1", "Sign in");
     assert.equal((await ann.page.request.get(`${site}v1/rules`, { headers: { cookie: `${name}=${value}` } })).status(), 401);

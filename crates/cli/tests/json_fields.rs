@@ -489,6 +489,9 @@ fn with_rules_and_pages(seen: &mut Seen) {
     let invited = seen.run(home, "people invite", &["ann", "--url", crate::people::URL]);
     let code = crate::people::register(home, &invited);
     seen.run(home, "people activate", &["ann", "--code", &code]);
+    let added = seen.run(home, "people add-passkey", &["ann"]);
+    let code = crate::people::register(home, &added["invitation"]);
+    seen.run(home, "people remove-passkey", &["ann", "--code", &code]);
     seen.run(home, "people list", &[]);
     seen.run(home, "people sign-out", &["ann"]);
     seen.run(home, "people remove", &["ann"]);

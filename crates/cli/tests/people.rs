@@ -14,9 +14,8 @@ pub(crate) const URL: &str = "http://localhost:8000";
 /// The SHA-256 of `localhost`.
 const HOST_HASH: &str = "49960de5880e8c687434170f6476605b8fe4aeb9a28632c7995cf3ba831d9763";
 
-/// The Ed25519 key of RFC 8410, section 10.1.
-const PUBLIC_KEY: &str =
-    "302a300506032b657003210019bf44096984cdfe8541bac167dc3b96c85086aa30b6b6cb0c5c38ad703166e1";
+/// The beginning of an Ed25519 key in DER. An invitation's 24 random bytes complete it.
+const PUBLIC_KEY: &str = "302a300506032b657003210019bf44096984cdfe";
 
 /// Posts what a browser would post to accept an invitation, and returns the code on the page.
 pub(crate) fn register(home: &Home, invited: &Value) -> String {
@@ -28,7 +27,7 @@ pub(crate) fn register(home: &Home, invited: &Value) -> String {
         r#"{{"type":"webauthn.create","challenge":"","origin":"{URL}"}}"#
     ));
     let form = format!(
-        "token={token}&credential_id={token}&algorithm=-8&public_key={PUBLIC_KEY}&client_data={client}\
+        "token={token}&credential_id={token}&algorithm=-8&public_key={PUBLIC_KEY}{token}&client_data={client}\
          &authenticator_data={HOST_HASH}4500000000"
     );
     let page = Ui::start(home).post("/join", "application/x-www-form-urlencoded", form);
@@ -59,6 +58,7 @@ fn people_are_managed_and_only_its_maker_cancels_a_request() {
         &says(home, 1, "people activate ann --code 1"),
         &["has not registered"],
     );
+    has(&says(home, 1, "people add-passkey ann"), &["not active"]);
     let code = register(home, &invited);
     let listed = says(home, 0, "people list ");
     assert!(
@@ -78,8 +78,16 @@ fn people_are_managed_and_only_its_maker_cancels_a_request() {
         &says(home, 1, &format!("people invite ANN --url {URL}")),
         &["people remove"],
     );
+    let spare = register(home, &run(home, "people add-passkey ann")["invitation"]);
+    let removal = format!("people remove-passkey ann --code {code}");
+    has(&says(home, 1, &removal), &["nothing was removed"]);
+    run(home, &format!("people activate ann --code {spare}"));
+    has(&says(home, 0, "people list "), &[&code, &spare]);
+    assert_eq!(run(home, &removal)["person"]["passkeys"][0]["code"], spare);
     has(&says(home, 0, "people sign-out ann"), &["0 sessions"]);
     run(home, "people remove ann");
+    has(&says(home, 0, "addresses --proposed"), &["nobody has proposed"]);
+    has(&says(home, 1, "addresses --stop 1 --reason wrong"), &["no proposed payee"]);
     has(&says(home, 1, "people remove ann"), &["people list"]);
 
     install(
@@ -152,5 +160,5 @@ fn people_are_managed_and_only_its_maker_cancels_a_request() {
     run(home, "approve a --yes --node node2");
     assert_eq!(until_request(home, "a", "CONFIRMED")["description"], "2");
     has(&says(home, 1, "cancel a"), &["already CONFIRMED"]);
-    has(&says(home, 0, "export"), &[",ben ann\r\n"]);
+    has(&says(home, 0, "export"), &[",ben ann,client\r\n"]);
 }

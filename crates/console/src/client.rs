@@ -275,6 +275,10 @@ methods! {
     resume: ResumeRequest -> ResumeResponse;
     /// Returns a link with which a person registers a passkey.
     invite_person: InvitePersonRequest -> InvitePersonResponse;
+    /// Returns a link for a further passkey.
+    add_passkey: AddPasskeyRequest -> AddPasskeyResponse;
+    /// Removes one of a person's passkeys.
+    remove_passkey: RemovePasskeyRequest -> RemovePasskeyResponse;
     /// Lets a person use their passkey.
     activate_person: ActivatePersonRequest -> ActivatePersonResponse;
     /// Removes a person with their sessions and approvals.
@@ -283,6 +287,10 @@ methods! {
     end_sessions: EndSessionsRequest -> EndSessionsResponse;
     /// The trustee's people.
     list_people: ListPeopleRequest -> ListPeopleResponse;
+    /// The payees that people have proposed.
+    list_payee_proposals: ListPayeeProposalsRequest -> ListPayeeProposalsResponse;
+    /// Stops a proposed payee, or removes an added one.
+    stop_payee: StopPayeeRequest -> StopPayeeResponse;
 }
 
 /// Adds advice to the failure of a node that lacks a service.

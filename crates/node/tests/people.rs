@@ -2,6 +2,8 @@
 //! node whose policy needs the passkeys of two people.
 
 mod locks;
+mod payees;
+mod spares;
 
 use quorate_grpc::v1::people_service_client::PeopleServiceClient;
 use quorate_grpc::v1::request_service_client::RequestServiceClient;
@@ -173,6 +175,23 @@ impl Site {
         create(requests(&self.0, 0, "client"), &[id], "")
             .await
             .unwrap()
+    }
+
+    /// The length of a person's inbox, and whether their approval would send a payment.
+    async fn outlook(&self, person: &Person, id: &str) -> (u32, bool) {
+        let mut review = wire::ReviewRequest::default();
+        let value = self.payment(id).await.value;
+        review.items.push(wire::RequestItem {
+            tx_id: id.into(),
+            what: value.map(wire::request_item::What::Value),
+            memo: String::new(),
+        });
+        let (mut client, mut inbox) = (self.requests(), wire::ListRunsRequest::default());
+        inbox.set_scope(wire::PaymentScope::Inbox);
+        let inbox = client.list_runs(person.says(inbox)).await.unwrap();
+        let review = client.review(person.says(review)).await.unwrap();
+        let payment = review.into_inner().reviews.remove(0).payment.unwrap();
+        (inbox.get_ref().total_payments, payment.approval_sends)
     }
 
     async fn challenge(
@@ -356,7 +375,11 @@ async fn a_gateway_cannot_forge_an_assertion_or_use_it_for_other_requests() {
     );
 
     // One person counts once, however often she signs.
+    let before = site.outlook(&ann, "wanted").await;
     site.send(&ann, &honest).await.unwrap();
+    assert!(!before.1);
+    assert_eq!(site.outlook(&ann, "wanted").await, (before.0 - 1, false));
+    assert_eq!(site.outlook(&cleo, "wanted").await, (before.0, true));
     let held = site.approve(&ann, &wanted).await.payment.unwrap();
     assert_eq!((held.needed_people, held.needs_passkeys), (1, true));
     assert_eq!(
@@ -410,6 +433,7 @@ async fn a_gateway_cannot_replay_an_assertion_or_keep_it_for_later() {
         "STALE_CHALLENGE",
         "used already",
     );
+    let unrelated = site.signed(&ann, &site.request("unrelated").await).await;
     site.requests()
         .answer_requests(ann.says(answer(RequestAct::Withdraw, &name)))
         .await
@@ -417,8 +441,9 @@ async fn a_gateway_cannot_replay_an_assertion_or_keep_it_for_later() {
     fails(
         site.send(&ann, &kept).await,
         "STALE_CHALLENGE",
-        "withdrawal",
+        "taken its approval back",
     );
+    assert_eq!(site.send(&ann, &unrelated).await.unwrap().error, None);
 
     // The same value is requested anew.
     let kept = site.signed(&ann, &name).await;
@@ -535,6 +560,9 @@ async fn a_session_has_its_persons_role_and_ends_with_the_person_and_their_appro
     assert_eq!(held.warnings[0].reason, "APPROVAL_REVOKED");
     site.approve(&ann, &name).await;
     ballot_in(&node, "a", &[BallotState::Confirmed]).await;
+
+    spares::count_once_and_are_removed_singly(&site, &ben).await;
+    spares::the_policy_is_described_and_a_pause_voids_challenges(&site, &ann).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

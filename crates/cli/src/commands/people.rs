@@ -2,8 +2,9 @@
 
 use clap::{Args, Subcommand};
 use quorate_wire::v1::{
-    ActivatePersonRequest, EndSessionsRequest, InvitePersonRequest, ListPeopleRequest, Person,
-    PersonState, RemovePersonRequest,
+    ActivatePersonRequest, AddPasskeyRequest, EndSessionsRequest, InvitePersonRequest,
+    InvitePersonResponse, ListPeopleRequest, Person, PersonState, RemovePasskeyRequest,
+    RemovePersonRequest,
 };
 
 use super::requests::count;
@@ -17,6 +18,7 @@ const EXAMPLES: &str = "\
 Examples:
   quorate people invite ann --url https://pay.example.org/    prints a link for Ann
   quorate people activate ann --code 3F9A-07C2-B1D4           Ann tells you the code
+  quorate people add-passkey ann                              prints a link for a spare
   quorate people list
   quorate people remove ann
 
@@ -61,16 +63,31 @@ enum Command {
         #[arg(long, value_name = "CODE")]
         code: String,
     },
-    /// Show the people, their roles and their sessions
+    /// Print a link with which an active person registers a further passkey
+    #[command(
+        after_help = "Examples:\n  quorate people add-passkey ann\n\nActivate it like the first one. The person still counts as one approver."
+    )]
+    AddPasskey(Who),
+    /// Remove one passkey with its pending approvals, and end the person's sessions
+    #[command(after_help = "Examples:\n  quorate people remove-passkey ann --code 3F9A-07C2-B1D4")]
+    RemovePasskey {
+        #[command(flatten)]
+        who: Who,
+
+        /// The passkey's code, as `quorate people list` shows it
+        #[arg(long, value_name = "CODE")]
+        code: String,
+    },
+    /// Show the people, their roles, their passkeys and their sessions
     #[command(after_help = "Examples:\n  quorate people list")]
     List {
         #[command(flatten)]
         remote: RemoteArgs,
     },
-    /// End all sessions of a person. Their passkey and their approvals stay
+    /// End all sessions of a person. Their passkeys and their approvals stay
     #[command(after_help = "Examples:\n  quorate people sign-out ann")]
     SignOut(Who),
-    /// Remove a person with their passkey, their sessions and their pending approvals
+    /// Remove a person with their passkeys, their sessions and their pending approvals
     #[command(
         after_help = "Examples:\n  quorate people remove ann\n\nThis cannot stop a payment for which the node has already voted. If the person also has a\nTLS certificate or a gateway's token, revoke that too."
     )]
@@ -114,13 +131,24 @@ pub(crate) async fn run(args: PeopleArgs, out: Out) -> Outcome {
             };
             let invited = connect(&remote)?.invite_person(request).await?;
             out.json_pretty(&message_json("InvitePersonResponse", &invited));
+            print_link(&name, &invited, out);
+        }
+        Command::AddPasskey(Who { name, remote }) => {
+            let request = AddPasskeyRequest { name: name.clone() };
+            let added = connect(&remote)?.add_passkey(request).await?;
+            out.json_pretty(&message_json("AddPasskeyResponse", &added));
+            print_link(&name, &added.invitation.unwrap_or_default(), out);
+        }
+        Command::RemovePasskey { who, code } => {
+            let Who { name, remote } = who;
+            let request = RemovePasskeyRequest { name, code };
+            let done = connect(&remote)?.remove_passkey(request).await?;
+            tell_other_accounts(&remote, out).await?;
+            out.json_pretty(&message_json("RemovePasskeyResponse", &done));
             out.line(format!(
-                "Send this link to {name}. It works once, until {}:\n  {}\n\
-                 {name} then sees a code. Get it in person or on a call, and run:\n  \
-                 quorate people activate {name} --code CODE",
-                clock(invited.expires_ms),
-                invited.link
-            ));
+                "removed the passkey, dropped its approvals of undecided requests, and signed {} out",
+                done.person.unwrap_or_default().name
+));
         }
         Command::Activate {
             who: Who { name, remote },
@@ -158,13 +186,35 @@ pub(crate) async fn run(args: PeopleArgs, out: Out) -> Outcome {
     Ok(())
 }
 
+fn print_link(name: &str, invited: &InvitePersonResponse, out: Out) {
+    out.line(format!(
+        "Send this link to {name}. It works once, until {}:\n  {}\n\
+         {name} then sees a code. Get it in person or on a call, and run:\n  \
+         quorate people activate {name} --code CODE",
+        clock(invited.expires_ms),
+        invited.link
+    ));
+}
+
 fn list(people: &[Person], out: Out) {
     if people.is_empty() {
         return out.line("this trustee has no people yet. `quorate people invite NAME` adds one");
     }
-    let mut table = out.table(&["name", "role", "state", "since", "sessions", "pages"]);
-    for it in people {
-        let state = match it.state() {
+    let mut table = out.table(&[
+        "name", "role", "state", "since", "sessions", "pages", "passkey",
+    ]);
+    let rows = people.iter().flat_map(|it| {
+        // An earlier release lists no passkeys.
+        let own = it
+            .passkeys
+            .is_empty()
+            .then_some((it, it.state(), it.since_ms, ""));
+        let each = it.passkeys.iter();
+        each.map(move |key| (it, key.state(), key.since_ms, &*key.code))
+            .chain(own)
+    });
+    for (it, state, since_ms, code) in rows {
+        let state = match state {
             PersonState::Active => "active",
             PersonState::Registered => "waits for `quorate people activate`",
             PersonState::Expired => "the invitation has expired",
@@ -174,19 +224,17 @@ fn list(people: &[Person], out: Out) {
             &it.name,
             &it.role,
             state,
-            &clock(it.since_ms),
+            &clock(since_ms),
             &it.sessions.to_string(),
             &it.url,
+            code,
         ]);
     }
     out.line(table);
 }
 
-async fn remove(Who { name, remote }: Who, out: Out) -> Outcome {
-    let done = connect(&remote)?
-        .remove_person(RemovePersonRequest { name })
-        .await?;
-    // The nodes of the other accounts would notice the removal only within a second.
+/// The nodes of the other accounts would otherwise notice a removal only within a second.
+async fn tell_other_accounts(remote: &RemoteArgs, out: Out) -> Outcome {
     let all = as_operator(remote.trustee()?)?.each_account();
     for other in all.iter().filter(|_| all.len() > 1) {
         if let Err(failure) = Client::connect(other)?
@@ -200,6 +248,14 @@ async fn remove(Who { name, remote }: Who, out: Out) -> Outcome {
             ));
         }
     }
+    Ok(())
+}
+
+async fn remove(Who { name, remote }: Who, out: Out) -> Outcome {
+    let done = connect(&remote)?
+        .remove_person(RemovePersonRequest { name })
+        .await?;
+    tell_other_accounts(&remote, out).await?;
     out.json_pretty(&message_json("RemovePersonResponse", &done));
     let Person { name, sessions, .. } = done.person.unwrap_or_default();
     out.line(format!(

@@ -3,7 +3,9 @@
 use axum::Json;
 use maud::{Markup, html};
 use prost::Message as _;
-use quorate_protocol::wire::{CreateChallengeResponse, PasskeyAssertion, PasskeyChallenge};
+use quorate_protocol::wire::{
+    CreateChallengeResponse, PasskeyAssertion, PasskeyChallenge, PasskeyCredential,
+};
 use serde_json::{Value, json};
 
 use super::field;
@@ -35,10 +37,22 @@ pub(super) fn assertion(form: &Pairs) -> Result<PasskeyAssertion, Problem> {
     })
 }
 
-pub(super) fn offer(made: CreateChallengeResponse) -> Json<Value> {
+pub(super) fn descriptors(all: &[PasskeyCredential]) -> Value {
+    all.iter()
+        .map(|it| json!({ "id": hex::encode(&it.id), "transports": it.transports }))
+        .collect()
+}
+
+pub(super) fn offer(mut made: CreateChallengeResponse) -> Json<Value> {
+    // An earlier release names only one passkey.
+    if made.credentials.is_empty() && !made.credential_id.is_empty() {
+        let (id, transports) = (made.credential_id.clone(), Vec::new());
+        made.credentials.push(PasskeyCredential { id, transports });
+    }
     Json(json!({
         "hash": hex::encode(made.hash),
         "credential": hex::encode(made.credential_id),
+        "credentials": descriptors(&made.credentials),
         "challenge": hex::encode(made.challenge.unwrap_or_default().encode_to_vec()),
     }))
 }

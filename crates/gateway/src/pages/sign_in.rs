@@ -10,7 +10,10 @@ use axum::routing::{get, post};
 use axum::{Form, Json, Router};
 use maud::{Markup, html};
 use quorate_client::Client;
-use quorate_protocol::wire::{GetInvitationRequest, RegisterPasskeyRequest, SignInRequest};
+use quorate_protocol::wire::{
+    GetInvitationRequest, GetInvitationResponse, RegisterAttestationRequest,
+    RegisterPasskeyRequest, SignInRequest,
+};
 
 use super::{Page, document, field, passkeys};
 use crate::access::{self, ANONYMOUS, Site, check_origin, new_token, unknown};
@@ -25,6 +28,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route("/enter-challenge", post(challenge))
         .route("/leave", post(leave))
         .route("/join", get(invitation).post(register))
+        .route("/join-challenge", post(join_challenge))
 }
 
 /// Makes a call for a person who has not signed in.
@@ -55,25 +59,26 @@ pub(super) fn form(site: &Site, problem: &Problem, root: &str, opened: Option<&U
         None => String::new(),
     };
     let action = format!("{root}enter?{query}");
-    html! {
+    html! { div .card.entry {
         @if problem.message != ANONYMOUS {
             p #problem .notice.warn { (super::words::sentence(&problem.message)) }
         }
         @if site.access.people.is_some() {
+            p { "Your device asks for your fingerprint, your face or your PIN. There is no password." }
             form .passkey method="post" action=(action) data-passkey={ (root) "enter-challenge" } {
                 button autofocus { "Sign in with a passkey" }
                 (passkeys::trouble())
             }
-            p .faint { "If you have no passkey yet, ask your operator for an invitation." }
+            p .faint.small { "If you have no passkey, or have lost it, ask your operator for an invitation." }
         }
         @if site.access.has_tokens() || site.access.people.is_none() {
             form method="post" action=(action) {
                 label { "Token" input type="password" name="token" required; }
                 button .quiet[site.access.people.is_some()] { "Sign in" }
             }
-            p .faint { code { "quorate ui" } " prints a token. For a gateway, ask the person who runs it." }
+            p .faint.small { code { "quorate ui" } " prints a token. For a gateway, ask the person who runs it." }
         }
-    }
+    } }
 }
 
 /// `next` is a path of this gateway. It stays relative, so that it can lead to no other site.
@@ -171,37 +176,62 @@ async fn leave(State(site): State<Arc<Site>>, headers: HeaderMap) -> Result<Resp
     Ok((site.sessions.set_cookie(None), Redirect::to("./")).into_response())
 }
 
+async fn invited(site: &Site, fields: &Pairs) -> Result<GetInvitationResponse, Problem> {
+    let call = |node: Client| async move {
+        let token = field(fields, "token").to_owned();
+        let found = node.get_invitation(GetInvitationRequest { token }).await?;
+        // With an earlier release, the device could overwrite a passkey that works.
+        match found.challenge.is_empty() {
+            true => Err(quorate_client::Error::Status(tonic::Status::unimplemented(
+                "",
+            ))),
+            false => Ok(found),
+        }
+    };
+    ask(site, call).await
+}
+
+fn entry(title: &str, main: &Markup) -> Page {
+    let main = html! { div .card.entry { (main) } };
+    Ok(document(title, &main, false, "./"))
+}
+
 /// Opening the link does not use it up, because chat programs open links to show a preview.
 async fn invitation(State(site): State<Arc<Site>>, Query(query): Query<Pairs>) -> Page {
-    let request = &GetInvitationRequest {
-        token: field(&query, "token").to_owned(),
-    };
-    let found = ask(&site, |node| async move {
-        node.get_invitation(request.clone()).await
-    })
-    .await?;
+    let found = invited(&site, &query).await?;
     let person = found.person.unwrap_or_default();
-    let may = match &*person.role {
-        "approver" => "request and approve payments",
-        "requester" => "request payments",
-        _ => "look at payments",
-    };
     let main = html! {
-        p { "You are invited to " (may) " as " strong { (found.label) } "." }
-        p { "Create a passkey on the device that you will use for that. The device asks for your fingerprint, your face or your PIN." }
-        form .passkey method="post" action="./join" data-passkey="./join" data-user=(hex::encode(found.user_id)) data-label=(found.label) {
-            input type="hidden" name="token" value=(request.token);
+        @if found.excluded.is_empty() {
+            p { "You are invited to " (super::settings::may(&person.role)) " as " strong { (found.label) } "." }
+            p { "Create a passkey on the device that you will use for that." }
+        } @else {
+            p { "Add a spare passkey for " strong { (found.label) } "." }
+            p { "Use a device or a security key that has no passkey of yours yet. The others keep working." }
+        }
+        form .passkey method="post" action="./join" data-passkey="./join-challenge" {
+            input type="hidden" name="token" value=(field(&query, "token"));
             button autofocus { "Create a passkey" }
             (passkeys::trouble())
         }
+        p .faint.small { "The device asks for your fingerprint, your face or your PIN. You then get a code for your operator." }
     };
-    Ok(document(
-        &format!("Welcome, {}", person.name),
-        &html! {},
-        &main,
-        false,
-        "./",
-    ))
+    entry(&format!("Welcome, {}", person.name), &main)
+}
+
+/// The page may have been open for long, so the invitation is checked before a device stores anything.
+async fn join_challenge(
+    State(site): State<Arc<Site>>,
+    headers: HeaderMap,
+    Form(form): Form<Pairs>,
+) -> Result<Json<serde_json::Value>, Problem> {
+    check_origin(&site, &headers)?;
+    let found = invited(&site, &form).await?;
+    Ok(Json(serde_json::json!({
+        "hash": hex::encode(found.challenge),
+        "credentials": passkeys::descriptors(&found.excluded),
+        "user": hex::encode(found.user_id),
+        "label": found.label,
+    })))
 }
 
 async fn register(
@@ -210,28 +240,35 @@ async fn register(
     Form(form): Form<Pairs>,
 ) -> Page {
     check_origin(&site, &headers)?;
-    let request = &RegisterPasskeyRequest {
-        token: field(&form, "token").to_owned(),
-        credential_id: passkeys::bytes(&form, "credential_id")?,
-        algorithm: field(&form, "algorithm").parse().unwrap_or_default(),
-        public_key: passkeys::bytes(&form, "public_key")?,
-        client_data: passkeys::bytes(&form, "client_data")?,
-        authenticator_data: passkeys::bytes(&form, "authenticator_data")?,
+    let token = field(&form, "token").to_owned();
+    let client_data = passkeys::bytes(&form, "client_data")?;
+    let done = if let Ok(attestation_object) = passkeys::bytes(&form, "attestation_object") {
+        let transports = field(&form, "transports").split_whitespace();
+        let request = &RegisterAttestationRequest {
+            token,
+            client_data,
+            attestation_object,
+            transports: transports.map(Into::into).collect(),
+        };
+        let call = |node: Client| async move { node.register_attestation(request.clone()).await };
+        ask(&site, call).await?.registration.unwrap_or_default()
+    } else {
+        let request = &RegisterPasskeyRequest {
+            token,
+            credential_id: passkeys::bytes(&form, "credential_id")?,
+            algorithm: field(&form, "algorithm").parse().unwrap_or_default(),
+            public_key: passkeys::bytes(&form, "public_key")?,
+            client_data,
+            authenticator_data: passkeys::bytes(&form, "authenticator_data")?,
+        };
+        let call = |node: Client| async move { node.register_passkey(request.clone()).await };
+        ask(&site, call).await?
     };
-    let done = ask(&site, |node| async move {
-        node.register_passkey(request.clone()).await
-    })
-    .await?;
     let main = html! {
         p { "Your passkey works once your operator has activated it. Tell them this code in person or on a call:" }
         p #code { (done.code) }
         p { a .button href="./" { "Go to the sign-in page" } }
+        p .faint.small { "If you lose the code, sign in with this passkey to see it again." }
     };
-    Ok(document(
-        "Your passkey is registered",
-        &html! {},
-        &main,
-        false,
-        "./",
-    ))
+    entry("Your passkey is registered", &main)
 }

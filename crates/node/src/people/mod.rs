@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use quorate_engine::Event;
 use quorate_engine::policy::{Policy, Verdict};
-use quorate_protocol::wire::PasskeyAssertion;
+use quorate_protocol::wire::{CreateChallengeResponse, PasskeyAssertion, PasskeyCredential};
 
-use self::challenges::{Action, Challenge, Challenges};
+use self::challenges::{Action, Challenge, Challenges, Subject};
 use self::store::{Person, Store};
 use crate::shared::mailbox::Mailbox;
 use crate::shared::pages::PagesUrl;
@@ -33,11 +33,14 @@ pub(crate) struct People {
     pub(crate) engine: tokio::sync::Mutex<(Mailbox, BTreeSet<u64>)>,
 }
 
+pub(crate) fn not_possible(reason: &'static str, why: impl ToString) -> ApiError {
+    let why = why.to_string();
+    ApiError::NotPossible { reason, why }
+}
+
 pub(crate) fn refused(why: impl std::fmt::Display) -> ApiError {
-    ApiError::NotPossible {
-        reason: "BAD_PASSKEY",
-        why: format!("the node has not accepted this passkey, because {why}"),
-    }
+    let why = format!("this passkey was not accepted, because {why}");
+    not_possible("BAD_PASSKEY", why)
 }
 
 impl People {
@@ -101,10 +104,36 @@ impl People {
         })
     }
 
-    /// Verifies an assertion and uses its challenge up. Returns who has signed what.
+    /// A person's active passkeys, as a browser needs them.
+    pub(crate) fn credentials(&self, name: &str) -> Result<Vec<PasskeyCredential>, ApiError> {
+        let all = self.store.named(name, 0)?.into_iter();
+        let active = all.filter_map(|it| it.passkey.filter(|_| it.is_active));
+        Ok(active.map(|it| it.credential()).collect())
+    }
+
+    /// What one of a person's passkeys must sign. The name is empty for signing in.
+    pub(crate) fn challenge(
+        &self,
+        name: &str,
+        subject: Subject,
+        now_ms: u64,
+    ) -> Result<CreateChallengeResponse, ApiError> {
+        let challenge = self.challenges.make(name, subject, now_ms);
+        let credentials = self.credentials(name)?;
+        Ok(CreateChallengeResponse {
+            hash: webauthn::sha256(challenge.text.as_bytes()),
+            challenge: Some(challenge),
+            credential_id: credentials.first().cloned().unwrap_or_default().id,
+            credentials,
+        })
+    }
+
+    /// Verifies an assertion and uses its challenge up. Returns who has signed what, and with which
+    /// passkey. In a session, the passkey and the challenge must be those of the session's person.
     pub(crate) fn verify(
         &self,
-        action: Action,
+        actions: &[Action],
+        session: Option<&Person>,
         assertion: &PasskeyAssertion,
         now_ms: u64,
     ) -> Result<(Person, Challenge), ApiError> {
@@ -120,7 +149,7 @@ impl People {
             ));
         };
         let sealed = assertion.challenge.clone().unwrap_or_default();
-        let counter = passkey
+        let used = passkey
             .verify(&person.url, &sealed.text, assertion)
             .map_err(refused)?;
         if !person.is_active {
@@ -133,11 +162,17 @@ impl People {
                 ),
             });
         }
-        let challenge = self.challenges.take(action, &sealed, now_ms).map_err(|why| ApiError::NotPossible {
-            reason: "STALE_CHALLENGE",
-            why: format!("the passkey's signature does not count, because {why}. Load the page again, and repeat the step"),
+        let challenge = self.challenges.take(actions, &sealed, now_ms);
+        let challenge = challenge.map_err(|why| {
+            let why = format!("this use of your passkey does not count, because {why}");
+            not_possible("STALE_CHALLENGE", why)
         })?;
-        self.store.count(person, counter)?;
+        self.store.note_use(&used)?;
+        let name = &person.name;
+        if session.is_some_and(|it| it.name != *name || challenge.person != *name) {
+            let why = format!("it belongs to {name}, and this step was not meant for them");
+            return Err(refused(why));
+        }
         Ok((person.clone(), challenge))
     }
 }

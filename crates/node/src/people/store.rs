@@ -27,21 +27,35 @@ pub(crate) const SESSION_MS: u64 = 12 * 3_600_000;
 /// The most sessions of one person. A further one ends the oldest.
 const MOST_SESSIONS: u32 = 16;
 
+/// The most passkeys of one person.
+pub(crate) const MOST_PASSKEYS: usize = 8;
+
 /// An id is random, so that the approvals of a removed person never count for a later one.
+///
+/// A node of an earlier release may use the file at the same time, and knows only `person` and
+/// `session`. Their columns therefore stay as they are. `person` has each person's oldest passkey,
+/// and `spare` has the others.
 const TABLES: &str = "
 CREATE TABLE IF NOT EXISTS person (id INTEGER PRIMARY KEY, name TEXT NOT NULL UNIQUE COLLATE NOCASE,
   role TEXT NOT NULL, url TEXT NOT NULL, since_ms INTEGER NOT NULL, invitation BLOB UNIQUE,
   credential BLOB UNIQUE, algorithm INTEGER, public_key BLOB, counter INTEGER, is_active INTEGER NOT NULL DEFAULT 0);
 CREATE TABLE IF NOT EXISTS session (hash BLOB PRIMARY KEY,
   person INTEGER NOT NULL REFERENCES person ON DELETE CASCADE, expires_ms INTEGER NOT NULL);
+CREATE TABLE IF NOT EXISTS spare (id INTEGER PRIMARY KEY,
+  owner INTEGER NOT NULL REFERENCES person ON DELETE CASCADE ON UPDATE CASCADE,
+  since_ms INTEGER NOT NULL, invitation BLOB UNIQUE,
+  credential BLOB UNIQUE, algorithm INTEGER, public_key BLOB, counter INTEGER, is_active INTEGER NOT NULL DEFAULT 0);
+CREATE TABLE IF NOT EXISTS device (credential BLOB PRIMARY KEY, transports TEXT NOT NULL, is_backed_up INTEGER NOT NULL);
+CREATE VIEW IF NOT EXISTS passkey AS SELECT name, role, url, spare.* FROM spare JOIN person ON person.id = owner
+  UNION ALL SELECT name, role, url, id, id, since_ms, invitation, credential, algorithm, public_key, counter, is_active FROM person;
 ";
 
 type Sql<T> = rusqlite::Result<T>;
 
-/// One of the trustee's people.
+/// One of the trustee's people, with one of their passkeys or invitations.
 #[derive(Clone, Debug)]
 pub(crate) struct Person {
-    /// The number of the person's passkey in the engine. It is never 0.
+    /// The number of this passkey in the engine. It is never 0.
     pub(crate) id: u64,
     pub(crate) name: String,
     pub(crate) role: String,
@@ -60,6 +74,8 @@ impl Person {
                 algorithm: row.get("algorithm")?,
                 public_key: row.get("public_key")?,
                 counter: row.get("counter")?,
+                is_backed_up: row.get::<_, Option<_>>("is_backed_up")? == Some(true),
+                transports: row.get::<_, Option<_>>("transports")?.unwrap_or_default(),
             })
         };
         let url = row.get::<_, String>("url")?.parse();
@@ -78,7 +94,7 @@ impl Person {
         })
     }
 
-    pub(crate) fn view(&self, now_ms: u64) -> wire::Person {
+    fn view(&self, now_ms: u64) -> wire::Passkey {
         let expires_ms = self.since_ms + INVITATION_MS;
         let (state, since_ms) = match &self.passkey {
             Some(_) if self.is_active => (PersonState::Active, self.since_ms),
@@ -86,15 +102,42 @@ impl Person {
             None if expires_ms <= now_ms => (PersonState::Expired, expires_ms),
             None => (PersonState::Invited, self.since_ms),
         };
-        wire::Person {
-            name: self.name.clone(),
-            role: self.role.clone(),
+        let active = self.passkey.as_ref().filter(|_| self.is_active);
+        wire::Passkey {
+            code: active.map(Passkey::code).unwrap_or_default(),
             state: state.into(),
             since_ms,
-            url: self.url.to_string(),
-            sessions: self.sessions,
+            backed_up: self.passkey.as_ref().is_some_and(|it| it.is_backed_up),
         }
     }
+}
+
+/// The person who has these passkeys, as clients see them.
+pub(crate) fn view(passkeys: &[Person], now_ms: u64) -> Option<wire::Person> {
+    let first = passkeys.first()?;
+    let oldest = first.view(now_ms);
+    Some(wire::Person {
+        name: first.name.clone(),
+        role: first.role.clone(),
+        state: oldest.state,
+        since_ms: oldest.since_ms,
+        url: first.url.to_string(),
+        sessions: first.sessions,
+        passkeys: passkeys.iter().map(|it| it.view(now_ms)).collect(),
+    })
+}
+
+/// Changes a passkey in whichever table has it, and returns whether one has.
+fn update(db: &Connection, how: &str, values: &[&dyn ToSql]) -> Sql<bool> {
+    let of = |table| db.execute(&format!("UPDATE {table} SET {how}"), values);
+    Ok(of("person")? + of("spare")? > 0)
+}
+
+fn note_device(db: &Connection, key: &Passkey) -> Sql<usize> {
+    db.execute(
+        "INSERT INTO device VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET is_backed_up = ?3 WHERE is_backed_up != ?3",
+        params![key.credential_id, key.transports, key.is_backed_up],
+    )
 }
 
 fn hash(secret: &str) -> [u8; 32] {
@@ -125,9 +168,12 @@ impl Store {
         let (path, earlier) = (dir.join(PEOPLE_FILE), earlier_dir.join(PEOPLE_FILE));
         if earlier.exists() && earlier_dir.canonicalize().ok() != dir.canonicalize().ok() {
             let merge = |(): &mut ()| {
+                connect(&earlier)?;
                 let db = connect(&path)?;
                 db.execute("ATTACH ?1 AS earlier", [earlier.to_string_lossy()])?;
-                db.execute_batch("INSERT OR IGNORE INTO main.person SELECT * FROM earlier.person")
+                db.execute_batch("BEGIN; INSERT OR IGNORE INTO main.person SELECT * FROM earlier.person;
+                     INSERT OR IGNORE INTO main.spare SELECT * FROM earlier.spare WHERE owner IN (SELECT id FROM main.person);
+                     INSERT OR IGNORE INTO main.device SELECT * FROM earlier.device; COMMIT")
             };
             SharedFile::new(())
                 .run(PATIENCE, merge)
@@ -139,12 +185,15 @@ impl Store {
         Ok(Self { path, connection })
     }
 
+    /// Runs one transaction.
     fn run<T>(&self, creates: bool, work: impl Fn(&Connection) -> Sql<T>) -> Result<T, ApiError> {
         let result = self.connection.run(PATIENCE, |open| {
             if !open.1 && (creates || self.path.exists()) {
                 *open = (connect(&self.path)?, true);
             }
-            work(&open.0)
+            let transaction = open.0.transaction()?;
+            let result = work(&transaction)?;
+            transaction.commit().map(|()| result)
         });
         let path = self.path.display();
         result.map_err(|it| {
@@ -160,7 +209,7 @@ impl Store {
         self.run(false, |db| Ok(db.execute(sql, values)? > 0))
     }
 
-    /// The people who meet a condition, in which `?1` is the time and `?2` is the value.
+    /// The passkeys that meet a condition, in which `?1` is the time and `?2` is the value.
     fn select(
         &self,
         condition: &str,
@@ -168,8 +217,8 @@ impl Store {
         now_ms: u64,
     ) -> Result<Vec<Person>, ApiError> {
         let sql = format!(
-            "SELECT *, (SELECT count(*) FROM session WHERE person = id AND expires_ms > ?1) AS sessions
-             FROM person WHERE {condition} ORDER BY name"
+            "SELECT *, (SELECT count(*) FROM session WHERE person = owner AND expires_ms > ?1) AS sessions
+             FROM passkey LEFT JOIN device USING (credential) WHERE {condition} ORDER BY name, id != owner, since_ms"
         );
         self.run(false, |db| {
             let mut select = db.prepare_cached(&sql)?;
@@ -183,8 +232,8 @@ impl Store {
         self.select("?2", true, now_ms)
     }
 
-    pub(crate) fn named(&self, name: &str, now_ms: u64) -> Result<Option<Person>, ApiError> {
-        Ok(self.select("name = ?2", name, now_ms)?.pop())
+    pub(crate) fn named(&self, name: &str, now_ms: u64) -> Result<Vec<Person>, ApiError> {
+        self.select("name = ?2 COLLATE NOCASE", name, now_ms)
     }
 
     pub(crate) fn with_credential(
@@ -240,51 +289,98 @@ impl Store {
         Ok((made > 0).then_some(token))
     }
 
-    /// Uses an invitation up. Returns false if it is gone, or if another person has the credential.
+    /// Returns the secret of an invitation for a further passkey, which replaces one that is not
+    /// active yet. Returns `None` unless the person is active and has room for it.
+    pub(crate) fn invite_spare(&self, name: &str, now_ms: u64) -> Result<Option<String>, ApiError> {
+        let (id, token) = (rand::random_range(1..i64::MAX), new_secret());
+        let forget = "DELETE FROM spare WHERE NOT is_active AND owner IN (SELECT id FROM person WHERE name = ?1)";
+        let add = format!(
+            "INSERT INTO spare (id, owner, since_ms, invitation) SELECT ?2, id, ?3, ?4 FROM person WHERE name = ?1
+             AND is_active AND (SELECT count(*) + 1 FROM spare WHERE owner = person.id) < {MOST_PASSKEYS}"
+        );
+        let made = self.run(false, |db| {
+            db.execute(forget, [name])?;
+            db.execute(&add, params![name, id, now_ms.cast_signed(), hash(&token)])
+        })?;
+        Ok((made > 0).then_some(token))
+    }
+
+    /// Uses an invitation up. Returns false if it is gone, if anybody has the credential, or if the
+    /// person has the key, whose code would then name two passkeys.
     pub(crate) fn register(
         &self,
         token: &str,
         key: &Passkey,
         now_ms: u64,
     ) -> Result<bool, ApiError> {
-        self.change(
-            "UPDATE OR IGNORE person SET invitation = NULL, credential = ?2, algorithm = ?3, public_key = ?4,
-               counter = ?5, since_ms = ?6 WHERE invitation = ?1",
-            params![hash(token), key.credential_id, key.algorithm, key.public_key, key.counter, now_ms.cast_signed()],
-        )
+        let how = "invitation = NULL, credential = ?2, algorithm = ?3, public_key = ?4, counter = ?5, since_ms = ?6
+                   WHERE invitation = ?1 AND NOT EXISTS (SELECT 1 FROM passkey WHERE credential = ?2
+                     OR public_key = ?4 AND owner IN (SELECT owner FROM spare WHERE invitation = ?1))";
+        let (id, token, now_ms) = (&key.credential_id, hash(token), now_ms.cast_signed());
+        let values = params![
+            token,
+            id,
+            key.algorithm,
+            key.public_key,
+            key.counter,
+            now_ms
+        ];
+        let tidy = "DELETE FROM device WHERE NOT EXISTS (SELECT 1 FROM passkey WHERE credential = device.credential)";
+        self.run(false, |db| {
+            db.execute(tidy, [])?;
+            Ok(update(db, how, values)? && note_device(db, key)? > 0)
+        })
     }
 
     pub(crate) fn activate(&self, person: &Person, now_ms: u64) -> Result<bool, ApiError> {
-        self.change(
-            "UPDATE person SET is_active = 1, since_ms = ?2 WHERE id = ?1 AND NOT is_active",
-            params![person.id.cast_signed(), now_ms.cast_signed()],
-        )
+        let how = "is_active = 1, since_ms = iif(is_active, since_ms, ?2) WHERE id = ?1";
+        let values = params![person.id.cast_signed(), now_ms.cast_signed()];
+        self.run(false, |db| update(db, how, values))
     }
 
-    pub(crate) fn count(&self, person: &Person, counter: u32) -> Result<bool, ApiError> {
-        self.change(
-            "UPDATE person SET counter = ?2 WHERE id = ?1 AND counter < ?2",
-            params![person.id.cast_signed(), counter],
-        )
+    /// Stores what an assertion has said about its passkey.
+    pub(crate) fn note_use(&self, key: &Passkey) -> Result<bool, ApiError> {
+        let how = "counter = ?2 WHERE credential = ?1 AND counter < ?2";
+        self.run(false, |db| {
+            note_device(db, key)?;
+            update(db, how, params![key.credential_id, key.counter])
+        })
     }
 
-    pub(crate) fn remove(&self, person: &Person) -> Result<bool, ApiError> {
-        self.change(
-            "DELETE FROM person WHERE id = ?1",
-            params![person.id.cast_signed()],
-        )
+    pub(crate) fn remove(&self, name: &str) -> Result<bool, ApiError> {
+        self.change("DELETE FROM person WHERE name = ?1", params![name])
+    }
+
+    /// Removes one passkey, unless it is the person's last. All of the person's sessions end, because
+    /// any of their passkeys may have signed the lost device in.
+    pub(crate) fn remove_passkey(&self, person: &Person) -> Result<bool, ApiError> {
+        let id = person.id;
+        let owner = format!("(SELECT owner FROM passkey WHERE id = {id})");
+        let columns = "id, since_ms, credential, algorithm, public_key, counter";
+        let others =
+            format!("SELECT 1 FROM passkey WHERE owner = {owner} AND id != {id} AND is_active");
+        let removal = format!(
+            "DELETE FROM session WHERE person = {owner};
+             UPDATE person SET ({columns}) =
+               (SELECT {columns} FROM spare WHERE owner = {id} AND is_active ORDER BY since_ms) WHERE id = {id};
+             DELETE FROM spare WHERE id IN ({id}, owner)"
+        );
+        self.run(false, |db| {
+            let has_another = db.prepare(&others)?.exists([])?;
+            Ok(has_another && db.execute_batch(&removal).map(|()| true)?)
+        })
     }
 
     pub(crate) fn start_session(&self, person: &Person, now_ms: u64) -> Result<String, ApiError> {
         let (id, session) = (person.id.cast_signed(), new_secret());
         self.change(
             "DELETE FROM session WHERE hash IN
-               (SELECT hash FROM session WHERE person = ?1 ORDER BY expires_ms DESC LIMIT -1 OFFSET ?2)",
+               (SELECT hash FROM session JOIN passkey ON person = owner WHERE id = ?1 ORDER BY expires_ms DESC LIMIT -1 OFFSET ?2)",
             params![id, MOST_SESSIONS - 1],
         )?;
         let expires_ms = (now_ms + SESSION_MS).cast_signed();
         self.change(
-            "INSERT INTO session VALUES (?1, ?2, ?3)",
+            "INSERT INTO session VALUES (?1, (SELECT owner FROM passkey WHERE id = ?2), ?3)",
             params![hash(&session), id, expires_ms],
         )?;
         Ok(session)
@@ -297,49 +393,11 @@ impl Store {
         )
     }
 
-    pub(crate) fn end_sessions(&self, person: &Person) -> Result<bool, ApiError> {
-        self.change(
-            "DELETE FROM session WHERE person = ?1",
-            params![person.id.cast_signed()],
-        )
+    pub(crate) fn end_sessions(&self, name: &str) -> Result<bool, ApiError> {
+        let sql = "DELETE FROM session WHERE person IN (SELECT id FROM person WHERE name = ?1)";
+        self.change(sql, params![name])
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn invite(store: &Store, name: &str) -> String {
-        let url = "https://example.org".parse().unwrap();
-        store.invite(name, "approver", &url, 0).unwrap().unwrap()
-    }
-
-    #[test]
-    fn invitations_and_sessions_expire_and_a_person_has_few_sessions() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(dir.path(), dir.path()).unwrap();
-        assert!(store.all(0).unwrap().is_empty() && !dir.path().join(PEOPLE_FILE).exists());
-        let token = invite(&store, "ann");
-        assert!(store.invited(&token, INVITATION_MS).unwrap().is_none());
-        let ann = store.invited(&token, INVITATION_MS - 1).unwrap().unwrap();
-        assert_eq!(ann.view(INVITATION_MS).state(), PersonState::Expired);
-        let all = Vec::from_iter((0..17).map(|now_ms| store.start_session(&ann, now_ms).unwrap()));
-        let works = |at: usize, now_ms| store.in_session(&all[at], now_ms).unwrap().is_some();
-        assert!(!works(0, 20) && works(1, SESSION_MS) && !works(1, SESSION_MS + 1));
-    }
-
-    #[test]
-    fn a_second_account_shares_the_people_whichever_node_starts_first() {
-        let [first, second, shared] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-        invite(&Store::open(first.path(), first.path()).unwrap(), "ann");
-        let added = Store::open(shared.path(), second.path()).unwrap();
-        invite(&added, "ben");
-        let store = Store::open(shared.path(), first.path()).unwrap();
-        assert_eq!(added.all(0).unwrap().len(), 2);
-        added
-            .remove(&store.named("ANN", 0).unwrap().unwrap())
-            .unwrap();
-        let restarted = Store::open(shared.path(), first.path()).unwrap();
-        assert!(restarted.named("ann", 0).unwrap().is_none());
-    }
-}
+mod tests;

@@ -6,7 +6,9 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RsaKeyPair};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use quorate_protocol::wire::{PasskeyAssertion, PasskeyChallenge, RegisterPasskeyRequest};
+use quorate_protocol::wire::{
+    PasskeyAssertion, PasskeyChallenge, RegisterAttestationRequest, RegisterPasskeyRequest,
+};
 use serde_json::{Value, json};
 
 pub const URL: &str = "https://pay.example.org/quorate/";
@@ -87,6 +89,56 @@ impl Passkey {
             public_key,
             client_data,
             authenticator_data,
+        }
+    }
+
+    /// The same registration as an attestation object, for a passkey with a backup and an extension.
+    pub fn attestation(&self, link: &str, challenge: &[u8]) -> RegisterAttestationRequest {
+        let bytes =
+            |head: &[u8], it: &[u8]| [head, &[0x59], &(it.len() as u16).to_be_bytes(), it].concat();
+        let cose = match self {
+            Self::Es256(key) => {
+                let (x, y) = key.public_key().as_ref()[1..].split_at(32);
+                [
+                    bytes(b"\xa5\x01\x02\x03\x26\x20\x01\x21", x),
+                    bytes(b"\x22", y),
+                ]
+                .concat()
+            }
+            Self::Ed25519(key) => bytes(
+                b"\xa4\x01\x01\x03\x27\x20\x06\x21",
+                key.public_key().as_ref(),
+            ),
+            Self::Rs256(key) => {
+                // The modulus keeps the leading zero that it has in DER.
+                let n = &key.public_key().as_ref()[8..265];
+                [
+                    bytes(b"\xa4\x01\x03\x03\x39\x01\x00\x20", n),
+                    bytes(b"\x21", &[1, 0, 1]),
+                ]
+                .concat()
+            }
+        };
+        let mut ceremony = Ceremony::new("webauthn.create", "");
+        ceremony.client["challenge"] = URL_SAFE_NO_PAD.encode(challenge).into();
+        ceremony.flags = 0b1101_1101;
+        let (client_data, head) = ceremony.data();
+        let data = [
+            &head[..],
+            &[0; 17],
+            &[32],
+            &self.id(),
+            &cose,
+            b"\xa1\x6bcredProtect\x02",
+        ];
+        RegisterAttestationRequest {
+            token: self.registration(link).token,
+            client_data,
+            attestation_object: bytes(
+                b"\xa3\x63fmt\x64none\x67attStmt\xa0\x68authData",
+                &data.concat(),
+            ),
+            transports: vec!["usb".into(), "nfc".into()],
         }
     }
 

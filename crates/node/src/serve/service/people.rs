@@ -3,33 +3,30 @@
 use quorate_audit::rows::PasskeyApproval;
 use quorate_grpc::v1::people_service_server::PeopleService;
 use quorate_protocol::wire::{
-    ActivatePersonRequest, ActivatePersonResponse, ApproveWithPasskeyRequest,
-    ApproveWithPasskeyResponse, CreateChallengeRequest, CreateChallengeResponse,
-    EndSessionsRequest, EndSessionsResponse, GetCallerRequest, GetCallerResponse,
-    GetInvitationRequest, GetInvitationResponse, InvitePersonRequest, InvitePersonResponse,
-    ListPeopleRequest, ListPeopleResponse, RegisterPasskeyRequest, RegisterPasskeyResponse,
-    RemovePersonRequest, RemovePersonResponse, SignInRequest, SignInResponse, SignOutRequest,
-    SignOutResponse,
+    self, ActivatePersonRequest, ActivatePersonResponse, AddPasskeyRequest, AddPasskeyResponse,
+    ApproveWithPasskeyRequest, ApproveWithPasskeyResponse, CreateChallengeRequest,
+    CreateChallengeResponse, EndSessionsRequest, EndSessionsResponse, GetCallerRequest,
+    GetCallerResponse, GetInvitationRequest, GetInvitationResponse, InvitePersonRequest,
+    InvitePersonResponse, ListColleaguesRequest, ListColleaguesResponse, ListPeopleRequest,
+    ListPeopleResponse, PasskeyAssertion, PersonState, RegisterAttestationRequest,
+    RegisterAttestationResponse, RegisterPasskeyRequest, RegisterPasskeyResponse,
+    RemovePasskeyRequest, RemovePasskeyResponse, RemovePersonRequest, RemovePersonResponse,
+    SignInRequest, SignInResponse, SignOutRequest, SignOutResponse,
 };
 use quorate_tls::{Identity, PeerInfo};
 use tonic::{Request, Response, Status};
 
 use super::requests::say::{Call, challenged};
-use super::sessions::{SignedIn, role_named};
-use super::{Api, name_of};
-use crate::people::challenges::Action;
-use crate::people::refused;
-use crate::people::store::{INVITATION_MS, Person, SESSION_MS};
-use crate::people::webauthn::{Passkey, sha256};
+use super::sessions::{SignedIn, role_named, signed_in};
+use super::{Api, name_of, payees};
+use crate::people::challenges::{Action, Subject};
+use crate::people::store::{INVITATION_MS, MOST_PASSKEYS, Person, SESSION_MS, view};
+use crate::people::webauthn::{Passkey, registration_challenge, sha256};
+use crate::people::{not_possible, refused};
 use crate::shared::pages::PagesUrl;
 use crate::shared::status::{ApiError, invalid};
 
 type Answer<T> = Result<Response<T>, Status>;
-
-fn not_possible(reason: &'static str, why: impl ToString) -> ApiError {
-    let why = why.to_string();
-    ApiError::NotPossible { reason, why }
-}
 
 fn used_invitation() -> ApiError {
     not_possible(
@@ -41,20 +38,92 @@ fn used_invitation() -> ApiError {
 
 /// The approver whose session makes a call.
 fn approver<T>(request: &Request<T>) -> Result<&Person, ApiError> {
-    let person = request.extensions().get::<SignedIn>().map(|it| &it.person);
+    let person = signed_in(request).ok();
     let why = "only an approver who has signed in with a passkey can approve with one";
     person
         .filter(|it| it.role == "approver")
         .ok_or_else(|| not_possible("NOT_SIGNED_IN", why))
 }
 
+/// A person as anybody but they and the operator sees them.
+fn without_passkeys(mut person: wire::Person) -> wire::Person {
+    (person.passkeys, person.sessions) = (Vec::new(), 0);
+    person
+}
+
 impl Api {
-    fn person(&self, name: &str) -> Result<Person, ApiError> {
-        let found = self.people.store.named(name, self.clock.wall_ms())?;
+    fn person(&self, name: &str) -> Result<wire::Person, ApiError> {
+        let now_ms = self.clock.wall_ms();
+        let found = view(&self.people.store.named(name, now_ms)?, now_ms);
         let why = format!(
             "this trustee has no person named {name:.64?}. `quorate people list` shows the names"
         );
         found.ok_or_else(|| not_possible("UNKNOWN_PERSON", why))
+    }
+
+    fn everybody(&self) -> Result<Vec<wire::Person>, ApiError> {
+        let now_ms = self.clock.wall_ms();
+        let all = self.people.store.all(now_ms)?;
+        let each = all.chunk_by(|one, other| one.name == other.name);
+        Ok(each.filter_map(|it| view(it, now_ms)).collect())
+    }
+
+    /// The person's passkey that has a code, and the SHA-256 of its public key.
+    fn with_code(&self, name: &str, code: &str) -> Result<Option<(Person, String)>, ApiError> {
+        let digits = |code: &str| code.replace(|c: char| !c.is_alphanumeric(), "");
+        let fits = |it: &Passkey| digits(code).eq_ignore_ascii_case(&digits(&it.code()));
+        let mut all = self.people.store.named(name, 0)?.into_iter();
+        Ok(all.find_map(|it| {
+            let key = it.passkey.clone().filter(fits)?.public_key;
+            Some((it, hex::encode(sha256(&key))))
+        }))
+    }
+
+    fn invitation(
+        &self,
+        name: &str,
+        token: &str,
+        by: &str,
+    ) -> Result<InvitePersonResponse, ApiError> {
+        let person = self.person(name)?;
+        // Manual: An operator has invited a [person](docs/operate/people.md).
+        tracing::info!(name, role = person.role, by, "people.invited");
+        Ok(InvitePersonResponse {
+            link: format!("{}join?token={token}", person.url),
+            expires_ms: self.clock.wall_ms() + INVITATION_MS,
+            person: Some(person),
+        })
+    }
+
+    fn register(
+        &self,
+        token: &str,
+        read: impl FnOnce(&PagesUrl) -> Result<Passkey, String>,
+    ) -> Result<RegisterPasskeyResponse, ApiError> {
+        let Person { name, url, .. } = self.invited(token)?;
+        let (passkey, now_ms) = (read(&url).map_err(refused)?, self.clock.wall_ms());
+        if !self.people.store.register(token.trim(), &passkey, now_ms)? {
+            return Err(refused("it is already registered"));
+        }
+        // Manual: A person has registered a passkey.
+        tracing::info!(name, "people.registered");
+        Ok(RegisterPasskeyResponse {
+            person: Some(without_passkeys(self.person(&name)?)),
+            code: passkey.code(),
+        })
+    }
+
+    /// Adds a verified assertion to the audit record, with the key that has signed it.
+    pub(super) async fn note_assertion(&self, signer: &Person, assertion: PasskeyAssertion) {
+        let key = signer.passkey.clone();
+        let row = PasskeyApproval {
+            node_id: self.own.clone(),
+            person: signer.name.clone(),
+            assertion,
+            public_key: key.map(|it| it.public_key).unwrap_or_default(),
+            approved_ms: self.clock.wall_ms(),
+        };
+        self.requests.note_assertion(self.audit.store(), row).await;
     }
 
     fn invited(&self, token: &str) -> Result<Person, ApiError> {
@@ -102,17 +171,49 @@ impl PeopleService for Api {
         let url = self.url_for_passkeys(&url)?;
         let token = self.people.store.invite(&name, &role, &url, now_ms)?.ok_or_else(|| {
             not_possible("PERSON_EXISTS", format!(
-                "{name} already has an active passkey. To replace it or to change the role, first run \
-                 `quorate people remove {name}`, which also drops their pending approvals"
+                "{name} already has an active passkey. `quorate people add-passkey {name}` adds another. To \
+                 change the role, first run `quorate people remove {name}`, which drops their pending approvals"
             ))
         })?;
-        // Manual: An operator has invited a [person](docs/operate/people.md).
-        tracing::info!(name, role, by, "people.invited");
-        Ok(Response::new(InvitePersonResponse {
-            person: Some(self.person(&name)?.view(now_ms)),
-            link: format!("{url}join?token={token}"),
-            expires_ms: now_ms + INVITATION_MS,
-        }))
+        Ok(Response::new(self.invitation(&name, &token, &by)?))
+    }
+
+    async fn add_passkey(&self, request: Request<AddPasskeyRequest>) -> Answer<AddPasskeyResponse> {
+        let (by, now_ms) = (name_of(request.extensions().get()), self.clock.wall_ms());
+        let person = self.person(&request.get_ref().name)?;
+        let name = &person.name;
+        if person.state() != PersonState::Active {
+            let why = format!("{name} is not active yet. `quorate people invite` gives a new link");
+            return Err(not_possible("NOT_ACTIVATED", why).into());
+        }
+        let why = format!("{name} has {MOST_PASSKEYS} passkeys already. Remove one of them first");
+        let token = self.people.store.invite_spare(name, now_ms)?;
+        let token = token.ok_or_else(|| not_possible("TOO_MANY_PASSKEYS", why))?;
+        let invitation = Some(self.invitation(name, &token, &by)?);
+        Ok(Response::new(AddPasskeyResponse { invitation }))
+    }
+
+    async fn remove_passkey(
+        &self,
+        request: Request<RemovePasskeyRequest>,
+    ) -> Answer<RemovePasskeyResponse> {
+        let by = name_of(request.extensions().get());
+        let name = self.person(&request.get_ref().name)?.name;
+        let why = format!("{name} has no passkey with that code. See `quorate people list`");
+        let found = self.with_code(&name, &request.get_ref().code)?;
+        let (passkey, key) = found.ok_or_else(|| not_possible("WRONG_CODE", why))?;
+        if !self.people.store.remove_passkey(&passkey)? {
+            let why = format!(
+                "nothing was removed, because {name} has no other active passkey. Run `quorate people remove {name}` instead"
+            );
+            return Err(not_possible("LAST_PASSKEY", why).into());
+        }
+        self.people.catch_up().await?;
+        // Manual: An operator has removed one of a person's passkeys, whose pending approvals no
+        // longer count.
+        tracing::warn!(name, by, key, "people.passkey_removed");
+        let person = Some(self.person(&name)?);
+        Ok(Response::new(RemovePasskeyResponse { person }))
     }
 
     async fn activate_person(
@@ -122,33 +223,28 @@ impl PeopleService for Api {
         let (by, now_ms) = (name_of(request.extensions().get()), self.clock.wall_ms());
         let person = self.person(&request.get_ref().name)?;
         let name = &person.name;
-        let passkey = person.passkey.as_ref().ok_or_else(|| {
-            not_possible(
-                "NOT_REGISTERED",
-                format!("{name} has not registered a passkey yet. Ask them to open their link"),
-            )
-        })?;
-        let digits = |code: &str| {
-            code.replace(|c: char| !c.is_alphanumeric(), "")
-                .to_uppercase()
+        let is_unused =
+            |it: &wire::Passkey| matches!(it.state(), PersonState::Invited | PersonState::Expired);
+        let key = match self.with_code(name, &request.get_ref().code)? {
+            Some((passkey, key)) if self.people.store.activate(&passkey, now_ms)? => key,
+            _ if person.passkeys.iter().any(is_unused) => {
+                let why =
+                    format!("{name} has not registered a passkey yet. Ask them to open their link");
+                return Err(not_possible("NOT_REGISTERED", why).into());
+            }
+            _ => {
+                let why = format!(
+                    "that is not the code of the passkey that was registered for {name}. If you have typed \
+                     it correctly, somebody else may have used the link, so send {name} a new one"
+                );
+                return Err(not_possible("WRONG_CODE", why).into());
+            }
         };
-        if digits(&request.get_ref().code) != digits(&passkey.code()) {
-            return Err(not_possible("WRONG_CODE", format!(
-                "that is not the code of the passkey that was registered for {name}. If you have typed \
-                 it correctly, somebody else may have used the link, so invite {name} again"
-            )).into());
-        }
-        self.people.store.activate(&person, now_ms)?;
         self.people.catch_up().await?;
         // Manual: An operator has activated a passkey. `key` is the SHA-256 of its public key, so
         // keep this event for audits.
-        tracing::warn!(
-            name,
-            by,
-            key = hex::encode(sha256(&passkey.public_key)),
-            "people.activated"
-        );
-        let person = Some(self.person(name)?.view(now_ms));
+        tracing::warn!(name, by, key, "people.activated");
+        let person = Some(self.person(name)?);
         Ok(Response::new(ActivatePersonResponse { person }))
     }
 
@@ -157,7 +253,7 @@ impl PeopleService for Api {
         request: Request<RemovePersonRequest>,
     ) -> Answer<RemovePersonResponse> {
         let person = self.person(&request.get_ref().name)?;
-        self.people.store.remove(&person)?;
+        self.people.store.remove(&person.name)?;
         self.people.catch_up().await?;
         // Manual: An operator has removed a person, whose pending approvals no longer count.
         tracing::warn!(
@@ -165,7 +261,7 @@ impl PeopleService for Api {
             by = name_of(request.extensions().get()),
             "people.removed"
         );
-        let person = Some(person.view(self.clock.wall_ms()));
+        let person = Some(person);
         Ok(Response::new(RemovePersonResponse { person }))
     }
 
@@ -174,29 +270,36 @@ impl PeopleService for Api {
         request: Request<EndSessionsRequest>,
     ) -> Answer<EndSessionsResponse> {
         let person = self.person(&request.get_ref().name)?;
-        self.people.store.end_sessions(&person)?;
+        self.people.store.end_sessions(&person.name)?;
         // Manual: An operator has ended all of a person's sessions.
         tracing::info!(
             name = person.name,
             by = name_of(request.extensions().get()),
             "people.signed_out"
         );
-        let person = Some(person.view(self.clock.wall_ms()));
+        let person = Some(person);
         Ok(Response::new(EndSessionsResponse { person }))
     }
 
     async fn list_people(&self, _: Request<ListPeopleRequest>) -> Answer<ListPeopleResponse> {
         // `quorate people remove` calls this on the other accounts, so that they follow at once.
         self.people.catch_up().await?;
-        let now_ms = self.clock.wall_ms();
-        let people = self
-            .people
-            .store
-            .all(now_ms)?
-            .iter()
-            .map(|it| it.view(now_ms))
-            .collect();
+        let people = self.everybody()?;
         Ok(Response::new(ListPeopleResponse { people }))
+    }
+
+    async fn list_colleagues(
+        &self,
+        request: Request<ListColleaguesRequest>,
+    ) -> Answer<ListColleaguesResponse> {
+        let own = signed_in(&request).ok().map(|it| &it.name);
+        let shown = |it: wire::Person| match own == Some(&it.name) {
+            true => it,
+            false => without_passkeys(it),
+        };
+        let all = self.everybody()?.into_iter().map(shown);
+        let people = all.filter(|it| it.state() == PersonState::Active).collect();
+        Ok(Response::new(ListColleaguesResponse { people }))
     }
 
     async fn get_invitation(
@@ -205,18 +308,12 @@ impl PeopleService for Api {
     ) -> Answer<GetInvitationResponse> {
         let person = self.invited(&request.get_ref().token)?;
         Ok(Response::new(GetInvitationResponse {
-            // A device replaces a passkey that has the same user handle, so a person keeps only one.
-            user_id: sha256(
-                format!(
-                    "{} {} {}",
-                    self.rules.get().cluster_id(),
-                    self.own,
-                    person.name.to_lowercase()
-                )
-                .as_bytes(),
-            ),
+            // A device replaces a passkey that has the same user handle, so each handle is new.
+            user_id: rand::random::<[u8; 32]>().into(),
             label: format!("{} at {}", person.name, self.own),
-            person: Some(person.view(self.clock.wall_ms())),
+            challenge: registration_challenge(&request.get_ref().token),
+            excluded: self.people.credentials(&person.name)?,
+            person: Some(without_passkeys(self.person(&person.name)?)),
         }))
     }
 
@@ -224,47 +321,33 @@ impl PeopleService for Api {
         &self,
         request: Request<RegisterPasskeyRequest>,
     ) -> Answer<RegisterPasskeyResponse> {
-        let (new, now_ms) = (request.get_ref(), self.clock.wall_ms());
-        let Person { name, url, .. } = self.invited(&new.token)?;
-        let passkey = Passkey::register(&url, new).map_err(refused)?;
-        if !self
-            .people
-            .store
-            .register(new.token.trim(), &passkey, now_ms)?
-        {
-            return Err(refused("it is already registered").into());
-        }
-        // Manual: A person has registered a passkey.
-        tracing::info!(name, "people.registered");
-        Ok(Response::new(RegisterPasskeyResponse {
-            person: Some(self.person(&name)?.view(now_ms)),
-            code: passkey.code(),
-        }))
+        let new = request.get_ref();
+        let done = self.register(&new.token, |url| Passkey::register(url, None, new))?;
+        Ok(Response::new(done))
+    }
+
+    async fn register_attestation(
+        &self,
+        request: Request<RegisterAttestationRequest>,
+    ) -> Answer<RegisterAttestationResponse> {
+        let new = request.get_ref();
+        let registration = Some(self.register(&new.token, |url| Passkey::attested(url, new))?);
+        Ok(Response::new(RegisterAttestationResponse { registration }))
     }
 
     async fn create_challenge(
         &self,
         request: Request<CreateChallengeRequest>,
     ) -> Answer<CreateChallengeResponse> {
-        let (action, person, requests) = match request.get_ref() {
-            wanted if wanted.requests.is_empty() => (Action::SignIn, None, Vec::new()),
+        let (name, subject) = match request.get_ref() {
+            wanted if wanted.requests.is_empty() => ("", Subject::SignIn),
             wanted => (
-                Action::Approve,
-                Some(approver(&request)?),
-                challenged(self, wanted).await?,
+                &*approver(&request)?.name,
+                Subject::Approve(challenged(self, wanted).await?),
             ),
         };
-        let name = person.map_or("", |it| &it.name);
-        let challenge = self
-            .people
-            .challenges
-            .make(action, name, requests, self.clock.wall_ms());
-        let passkey = person.and_then(|it| it.passkey.clone());
-        Ok(Response::new(CreateChallengeResponse {
-            hash: sha256(challenge.text.as_bytes()),
-            challenge: Some(challenge),
-            credential_id: passkey.map(|it| it.credential_id).unwrap_or_default(),
-        }))
+        let made = self.people.challenge(name, subject, self.clock.wall_ms())?;
+        Ok(Response::new(made))
     }
 
     async fn sign_in(&self, request: Request<SignInRequest>) -> Answer<SignInResponse> {
@@ -272,7 +355,9 @@ impl PeopleService for Api {
             request.into_inner().assertion.unwrap_or_default(),
             self.clock.wall_ms(),
         );
-        let (person, _) = self.people.verify(Action::SignIn, &assertion, now_ms)?;
+        let (person, _) = self
+            .people
+            .verify(&[Action::SignIn], None, &assertion, now_ms)?;
         let session = self.people.store.start_session(&person, now_ms)?;
         // Manual: A person has started a session.
         tracing::info!(name = person.name, "people.signed_in");
@@ -307,26 +392,42 @@ impl PeopleService for Api {
     ) -> Answer<ApproveWithPasskeyResponse> {
         let (own, now_ms) = (approver(&request)?, self.clock.wall_ms());
         let assertion = request.get_ref().assertion.clone().unwrap_or_default();
-        let (person, challenge) = self.people.verify(Action::Approve, &assertion, now_ms)?;
-        if person.id != own.id || challenge.person != own.name {
-            return Err(refused(format!(
-                "it belongs to {}, and the approval was not meant for them",
-                person.name
-            ))
-            .into());
-        }
+        let (person, challenge) =
+            self.people
+                .verify(&[Action::Approve], Some(own), &assertion, now_ms)?;
         self.people.catch_up().await?;
-        let row = PasskeyApproval {
-            node_id: self.own.clone(),
-            person: person.name,
-            assertion,
-            public_key: person.passkey.map(|it| it.public_key).unwrap_or_default(),
-            approved_ms: now_ms,
-        };
-        self.requests.note_assertion(self.audit.store(), row).await;
+        self.note_assertion(&person, assertion).await;
         let results = Call::new(self, &request)
             .approve_signed(person.id, challenge.requests)
             .await?;
         Ok(Response::new(ApproveWithPasskeyResponse { results }))
+    }
+
+    async fn list_payee_proposals(
+        &self,
+        request: Request<wire::ListPayeeProposalsRequest>,
+    ) -> Answer<wire::ListPayeeProposalsResponse> {
+        Ok(Response::new(payees::list(self, request).await?))
+    }
+
+    async fn create_payee_challenge(
+        &self,
+        request: Request<wire::CreatePayeeChallengeRequest>,
+    ) -> Answer<wire::CreatePayeeChallengeResponse> {
+        Ok(Response::new(payees::challenge(self, request).await?))
+    }
+
+    async fn sign_payee(
+        &self,
+        request: Request<wire::SignPayeeRequest>,
+    ) -> Answer<wire::SignPayeeResponse> {
+        Ok(Response::new(payees::sign(self, request).await?))
+    }
+
+    async fn stop_payee(
+        &self,
+        request: Request<wire::StopPayeeRequest>,
+    ) -> Answer<wire::StopPayeeResponse> {
+        Ok(Response::new(payees::stop(self, request).await?))
     }
 }

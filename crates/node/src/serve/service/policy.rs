@@ -6,8 +6,9 @@ use quorate_grpc::v1::policy_service_server::PolicyService;
 use quorate_invoice::amount;
 use quorate_protocol::statement::check_memo;
 use quorate_protocol::wire::{
-    ExplainPolicyRequest, ExplainPolicyResponse, GetPolicyRequest, GetPolicyResponse, LimitUse,
-    PauseRequest, PauseResponse, Paused, PolicyMode, ResumeRequest, ResumeResponse,
+    DescribePolicyRequest, DescribePolicyResponse, ExplainPolicyRequest, ExplainPolicyResponse,
+    GetPolicyRequest, GetPolicyResponse, LimitUse, PauseRequest, PauseResponse, Paused, PolicyMode,
+    ResumeRequest, ResumeResponse,
 };
 use tonic::{Request, Response, Status};
 
@@ -78,6 +79,13 @@ impl PolicyService for Api {
         Ok(Response::new(self.look(look).await?))
     }
 
+    async fn describe_policy(
+        &self,
+        _: Request<DescribePolicyRequest>,
+    ) -> Result<Response<DescribePolicyResponse>, Status> {
+        Ok(Response::new(self.oversight.sentences()))
+    }
+
     async fn explain_policy(
         &self,
         request: Request<ExplainPolicyRequest>,
@@ -94,6 +102,7 @@ impl PolicyService for Api {
             &item.value,
             item.attachment.as_deref(),
         );
+        let book = viewer.book.clone();
         let look = move |engine: &Engine| {
             let client = permit::client(engine, &item.tx_id, &item.value, now_ms).unwrap_or(client);
             engine.with_case(
@@ -115,7 +124,7 @@ impl PolicyService for Api {
                     payment.signals = case
                         .all_signals()
                         .into_iter()
-                        .map(crate::payments::assess::signal)
+                        .map(|it| crate::payments::assess::signal(&book, it))
                         .collect();
                     ExplainPolicyResponse {
                         payment: Some(payment),
@@ -138,7 +147,7 @@ impl PolicyService for Api {
         check_memo(&reason).map_err(|detail| invalid("reason", detail))?;
         // Manual: A client paused this trustee. The event gives the client and its reason.
         tracing::warn!(client, reason, "policy.paused");
-        self.people.challenges.cancel_approvals();
+        self.people.challenges.cancel_all();
         let text = format!("{client} has paused {}. {reason}", self.own);
         self.set_paused(Some(Paused {
             client,

@@ -3,8 +3,8 @@
 use quorate_tls::identity::PersonRole;
 use quorate_tls::{Identity, PeerInfo};
 
-use crate::people::People;
 use crate::people::store::Person;
+use crate::people::{People, not_possible};
 use crate::shared::status::ApiError;
 
 /// The session of a call. The gate adds it to the call's extensions.
@@ -12,6 +12,13 @@ use crate::shared::status::ApiError;
 pub(super) struct SignedIn {
     pub(super) person: Person,
     pub(super) session: String,
+}
+
+/// The person whose session makes a call.
+pub(super) fn signed_in<T>(request: &tonic::Request<T>) -> Result<&Person, ApiError> {
+    let person = request.extensions().get::<SignedIn>().map(|it| &it.person);
+    let why = "only a person who has signed in with a passkey can do this";
+    person.ok_or_else(|| not_possible("NOT_SIGNED_IN", why))
 }
 
 /// The roles that a person can have. Direct votes and operations need a TLS certificate.
