@@ -23,8 +23,8 @@ SLOW := gossip_network:: two_hundred_members
 #: To try more: bridge sim cluster cluster-down
 #: For changes to the protocol: hunt soak fuzz limits mutants spec spec-full spec-mutants load-test
 #: For changes to payments: invoices spreadsheet libreoffice bridge-load solana-validator
-#: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate vectors descriptor
-#: For changes to pages, monitoring and packaging: browser trace scrape deploy-test boot-test
+#: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate c-library vectors descriptor
+#: For changes to pages, monitoring and packaging: browser trace scrape compose-test deploy-test boot-test cross
 #: For maintainers who make a release: test-outside test-full upgrade-test deny sbom release
 .PHONY: help help-all
 help:
@@ -52,7 +52,7 @@ demo: build ## Build, then run and check nine scenarios on five trustees
 .PHONY: dev
 dev: build ## Build, then run five trustees with sample invoices until Ctrl-C
 	@# A cluster that exists continues with the rules that it has.
-	$(QUORATE) dev $(if $(wildcard $(or $(XDG_DATA_HOME),$(HOME)/.local/share)/quorate/dev/genesis.rules),,--payments)
+	$(QUORATE) dev $(if $(wildcard $(or $(XDG_DATA_HOME),$(HOME)/.local/share)/quorate/dev/genesis.rules),,--payments --history)
 
 .PHONY: docs
 docs: ## Build the manual as a searchable site in target/site, and check its links
@@ -118,7 +118,7 @@ limits: ## Check that PBFT orders 10,000 notes a second, and that a member catch
 
 .PHONY: nightly
 nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
-	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 limits scrape deploy-test boot-test spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
+	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 limits scrape c-library deploy-test boot-test cross spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
 		bench-bitcoin bench-chains bench-provider upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
@@ -229,13 +229,14 @@ interop: build ## Test a dev cluster with grpcurl
 	PATH=$(TOOLS)/bin:$$PATH tools/session $(QUORATE) tools/interop/dev.md README.md
 
 # SDKS selects languages, and SDK_SEED selects the mutated proofs and random calls.
-SDKS ?= java typescript python go
+SDKS ?= java swift typescript python go dart c
+SDK_PARTS = sdk $(filter c swift dart,$(SDKS))
 SDK_SEED ?= 1
 VECTORS := $(TARGET)/debug/examples/vectors
 
 .PHONY: sdk-build
 sdk-build:
-	@tools/setup sdk
+	@tools/setup $(SDK_PARTS)
 	tools/sdk build $(SDKS)
 
 .PHONY: build-vectors
@@ -248,10 +249,18 @@ sdk: build build-vectors sdk-build ## Test the SDKs against the vectors and a re
 	diff -q --to-file proto/vectors $(TARGET)/vectors/fixed/* || { echo "Run 'make vectors'." >&2; exit 1; }
 	$(VECTORS) $(TARGET)/vectors $(SDK_SEED)
 	QUORATE_VECTORS=$(TARGET)/vectors cargo test $(WORKSPACE) --lib conformance_vectors
+	@# This links the C library from the crates that are compiled already.
+	cargo build $(WORKSPACE) --lib --example seeds
 	$(MAKE) --jobs 2 --output-sync $(addprefix sdk-test-,$(SDKS))
 
 sdk-test-%:
 	QUORATE_VECTORS=$(TARGET)/vectors tools/sdk test,install $*
+
+.PHONY: c-library
+c-library: build ## Build the C library alone into target/release, and check every proof of the vectors under valgrind
+	@tools/setup c
+	cargo build --locked --release -p quorate-ffi
+	QUORATE_LIBRARY=$(TARGET)/release/libquorate_ffi.so VALGRIND_STEP=1 tools/sdk test,install c
 
 .PHONY: sdk-lint
 sdk-lint: sdk-build ## Lint and type-check the SDKs, and check that their generated code is current
@@ -262,7 +271,7 @@ sdk-lint: sdk-build ## Lint and type-check the SDKs, and check that their genera
 
 .PHONY: sdk-generate
 sdk-generate: ## Regenerate the committed code of the SDKs, and format them
-	@tools/setup sdk
+	@tools/setup $(SDK_PARTS)
 	tools/sdk generate $(SDKS)
 
 .PHONY: vectors
@@ -271,10 +280,13 @@ vectors: build-vectors ## Rewrite the conformance vectors of proofs and calls
 
 .PHONY: browser
 browser: build ## Test the web pages and the HTTP API in Chromium, and save screenshots in target/pictures
-	@tools/setup browser
+	@tools/setup browser bitcoin
 	node tools/browser/run.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
+	node tools/browser/lists.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 	node tools/browser/requests.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
+	node tools/browser/runs.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 	node tools/browser/people.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
+	node tools/browser/payees.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 	node tools/browser/proxy.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 
 .PHONY: deploy-test
@@ -295,6 +307,18 @@ deploy-test-withdrawal:
 boot-test: build ## Run the Debian package under real systemd in QEMU, with two accounts, a gateway and a reboot
 	@tools/setup boot
 	tools/boot/run $(QUORATE) $(TOOLS)
+
+.PHONY: compose-test
+compose-test: build ## Run the services of docker/compose.yaml as plain processes, and decide a ballot
+	@tools/setup compose
+	PYTHONPATH=tools python3 -B tools/compose/run.py $(QUORATE) $(TOOLS)
+
+SYSTEMS ?= macos arm64
+
+.PHONY: cross
+cross: ## Type-check the demo for macOS, and run it on emulated Linux arm64 (SYSTEMS=macos or arm64 selects one)
+	@tools/setup $(SYSTEMS)
+	tools/cross/run $(SYSTEMS)
 
 .PHONY: trace
 trace: build ## Run four transactions with a real Jaeger, and check their traces

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -47,23 +47,42 @@ export function chromium() {
   return require("playwright-core").chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
 }
 
-/** Holds a page against axe's rules, wide and on a phone, light and dark, and takes its pictures. */
-export async function inspect(page, name) {
-  await page.evaluate(require("axe-core").source);
-  for (const [look, colorScheme, width] of [["phone", "light", 360], ["dark", "dark", 1200], ["light", "light", 1200]]) {
-    await page.emulateMedia({ colorScheme });
-    await page.setViewportSize({ width, height: 480 });
-    await page.screenshot({ path: join(pictures, `${name}-${look}.png`), fullPage: true, caret: "initial" });
-    const found = await page.evaluate(async () => {
-      // What is replaced while axe looks at it has no colours and no place.
-      const live = document.querySelector("#switch input");
-      live.checked = false;
-      await (await fetch(location.href)).text();
-      const { violations } = await axe.run({ preload: false });
-      live.checked = true;
-      return violations.map((it) => `${it.help}: ${it.nodes[0].html}`);
-    });
-    assert.deepEqual(found, [], `${name}, ${look}`);
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name}, ${look}: too wide`);
+export const PHONE = { width: 390, height: 664 };
+export const DESKTOP = { width: 1366, height: 768 };
+/** For every text that users write. `check` fails if it has become an element. */
+export const MARKUP = "<i id=pwn>x</i>";
+
+/** Makes a page refresh itself now, as it does when its tab is shown again. */
+export const refresh = (page) => page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
+
+/** Runs in the page, and lists what is wrong with it. @param {string[] | undefined} rules */
+async function faults(rules) {
+  // A hidden page does not refresh. What is replaced while axe looks at it has no colours and no place.
+  Object.defineProperty(document, "hidden", { value: true, configurable: true });
+  const { violations } = await axe.run({ preload: false, elementRef: true, resultTypes: ["violations"], ...(rules && { runOnly: rules }) });
+  delete document.hidden;
+  const found = violations.flatMap(({ help, nodes }) => nodes.filter((it) => it.element?.isConnected).slice(0, 1).map((it) => `${help}: ${it.html}`));
+  if (document.documentElement.scrollWidth > document.documentElement.clientWidth) found.push("The page is too wide.");
+  if (document.querySelector("#pwn, img")) found.push("A user's text has become markup.");
+  for (const it of document.querySelectorAll("body :not(input, select, textarea)")) {
+    const spills = it.clientWidth > 1 && it.scrollWidth > it.clientWidth + 1;
+    if (spills && (it.matches("td, th") || getComputedStyle(it).overflowX !== "visible")) found.push(`Text is cut off: ${it.textContent}`);
   }
+  return found;
+}
+
+/** Checks a page on a phone and on a desktop, and takes its pictures. */
+export async function check(page, name, { dark = false } = {}) {
+  const before = page.viewportSize();
+  await page.waitForLoadState();
+  await page.evaluate(readFileSync(require.resolve("axe-core/axe.min.js"), "utf8"));
+  const looks = [["phone", PHONE, "light"], ["dark", DESKTOP, "dark", ["color-contrast"]], ["desktop", DESKTOP, "light"]];
+  for (const [look, size, colorScheme, rules] of looks.filter(([it]) => dark || it !== "dark")) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize(size);
+    await page.screenshot({ path: join(pictures, `${name}-${look}.png`), fullPage: true, caret: "initial" });
+    const found = await page.evaluate(faults, rules);
+    assert.deepEqual(found, [], `${name}, ${look}: ${found.join("\n")}`);
+  }
+  await page.setViewportSize(before);
 }

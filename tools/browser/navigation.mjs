@@ -1,21 +1,15 @@
 // Finds a page the way a person does.
 
-/** The pages that are not in the main navigation, by the entry that leads to them. */
-const SECTIONS = {
-  Payments: ["Open requests", "History", "New request"],
-  Balances: ["Statement"],
-  Operations: ["Policy", "Ballots", "Trustees", "Health", "Vote"],
-};
-
 /**
- * Follows a link, if need be through its section.
+ * Follows a link, if need be through Operations.
  * @param {import("playwright-core").Page} page
  * @param {string} name
  * @param {boolean} exact
  */
 export async function follow(page, name, exact = true) {
-  const section = Object.keys(SECTIONS).find((it) => SECTIONS[it].includes(name));
-  if (!section) return page.getByRole("link", { name, exact }).first().click();
-  await page.getByRole("navigation", { name: "Sections" }).getByRole("link", { name: section }).click();
-  return page.getByRole("navigation", { name: section }).getByRole("link", { name }).click();
+  const within = (label) => page.getByRole("navigation", { name: label }).getByRole("link", { name }).click();
+  if (["Inbox", "Payments", "Payees", "Accounts", "Settings"].includes(name)) return within("Sections");
+  if (!["Ballots", "Trustees", "Health", "Vote"].includes(name)) return page.getByRole("link", { name, exact }).first().click();
+  await page.locator("footer").getByRole("link", { name: "Operations" }).click();
+  return within("Operations");
 }

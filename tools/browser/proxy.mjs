@@ -23,7 +23,7 @@ async function usePages(t, passesHost) {
   writeFileSync(join(home.dir, "token"), TOKEN, { mode: 0o600 });
   const callers = '[callers.alice]\ntoken_path = "token"\ncontext = "node1"\noperator = true';
   const site = await behindNginx(t, home, callers, (conf) => (passesHost ? conf : conf.replace(/.*header Host.*/, "")));
-  const page = await browser.newPage({ ignoreHTTPSErrors: true });
+  const page = await browser.newPage({ ignoreHTTPSErrors: true, timezoneId: "UTC" });
   page.setDefaultTimeout(60_000);
   page.on("request", (it) => it.url().startsWith(site) || troubles.push(it.url()));
   page.on("response", (it) => it.status() === 404 && troubles.push(it.url()));

@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
-import { Home, chromium, inspect, require } from "./kit.mjs";
+import { Home, check, chromium, require } from "./kit.mjs";
 import { follow as followLink } from "./navigation.mjs";
 
 const MARKUP = `<img src=x onerror=alert(1)>"'&amp;`;
@@ -19,7 +19,7 @@ async function open(t, flags) {
   const [home, browser, troubles] = [new Home(), await chromium(), []];
   t.after(() => browser.close().then(() => home.end()));
   const dev = await home.start(`dev --base-port 0 --jaeger-url http://localhost:16686 ${flags}`);
-  const page = await browser.newPage();
+  const page = await browser.newPage({ timezoneId: "UTC" });
   page.setDefaultTimeout(60_000);
   page.on("dialog", (dialog) => troubles.push(dialog.message()));
   page.on("pageerror", (error) => troubles.push(error.message));
@@ -57,7 +57,7 @@ test("on the ledger", OPTIONS, async (t) => {
     await follow("Vote");
     await page.getByLabel("Transaction").pressSequentially("payout-17");
     for (const key of ["Tab", "Tab", "4", "2"]) await page.keyboard.press(key);
-    await inspect(page, "vote");
+    await check(page, "vote");
     await page.keyboard.press("Enter");
     await sees("main", "vote 1 of the 4 needed");
     assert.equal((await api("/ballots/payout-17")).status, 404, "nothing is signed before the confirmation");
@@ -67,7 +67,7 @@ test("on the ledger", OPTIONS, async (t) => {
     await home.run("vote payout-17 --value 42 --node node2,node3,node4");
     await sees("[role=status]", "payout-17 is CONFIRMED");
     assert.equal(await page.locator(":focus").textContent(), (await home.run("trace payout-17")).trace_id);
-    await inspect(page, "confirmed");
+    await check(page, "confirmed");
     assert.equal(await verified("Download the certificate"), "certificate");
   });
 
@@ -77,15 +77,15 @@ test("on the ledger", OPTIONS, async (t) => {
     await home.run("vote price-eur-0915 --value 1078 --node node1,node2,node3,node4");
     await sees("tr.bad", /node5.*banned for MINORITY_VOTE/);
     await sees("#standing", "alerts");
-    await inspect(page, "trustees");
+    await check(page, "trustees");
     await follow("price-eur-0915");
     await sees("main", "It signed 1087, and t others signed 1078");
     assert.equal(await verified("Download the evidence"), "evidence");
     await sees("main", "Download the abort proof");
-    await inspect(page, "aborted");
+    await check(page, "aborted");
     await follow("Health");
     await sees("tr", "QuorateMisbehaviour");
-    await inspect(page, "health");
+    await check(page, "health");
   });
 
   await t.test("a ban is lifted", async () => {
@@ -101,7 +101,7 @@ test("on the ledger", OPTIONS, async (t) => {
     await follow("Ballots");
     await home.run("vote payout-18 --value 2500 --node node2,node3,node4");
     await sees("tbody tr:first-child", /payout-18.*not voted: node1, node5/);
-    await inspect(page, "ballots");
+    await check(page, "ballots");
     await home.run("benchmark --ballots 55 --in-flight 8");
     await follow("Older");
     await sees("tbody tr:last-child", "payout-17");
@@ -115,7 +115,7 @@ test("on the ledger", OPTIONS, async (t) => {
   await t.test("a dissent is named before it is signed", async () => {
     await page.goto(`${url}/act?do=vote&tx_id=payout-18&kind=number&value=250`);
     await sees(".notice", /3 voted for 2500 instead.*banned/);
-    await inspect(page, "confirm");
+    await check(page, "confirm");
     await follow("Cancel");
     await follow("Vote for 2500");
     await sees("main", "it decides");
@@ -123,7 +123,7 @@ test("on the ledger", OPTIONS, async (t) => {
 
   await t.test("what users wrote stays text", async () => {
     await home.run(`vote .. --data ${Buffer.from(MARKUP).toString("hex")} --node node2`);
-    for (const path of ["/", "/ballots", "/history", "/payment?tx_id=..", "/ballot?tx_id=..", `/?state=${encodeURIComponent(MARKUP)}`]) {
+    for (const path of ["/", "/payments", "/ballots", "/history", "/payment?tx_id=..", "/ballot?tx_id=..", `/?state=${encodeURIComponent(MARKUP)}`]) {
       await page.goto(url + path);
       await sees("main", MARKUP);
       assert.equal(await page.locator("img").count(), 0);
@@ -157,7 +157,7 @@ test("on the ledger", OPTIONS, async (t) => {
     assert.deepEqual(await new Validator().validate(document), { valid: true });
     assert.match(document.components.schemas.Ballot.properties.sinceMs.description, /milliseconds/);
     for (const [path] of Object.entries(document.paths).filter(([, it]) => it.get)) {
-      const answer = await api(path.slice(3).replace("{tx_id}", "payout-17"));
+      const answer = await api(path.slice(3).replace("{tx_id}", "payout-17").replace("/runs", "/runs?scope=inbox"));
       await answer.body.cancel();
       assert.equal(answer.status, path === "/v1/statement" ? 409 : 200, path);
     }
@@ -182,15 +182,26 @@ test("on the ledger", OPTIONS, async (t) => {
     }
   });
 
+  await t.test("the inbox shows a direct ballot, and a change of rules in words", async () => {
+    await home.run("vote direct-1 --value 1 --node node2");
+    await home.run("rules propose --threshold 5 --node node2");
+    await follow("Inbox");
+    await sees("tr", /direct-1.*direct vote/);
+    await sees(".proposal", "t goes from 4 to 5");
+    await check(page, "proposal");
+    await follow("Vote for this change…");
+    await sees("main", "5 of 5, instead of 4 of 5");
+  });
+
   await t.test("a ban, and a page that says when it is old", async () => {
     await page.goto(`${url}/trustees`);
     await follow("Ban node4");
     await press("Ban node4");
     await sees("tr", /node4.*accused by node1/);
     await home.run("dev stop node1");
-    await sees("[role=alert]", /This is how it was at .*NODE_UNREACHABLE/);
+    await sees("[role=alert]", /This is how it was at .*could not be reached/);
     await page.reload();
-    await inspect(page, "unreachable");
+    await check(page, "unreachable");
     await home.run("dev start node1");
     await sees("h1", "Trustees");
   });
@@ -199,7 +210,7 @@ test("on the ledger", OPTIONS, async (t) => {
     const { endpoint, cert, key } = dev.cluster.nodes[1];
     const ui = await home.start(`ui --no-open --context node2 --endpoint ${endpoint} --cert ${cert} --key ${key}`);
     await page.goto(ui.url);
-    await inspect(page, "sign-in");
+    await check(page, "sign-in");
     await page.getByLabel("Token").fill(ui.token);
     await page.keyboard.press("Enter");
     await follow("Ballots");
@@ -210,7 +221,7 @@ test("on the ledger", OPTIONS, async (t) => {
   assert.deepEqual(troubles, []);
 });
 
-test("on Ethereum: a doubtful payment is warned of, and a paid one links to its transaction", OPTIONS, async (t) => {
+test("on Ethereum: a doubtful payment is warned of, a paid one links to its transaction, and a stuck one is given up", OPTIONS, async (t) => {
   const { home, dev, page, troubles, sees, follow, press } = await open(t, "--chain anvil --nodes 1 --threshold 1 --processes");
   await home.run("dev stop node1");
   const config = dev.cluster.nodes[0].config;
@@ -224,22 +235,19 @@ test("on Ethereum: a doubtful payment is warned of, and a paid one links to its 
   };
   await review("999999 ETH");
   await sees("main", "it would fail");
-  await inspect(page, "doubt");
+  await check(page, "doubt");
   await review("0.1 ETH");
   await press("Vote on invoice-16");
   await sees("dl", /Transactionblock \d+, 0x[0-9a-f]{64}/);
-  await inspect(page, "paid");
+  await check(page, "paid");
   const link = await page.locator('a[href^="https://explorer.example/tx/"]').getAttribute("href");
   const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method: "eth_getTransactionReceipt", params: [link.split("/").pop()] });
   const answer = await fetch(dev.cluster.chain.rpc_url, { method: "POST", headers: { "content-type": "application/json" }, body });
   assert.equal((await answer.json()).result.status, "0x1");
-  assert.deepEqual(troubles, []);
-});
 
-test("on Ethereum: a payment, the account, and giving up", OPTIONS, async (t) => {
-  const { dev, page, troubles, sees, follow, press } = await open(t, "--chain anvil --nodes 1 --threshold 1");
-  const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method: "evm_setIntervalMining", params: [0] });
-  await fetch(dev.cluster.chain.rpc_url, { method: "POST", headers: { "content-type": "application/json" }, body });
+  const halt = JSON.stringify({ jsonrpc: "2.0", id: 1, method: "evm_setIntervalMining", params: [0] });
+  await sees("#state", "CONFIRMED");
+  await fetch(dev.cluster.chain.rpc_url, { method: "POST", headers: { "content-type": "application/json" }, body: halt });
   await follow("Vote");
   await page.getByLabel("Transaction").fill("invoice-17");
   await page.getByLabel("Value").fill(`0.1ether to ${PAYEE}`);
@@ -248,8 +256,8 @@ test("on Ethereum: a payment, the account, and giving up", OPTIONS, async (t) =>
   await press("Vote on invoice-17");
   await sees("#state", "certified");
   await follow("Health");
-  await sees("dl", /Balance\d+.*Next nonce0.*Next paymentinvoice-17/);
-  await inspect(page, "account");
+  await sees("dl", /Balance\d+.*Next nonce1.*Next paymentinvoice-17/);
+  await check(page, "account");
   await follow("invoice-17");
   await follow("Give up");
   await sees("main", "the payment may still be made");

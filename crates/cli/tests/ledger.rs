@@ -108,14 +108,15 @@ fn check_statement(home: &Home) {
     export(&format!("{ALL} --payee acme")).expect(2);
 
     let (ui, address) = (Ui::start(home), &statement.0["summary"]["address"]);
+    crate::common::search::agrees_with_the_lists(&ui);
     let address = format!("<code>{}</code>", address.as_str().unwrap());
     has(&ui.page("/balances"), &[&address, "./statement"]);
-    assert!(!ui.page("/statement").contains("Opening"));
+    has(&ui.page("/statement"), &["\"true\">Last month"]);
     has(
         &ui.page("/statement?from=2020-01-01&to="),
         &[
-            "999940",
-            "-60 USD",
+            "999\u{202f}940.00",
+            "-60.00 USD",
             "./payment?tx_id=first",
             "./v1/statement?from_ms=1577836800000",
         ],

@@ -19,6 +19,7 @@ use rustls::pki_types::pem::PemObject as _;
 
 use crate::error::Problem;
 use crate::node::Caller;
+use crate::pages::Frame;
 use crate::sessions::{OF_PERSON, Sessions};
 
 /// The message for a request that has no credentials. A person who has yet to sign in is not shown it.
@@ -121,7 +122,12 @@ pub(crate) fn unknown(message: &str) -> Problem {
     Problem::new(StatusCode::UNAUTHORIZED, "UNAUTHENTICATED", message)
 }
 
-fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
+pub(crate) fn unknown_account(name: &str) -> Problem {
+    let message = format!("this caller has no account named {name:?}");
+    Problem::new(StatusCode::NOT_FOUND, "UNKNOWN_ACCOUNT", message)
+}
+
+pub(crate) fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
     Some(headers.get(name)?.to_str().unwrap_or_default())
 }
 
@@ -198,7 +204,7 @@ pub(crate) async fn caller(site: &Site, request: &mut Parts) -> Result<Arc<Calle
 /// The account that a request's path has named, and that whole path.
 #[derive(Clone)]
 pub(crate) struct Named {
-    account: String,
+    pub(crate) account: String,
     pub(crate) uri: Uri,
 }
 
@@ -232,24 +238,24 @@ pub(crate) async fn admit(
 ) -> Result<Response, Problem> {
     let (mut parts, body) = request.into_parts();
     let caller = caller(&site, &mut parts).await?;
+    let frame = Frame::new(caller.clone(), &parts);
     let mut request = Request::from_parts(parts, body);
     let named = request.extensions().get::<Named>();
     let node = caller
         .nodes
         .iter()
         .find(|it| named.is_none_or(|named| named.account == it.account));
-    let node = node.cloned().ok_or_else(|| {
-        let message = format!(
-            "this caller has no account named {:?}",
-            named.map_or("", |it| &it.account)
-        );
-        Problem::new(StatusCode::NOT_FOUND, "UNKNOWN_ACCOUNT", message)
-    })?;
+    let node = node
+        .cloned()
+        .ok_or_else(|| unknown_account(named.map_or("", |it| &it.account)))?;
     let acts = (request.method() == Method::POST)
         .then(|| named.map_or(request.uri(), |it| &it.uri).clone());
     request.extensions_mut().insert(node);
     request.extensions_mut().insert(caller.clone());
-    let response = next.run(request).await;
+    request.extensions_mut().insert(frame.clone());
+    let mut response = next.run(request).await;
+    // An error page has the navigation too.
+    response.extensions_mut().insert(frame);
     if let Some(uri) = acts {
         // Several callers may stand for one certificate: the node cannot tell them apart.
         // Manual: A caller sent a POST request to `quorate gateway`. The event gives the caller,
@@ -265,6 +271,7 @@ pub(crate) struct Site {
     pub(crate) is_tls: bool,
     pub(crate) jaeger_url: Option<String>,
     pub(crate) sessions: Sessions,
+    pub(crate) drafts: crate::pages::drafts::Drafts,
 }
 
 impl Site {

@@ -39,6 +39,15 @@ impl Problem {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", message)
     }
 
+    /// For a method that every role may call. An older node refuses a method that it does not know
+    /// as if the caller had the wrong role.
+    pub(crate) fn of_reading(self) -> Self {
+        match &*self.reason {
+            "WRONG_ROLE" => Status::unimplemented("").into(),
+            _ => self,
+        }
+    }
+
     /// What to do next.
     pub(crate) fn advice(&self) -> &'static str {
         match (&*self.reason, self.status.as_u16()) {

@@ -46,6 +46,7 @@ pub struct Caller {
     pub(crate) name: String,
     /// The node of the trustee's first account comes first.
     pub(crate) nodes: Vec<Arc<Node>>,
+    me: Mutex<GetCallerResponse>,
 }
 
 impl Caller {
@@ -79,6 +80,7 @@ impl Caller {
         Arc::new(Self {
             name,
             nodes: accounts.iter().map(node).collect(),
+            me: Mutex::new(person.cloned().unwrap_or_default()),
         })
     }
 
@@ -116,6 +118,18 @@ impl Caller {
             }
         }
         Err(last)
+    }
+
+    /// The name and the role that a node has last reported. They only decide what pages offer.
+    pub(crate) fn me(&self) -> GetCallerResponse {
+        self.me.lock().clone()
+    }
+
+    pub(crate) fn learn(&self, me: &GetCallerResponse) {
+        // An older node reports nothing.
+        if !me.role.is_empty() {
+            self.me.lock().clone_from(me);
+        }
     }
 
     /// The names of the accounts, if there are several.

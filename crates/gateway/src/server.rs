@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Router};
@@ -46,8 +46,10 @@ const MAX_BODY_LEN: usize = 64 * 1024;
 
 /// The paths that take long lists or a spreadsheet. Their bodies are read only after the caller
 /// is authenticated, so that strangers cannot fill the gateway's memory.
-const BULK_PATHS: [&str; 10] = [
+const BULK_PATHS: [&str; 12] = [
     "/v1/requests",
+    "/v1/requests/rows",
+    "/v1/requests/matches",
     "/v1/requests/review",
     "/v1/requests/answers",
     "/v1/requests/approvals",
@@ -131,6 +133,7 @@ impl Gateway {
             access: self.access,
             is_tls: self.tls.is_some(),
             jaeger_url: self.jaeger_url,
+            drafts: Default::default(),
             sessions: Sessions::new(
                 listener.local_addr().map_or(0, |addr| addr.port()),
                 self.tls.is_some(),
@@ -236,6 +239,25 @@ async fn bulk(request: Request, next: Next) -> Response {
     }
 }
 
+/// Gives a page an `ETag`, and leaves its body out if the browser has that version.
+async fn tagged(page: Response, known: Option<String>) -> Response {
+    let (parts, body) = page.into_parts();
+    let body = match to_bytes(body, usize::MAX).await {
+        Ok(body) => body,
+        Err(error) => return Problem::internal(error).into_response(),
+    };
+    let tag = format!("\"{:.32}\"", blake3::hash(&body).to_hex());
+    // `Server-Timing` is the only header of its own page that a script can read.
+    let headers = [
+        ("server-timing", format!("etag;desc={tag}")),
+        ("etag", tag.clone()),
+    ];
+    match known.is_some_and(|it| it.contains(&tag)) {
+        true => (StatusCode::NOT_MODIFIED, headers).into_response(),
+        false => (parts, headers, Body::from(body)).into_response(),
+    }
+}
+
 /// Reads a request whole, and gives every error one shape: JSON under `/v1`, else a page.
 async fn frame(State(site): State<Arc<Site>>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
@@ -243,11 +265,17 @@ async fn frame(State(site): State<Arc<Site>>, request: Request, next: Next) -> R
     let is_safe = request.method().is_safe();
     let named = request.extensions().get::<Named>();
     let whole_uri = named.map_or(request.uri(), |it| &it.uri).clone();
+    let form =
+        access::text(request.headers(), header::REFERER).and_then(pages::problem::page_of_form);
+    let known = access::text(request.headers(), header::IF_NONE_MATCH).map(str::to_owned);
     let mut response = match BULK_PATHS.contains(&path.as_str()) {
         true => next.run(request).await,
         false => whole(request, next, MAX_BODY_LEN, SLOWEST).await,
     };
-    let status = response.status();
+    let (status, frame) = (
+        response.status(),
+        response.extensions_mut().remove::<pages::Frame>(),
+    );
     if status.is_client_error() && response.extensions().get::<Problem>().is_none() {
         // The router's and the extractors' own refusals.
         let said = to_bytes(response.into_body(), MAX_BODY_LEN)
@@ -264,7 +292,16 @@ async fn frame(State(site): State<Arc<Site>>, request: Request, next: Next) -> R
         .into_response();
     }
     if !is_api && let Some(problem) = response.extensions().get::<Problem>() {
-        response = pages::problem(&site, problem, is_safe, &whole_uri);
+        response = pages::problem::page(
+            &site,
+            frame.as_ref(),
+            problem,
+            is_safe,
+            &whole_uri,
+            form.as_ref(),
+        );
+    } else if !is_api && is_safe && status == StatusCode::OK {
+        response = tagged(response, known).await;
     }
     for (name, value) in HEADERS {
         response

@@ -53,7 +53,7 @@ fn the_joint_inbox_is_quick_and_an_idle_account_is_small() {
     .expect("a file");
     run(home, "request --file all.csv --yes --timeout 300");
     let ui = Ui::start(home);
-    let page = times(|| has(&ui.page("/"), &["25 of 2503 shown"]));
+    let page = times(|| has(&ui.page("/"), &["10012 payments"]));
     let command = times(|| {
         assert_eq!(
             run(home, "inbox --all-accounts --limit 25")["accounts"][3]["total"],

@@ -126,7 +126,12 @@ fn a_spreadsheet_pays_on_every_chain(home: &Home, dev: &Dev) {
     let export = says(home, 0, "export --all-accounts");
     has(
         &export,
-        &["description,people,account\r", ",anvil\r\nb,", ",solana\r"],
+        &[
+            "description,people,account,requested_by\r",
+            ",anvil,",
+            "\r\nb,",
+            ",solana,",
+        ],
     );
     says(home, 0, "export --all-accounts -o all.xlsx");
     let only = run(home, "export --all-accounts --asset BTC");
@@ -320,7 +325,7 @@ fn the_pages_show_all_accounts(ui: &Ui) {
         ),
         &[
             "Request 1 payment?",
-            "Account <strong>bitcoin</strong>, on Bitcoin (regtest)",
+            "bitcoin, on Bitcoin (regtest)",
             "1 for cosmos",
         ],
     );
@@ -352,7 +357,7 @@ fn a_wallets_list_means_what_it_says_on_every_chain(home: &Home, ui: &Ui) {
                     &fields,
                     file.as_bytes(),
                 ),
-                &[words],
+                &[&words.replace("add --round-down", "tick “Round down”")],
             );
             let flag = if asset.is_empty() { "" } else { "--asset" };
             has(
@@ -419,10 +424,7 @@ fn a_stopped_account_is_named_and_stops_no_other(home: &Home, ui: &Ui) {
         &says(home, 3, "approve --file pay.csv --yes"),
         &["account bitcoin: ", "--account"],
     );
-    has(
-        &ui.page("/"),
-        &["This account could not be reached", "twice"],
-    );
+    has(&ui.page("/"), &["The account bitcoin is missing", "twice"]);
     has(
         &says(home, 0, "approve twice --account solana --yes"),
         &["the account bitcoin did not answer", "1 approved"],

@@ -166,6 +166,9 @@ fn the_export_and_the_statement_list_the_same_movements() {
     ];
     assert_eq!(export("--format csv"), all);
     assert_eq!(broad.try_recv().ok(), None);
+    let ui = crate::common::ui::Ui::start(&alice.home);
+    let paid = crate::common::search::agrees_with_the_lists(&ui);
+    assert!(paid["caveats"].to_string().contains("contract calls"));
     assert_eq!(export("--asset ETH"), [all[0], all[4]]);
     assert_eq!(export("--asset weth"), [all[6]]);
     assert_eq!(export("--payee Globex"), [all[2], all[3]]);
@@ -224,7 +227,7 @@ fn the_export_and_the_statement_list_the_same_movements() {
     let ui = Ui::start(&alice.home);
     has(
         &ui.page("/statement?from=2020-01-01"),
-        &["id=\"outflows\"", "-50 USDC"],
+        &["id=\"outflows\"", "-50.00 USDC"],
     );
     has(&ui.page("/v1/statement"), &["\noutflow,", "NOT APPROVED"]);
     assert_eq!(rows(&ui.page("/v1/export")), all);

@@ -179,7 +179,8 @@ fn the_inbox_shows_duplicates_a_low_balance_and_a_failing_call(it: &Stage) {
             .all(|it| !it.unchecked)
             .then_some(())
     });
-    for shown in [it.says("inbox"), it.ui.page("/")] {
+    has(&it.ui.page("/"), &["3 exceptions"]);
+    for shown in [it.says("inbox"), it.ui.page("/requests")] {
         assert_eq!(
             shown.matches("the same payment also appears").count(),
             2,

@@ -1,100 +1,121 @@
-//! The inbox and the balances of all accounts. A caller with one account gets that account's pages.
+//! Gathers the accounts of a page that covers several. An account that fails is named, and does not
+//! hide the others.
 
-use std::sync::Arc;
-
-use axum::extract::Request;
-use axum::handler::Handler as _;
+use axum::extract::{FromRequestParts, Query};
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::response::{IntoResponse as _, Response};
 use futures_util::future::join_all;
 use maud::{Markup, html};
+use prost::Message;
 
-use super::{View, document, navigation, payments, policy};
-use crate::access::{HasSession, Named};
-use crate::node::{Caller, Node};
+use super::{Frame, Page, View, field, pause, problem};
+use crate::access::{Named, unknown_account};
+use crate::api::Pairs;
+use crate::error::Problem;
 
-/// The links to each account's pages.
-pub(super) fn switch(accounts: &[String], root: &str, own: Option<&String>) -> Markup {
-    html! {
-        @if !accounts.is_empty() {
-            nav #accounts aria-label="Accounts" {
-                a href=(root) aria-current=[own.is_none().then_some("true")] { "All accounts" }
-                @for name in accounts {
-                    a href={ (root) "accounts/" (name) "/" } aria-current=[(own == Some(name)).then_some("true")] { (name) }
-                }
+/// All of the caller's accounts, or the one that the path or the query field `account` names.
+pub(super) struct Accounts {
+    /// The accounts that answer. There is at least one.
+    pub(super) views: Vec<View>,
+    pub(super) frame: Frame,
+    pub(super) is_live: bool,
+    /// The named account, or an empty text.
+    pub(super) chosen: String,
+    failed: Vec<(String, Problem)>,
+}
+
+impl<S: Sync> FromRequestParts<S> for Accounts {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        let (parts, mut frame) = (&*parts, Frame::of(parts)?);
+        let Query::<Pairs>(query) = Query::try_from_uri(&parts.uri).map_err(Problem::invalid)?;
+        let named = parts.extensions.get::<Named>();
+        let chosen = named
+            .map_or(field(&query, "account"), |it| &it.account)
+            .to_owned();
+        let mut nodes = frame.caller.nodes.clone();
+        nodes.retain(|it| chosen.is_empty() || it.account == chosen);
+        let found = join_all(nodes.iter().map(|it| View::of(it.clone(), parts))).await;
+        let (mut views, mut failed) = (Vec::new(), Vec::new());
+        for (node, view) in nodes.iter().zip(found) {
+            match view {
+                Ok(view) if named.is_some() || view.accounts.is_empty() => views.push(view),
+                Ok(view) => views.push(View {
+                    base: format!("./accounts/{}/", node.account),
+                    ..view
+                }),
+                Err(problem) => failed.push((node.account.clone(), problem)),
             }
         }
-    }
-}
-
-/// The caller, if it has several accounts and the path names none.
-fn joint(request: &Request) -> Option<Arc<Caller>> {
-    let caller = request.extensions().get::<Arc<Caller>>()?;
-    (caller.nodes.len() > 1 && request.extensions().get::<Named>().is_none())
-        .then(|| caller.clone())
-}
-
-pub(super) async fn inbox(request: Request) -> Response {
-    match joint(&request) {
-        Some(caller) => page(&caller, &request.into_parts().0, true).await,
-        None => payments::home.call(request, ()).await,
-    }
-}
-
-pub(super) async fn balances(request: Request) -> Response {
-    match joint(&request) {
-        Some(caller) => page(&caller, &request.into_parts().0, false).await,
-        None => super::balances::page.call(request, ()).await,
-    }
-}
-
-async fn page(caller: &Caller, parts: &Parts, is_inbox: bool) -> Response {
-    let sections = join_all(caller.nodes.iter().map(|it| section(it, parts, is_inbox))).await;
-    let bar = html! {
-        (switch(&caller.accounts(), "./", None))
-        nav aria-label="Sections" {
-            a href="./" aria-current=[is_inbox.then_some("page")] { "Inbox" }
-            a href="./balances" aria-current=[(!is_inbox).then_some("page")] { "Balances" }
-            a href="./act?do=pause" { "Pause…" }
+        if views.is_empty() {
+            return Err(failed
+                .pop()
+                .map_or_else(|| unknown_account(&chosen), |it| it.1));
         }
-        (navigation::caller(&caller.name, parts.extensions.get::<HasSession>().is_some(), "./"))
-    };
-    let title = if is_inbox {
-        "Needs your approval"
-    } else {
-        "Balances"
-    };
-    document(
-        title,
-        &bar,
-        &html! { @for it in sections { (it) } },
-        is_inbox,
-        "./",
-    )
-    .into_response()
+        frame.count(parts).await;
+        Ok(Self {
+            views,
+            frame,
+            is_live: parts.method.is_safe(),
+            chosen,
+            failed,
+        })
+    }
 }
 
-/// An account that fails is named, and does not hide the others.
-async fn section(node: &Arc<Node>, parts: &Parts, is_inbox: bool) -> Markup {
-    let (name, base) = (&node.account, format!("./accounts/{}/", node.account));
-    let shown = async {
-        let mut view = View::of(node.clone(), parts).await?;
-        (view.path, view.base) = (base.clone(), base.clone());
-        let body = match is_inbox {
-            true => payments::oldest(&mut view).await?,
-            false => super::balances::part(&view).await?,
+impl Accounts {
+    /// Asks all accounts at once. Each answer comes with its account's index in `views`.
+    pub(super) async fn look<A: Message + Default, Q: Message>(
+        &mut self,
+        method: &'static str,
+        request: impl Fn(&View) -> Q,
+    ) -> Vec<(usize, A)> {
+        let mut calls = Vec::new();
+        for view in &mut self.views {
+            calls.push(view.look(method, request(view)));
+        }
+        let all = join_all(calls).await.into_iter().enumerate();
+        all.filter_map(|(at, it)| Some((at, it.map_err(|it| self.fail(at, it)).ok()?)))
+            .collect()
+    }
+
+    /// Makes the page say that an account is missing from it.
+    pub(super) fn fail(&mut self, at: usize, problem: Problem) {
+        let name = &self.views[at].node.account;
+        if self.failed.iter().all(|it| it.0 != *name) {
+            self.failed.push((name.clone(), problem.of_reading()));
+        }
+    }
+
+    /// Whether every account has answered. Only then may a page say that there is nothing.
+    pub(super) fn is_whole(&self) -> bool {
+        self.failed.is_empty()
+    }
+
+    pub(super) fn show(&self, title: &str, main: &Markup) -> Page {
+        self.show_bare(title, &html! { h1 { (title) } (main) })
+    }
+
+    /// A page whose content has its own heading.
+    pub(super) fn show_bare(&self, title: &str, main: &Markup) -> Page {
+        let main = html! {
+            (pause::banner(&self.views))
+            // A refresh cannot complete the parts of a page that are not live.
+            div #failed data-live[matches!(&*self.frame.page, "" | "payments")] {
+                @for (name, why) in &self.failed {
+                    div .notice.bad {
+                        strong { "The account " (name) " is missing from this page. " } (problem::brief(why))
+                        @if let Some(view) = self.views.iter().find(|it| it.node.account == *name && why.status == StatusCode::NOT_IMPLEMENTED) {
+                            " Until then, use its " a href=(view.link("./requests")) { "open payments" } " and its " a href=(view.link("./history")) { "history" } "."
+                        }
+                    }
+                }
+            }
+            (main)
         };
-        Ok::<_, crate::error::Problem>((view.network(), html! { (policy::banner(&view)) (body) }))
-    };
-    let (network, body) = shown.await.unwrap_or_else(|problem| {
-        let notice =
-            html! { p .notice.bad { "This account could not be reached: " (problem.message) } };
-        (String::new(), notice)
-    });
-    html! {
-        section .account id={ "account-" (name) } data-live[is_inbox] {
-            h2 { a href=(base) { (name) } " " span .faint { (network) } }
-            (body)
-        }
+        Ok(self
+            .frame
+            .show(self.views.first(), title, &main, self.is_live))
     }
 }

@@ -3,8 +3,6 @@
 //! `GET /act` only explains the consequence. Its button repeats the same query as a `POST`, which
 //! carries the action out.
 
-use std::sync::Arc;
-
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{FromRequestParts as _, Query};
@@ -24,9 +22,9 @@ use quorate_protocol::{Choice, NodeId, Value};
 use serde::{Deserialize, Serialize};
 
 use super::words::{ballot_url, choice, warnings};
-use super::{Page, View, give_up, pause, rules};
+use super::{Frame, Page, View, give_up, pause, rules};
 use crate::error::Problem;
-use crate::node::{Caller, PATIENCE, within};
+use crate::node::{PATIENCE, within};
 
 #[derive(Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
@@ -181,13 +179,13 @@ async fn of_one_account(parts: &mut Parts) -> Result<(View, Act), Problem> {
 }
 
 pub(super) async fn confirm(
-    Extension(caller): Extension<Arc<Caller>>,
+    Extension(frame): Extension<Frame>,
     Query(wanted): Query<Wanted>,
     mut parts: Parts,
 ) -> Result<Response, Problem> {
     if wanted.r#do == "pause" {
         let view = within(PATIENCE, View::from_request_parts(&mut parts, &())).await;
-        return Ok(pause::confirm(&caller, view.ok().as_ref()));
+        return Ok(pause::confirm(&frame, view.ok().as_ref()));
     }
     let (mut view, act) = of_one_account(&mut parts).await?;
     let (own, rules) = (view.rules.node_id.clone(), view.summary());
@@ -306,14 +304,14 @@ fn voting(view: &View, ballot: Option<Ballot>, chosen: &Choice) -> Markup {
 }
 
 pub(super) async fn carry_out(
-    Extension(caller): Extension<Arc<Caller>>,
+    Extension(frame): Extension<Frame>,
     Query(wanted): Query<Wanted>,
     mut parts: Parts,
     body: Bytes,
 ) -> Result<Response, Problem> {
     if wanted.r#do == "pause" {
         let form = serde_urlencoded::from_bytes(&body).unwrap_or_default();
-        return pause::carry_out(&caller, &form).await;
+        return pause::carry_out(&frame, &form).await;
     }
     let (view, act) = of_one_account(&mut parts).await?;
     let node = &view.node;

@@ -149,7 +149,7 @@ fn actions(view: &View, ballot: &Ballot) -> Markup {
     let hangs = ballot.state() == BallotState::Submitted && ballot.submission.is_some();
     let is_given_up = ballot.submission.as_ref().is_some_and(|it| it.given_up);
     html! {
-        @if own.is_some_and(|own| own.standing() == Standing::Missing) && !is_aborted(ballot.state()) {
+        @if view.operates() && own.is_some_and(|own| own.standing() == Standing::Missing) && !is_aborted(ballot.state()) {
             @for value in ballot.tally.iter().flat_map(|tally| &tally.value) {
                 a .button href=(vote_url(tx_id, value)) { "Vote for " (format!("{:.60}", choice(encoding, Some(value)))) "…" }
             }

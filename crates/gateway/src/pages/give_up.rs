@@ -67,6 +67,11 @@ pub(super) async fn confirm(view: &mut View, tx_id: &str) -> Result<Response, Pr
             @if !related.is_empty() {
                 h2 { "Related payments" }
                 p { "These payments can still be made, and the cancellation can make that happen sooner. During a pause, the cancellation may wait until you choose." }
+                @if related.len() > 1 {
+                    label .scripted { "One choice for all" select data-every {
+                        option value="" { "Choose later" } option value="pay" { "Let them be paid" } option value="give-up" { "Give them up too" }
+                    } }
+                }
                 (table(["Payment", "Amount and payee", "Relation", "Your choice"], rows))
             }
             button { (title) } a .button href=(ballot_url(tx_id)) { "Back" }

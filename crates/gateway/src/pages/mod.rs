@@ -13,23 +13,32 @@ mod balances;
 mod ballot;
 mod calls;
 mod confirm;
+pub(crate) mod drafts;
+mod findings;
 mod give_up;
 mod health;
+mod history;
+mod inbox;
 mod list;
 mod navigation;
 mod passkeys;
 mod pause;
+mod payees;
 mod payment;
 mod payments;
-mod policy;
+pub(crate) mod problem;
 mod request;
 mod review;
+mod rows;
 mod rules;
+mod run;
+mod settings;
 pub(crate) mod sign_in;
 mod statement;
 mod trustees;
 mod upload;
 mod words;
+mod zone;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,10 +46,10 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{StatusCode, Uri, header};
-use axum::response::{Html, IntoResponse as _, Response};
+use axum::http::{StatusCode, header};
+use axum::response::Html;
 use axum::routing::{get, post};
-use maud::{DOCTYPE, Markup, html};
+use maud::{Markup, html};
 use prost::Message;
 use quorate_chains::CHAINS;
 use quorate_protocol::Settlement;
@@ -52,31 +61,37 @@ use quorate_protocol::wire::{
     RulesDocument, RulesSummary, StatusRequest, StatusResponse,
 };
 
-use crate::access::{HasSession, Named, Site};
+use self::accounts::Accounts;
+pub(crate) use self::navigation::Frame;
+use crate::access::Site;
 use crate::api::Pairs;
 use crate::error::Problem;
-use crate::node::{Caller, Node};
+use crate::node::Node;
 
 /// A page whose data is at least this old says so.
-const OLD: Duration = Duration::from_secs(3);
+const OLD: Duration = Duration::from_secs(10);
 
 type Page = Result<Html<String>, Problem>;
 
 pub(crate) fn routes() -> Router<Arc<Site>> {
     Router::new()
-        .route("/", get(accounts::inbox))
-        .route("/requests", get(payments::open))
-        .route("/history", get(payments::history))
+        .merge(payees::routes())
+        .route("/", get(inbox::home))
+        .route("/payments", get(payments::page))
+        .route("/requests", get(history::open))
+        .route("/history", get(history::past))
         .route("/payment", get(payment::page))
-        .route("/new", get(request::form).post(request::submit))
-        .route("/upload", post(upload::submit))
-        .route("/calls", get(calls::form).post(calls::submit))
-        .route("/review", post(review::ticked))
+        .route("/new", get(request::page).post(request::page))
+        .route("/run", get(run::page))
+        .route("/upload", get(upload::submit).post(upload::submit))
+        .route("/calls", get(calls::page).post(calls::page))
+        .route("/review", get(review::ticked).post(review::ticked))
         .route("/challenge", post(confirm::challenge))
-        .route("/confirm", post(confirm::submit))
-        .route("/balances", get(accounts::balances))
+        .route("/confirm", get(confirm::result).post(confirm::submit))
+        .route("/balances", get(balances::page))
         .route("/statement", get(statement::page))
-        .route("/policy", get(policy::page))
+        .route("/policy", get(settings::page))
+        .route("/settings", get(settings::page))
         .route("/ballots", get(list::page))
         // The tx_id is in the query, because a browser would resolve the tx_id ".." in a path.
         .route("/ballot", get(ballot::page))
@@ -92,7 +107,13 @@ pub(crate) fn assets() -> Router<Arc<Site>> {
         get(move || async move { ([(header::CONTENT_TYPE, kind)], text) })
     };
     Router::new()
-        .route("/style.css", file("text/css", include_str!("style.css")))
+        .route(
+            "/style.css",
+            file(
+                "text/css",
+                concat!(include_str!("style.css"), include_str!("payment.css")),
+            ),
+        )
         .route("/live.js", file("text/javascript", include_str!("live.js")))
         .route(
             "/controls.js",
@@ -128,11 +149,10 @@ struct View {
     node: Arc<Node>,
     /// The caller's name and role. They are empty if the node is too old to say them.
     me: GetCallerResponse,
-    has_session: bool,
+    frame: Frame,
     /// The names of the caller's accounts, if it has several.
     accounts: Vec<String>,
-    /// The way from this page to the pages of all accounts, and to those of its own account.
-    root: &'static str,
+    /// The way from this page to the pages of its own account.
     base: String,
     /// True if a person asked for the page, and false for an automatic refresh.
     fresh: bool,
@@ -158,6 +178,7 @@ impl<S: Sync> FromRequestParts<S> for View {
         let node =
             node.ok_or_else(|| Problem::internal("the request has no authenticated caller"))?;
         let mut view = Self::of(node, parts).await?;
+        view.frame.count(parts).await;
         if view.node.is_operator {
             view.info = Some(view.look("OperatorService/Info", InfoRequest {}).await?);
         }
@@ -171,16 +192,12 @@ impl View {
         let (rules, age) = node
             .look("VoteService/GetRules", GetRulesRequest {}, fresh)
             .await?;
+        let frame = Frame::of(parts)?;
         let mut view = Self {
             me: node.person.clone().unwrap_or_default(),
-            has_session: parts.extensions.get::<HasSession>().is_some(),
             node,
-            accounts: parts
-                .extensions
-                .get::<Arc<Caller>>()
-                .map(|it| it.accounts())
-                .unwrap_or_default(),
-            root: parts.extensions.get::<Named>().map_or("./", |_| "../../"),
+            accounts: frame.caller.accounts(),
+            frame,
             base: "./".into(),
             fresh,
             age,
@@ -208,24 +225,36 @@ impl View {
                 Err(problem) if problem.status == StatusCode::NOT_IMPLEMENTED => {}
                 me => view.me = me?,
             }
+            view.frame.caller.learn(&view.me);
         }
         Ok(view)
     }
 
     /// Whether the caller's role lets it answer requests.
     fn approves(&self) -> bool {
-        !matches!(&*self.me.role, "reader" | "requester")
+        self.frame.approves()
     }
 
-    /// Whether the caller can use a page.
-    fn is_offered(&self, path: &str) -> bool {
-        match path {
-            "./balances" | "./statement" => self.pays(),
-            "./new" => self.me.role != "reader",
-            "./vote" => self.approves() && self.me.role != "approver",
-            "./trustees" | "./health" => self.node.person.is_none(),
-            _ => true,
-        }
+    fn requests(&self) -> bool {
+        self.frame.requests()
+    }
+
+    /// Whether the caller's role lets it vote, and so use the operator's pages.
+    fn operates(&self) -> bool {
+        self.frame.operates()
+    }
+
+    fn time(&self, ms: u64) -> Markup {
+        self.frame.zone.show(ms, "%-d %b %Y, %H:%M %Z")
+    }
+
+    fn date(&self, ms: u64) -> Markup {
+        self.frame.zone.show(ms, "%-d %b %Y")
+    }
+
+    /// Turns a link between the pages of all accounts into a link from this page.
+    fn top(&self, url: &str) -> String {
+        url.replacen("./", &self.frame.root, 1)
     }
 
     /// Turns a link between the pages of one account into a link from this page.
@@ -285,84 +314,31 @@ impl View {
         }
     }
 
+    /// The account's name before a text, if the caller has several accounts.
+    fn prefix(&self) -> Markup {
+        html! { @if !self.accounts.is_empty() { (self.node.account) ": " } }
+    }
+
+    fn account_line(&self) -> Markup {
+        html! { @if !self.accounts.is_empty() { p #account .lead { "Account " strong { (self.node.account) } ", " (self.network()) } } }
+    }
+
     fn show(&self, title: &str, main: &Markup) -> Page {
-        let rules = self.summary();
-        let bar = html! {
-            (accounts::switch(&self.accounts, self.root, Some(&self.node.account)))
-            (navigation::links(&self.path, |it| self.is_offered(it)))
-            p #standing data-live {
-                (self.rules.node_id) " · " (rules.threshold) " of " (rules.total_nodes) " decide"
-                @if let Some(info) = &self.info {
-                    " · " a href="./health" { (health::at_a_glance(info)) }
-                }
-                @if self.age >= OLD {
-                    " · as of " (self.age.as_secs()) " s ago"
-                }
-            }
-            (navigation::caller(&self.me.name, self.has_session, self.root))
-        };
-        let main = &html! {
-            @if !self.accounts.is_empty() { p #account { "Account " strong { (self.node.account) } ", " (self.network()) } }
-            div #banner data-live { (policy::banner(self)) }
-            (main)
-        };
-        Ok(document(title, &bar, main, self.is_live, "./"))
+        self.show_bare(
+            title,
+            &html! { h1 { (title) } (self.account_line()) (main) },
+        )
+    }
+
+    /// A page whose content has its own heading.
+    fn show_bare(&self, title: &str, main: &Markup) -> Page {
+        let main = html! { (pause::banner(std::slice::from_ref(self))) (main) };
+        Ok(self.frame.show(Some(self), title, &main, self.is_live))
     }
 }
 
-fn document(title: &str, bar: &Markup, main: &Markup, is_live: bool, root: &str) -> Html<String> {
-    let page = html! {
-        (DOCTYPE)
-        html lang="en" {
-            head {
-                meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (title) " · Quorate" }
-                link rel="icon" href={ (root) "icon.svg" };
-                link rel="stylesheet" href={ (root) "style.css" };
-                script type="module" src={ (root) "controls.js" } {}
-                script type="module" src={ (root) "passkeys.js" } {}
-                @if is_live { script type="module" src={ (root) "live.js" } {} }
-            }
-            body {
-                header {
-                    a .skip href="#main" { "Skip to the content" }
-                    a .brand href=(root) { "Quorate" }
-                    (bar)
-                    label #switch hidden { input type="checkbox" checked; " Live" }
-                }
-                main #main {
-                    div #stale .notice.bad role="alert" {}
-                    div #spoken .unseen role="status" {}
-                    h1 { (title) }
-                    (main)
-                }
-            }
-        }
-    };
-    Html(page.into_string())
-}
-
-/// Renders an error as a page. After a GET, the page retries by itself while the node is down.
-pub(crate) fn problem(site: &Site, problem: &Problem, only_looked: bool, uri: &Uri) -> Response {
-    // An error can be the answer to a path at any depth.
-    let depth = uri.path().matches('/').count().saturating_sub(1);
-    let root = format!("./{}", "../".repeat(depth));
-    let (title, main) = if problem.status == StatusCode::UNAUTHORIZED {
-        let opened = Some(uri).filter(|it| only_looked || it.path() == "/enter");
-        ("Sign in", sign_in::form(site, problem, &root, opened))
-    } else {
-        let main = html! {
-            p #problem .notice.bad { (problem.message) " (" (problem.reason) ")" }
-            p { "What to do: " (problem.advice()) "." }
-            p { a href=(root) { "Back to the inbox" } }
-        };
-        ("That did not work", main)
-    };
-    let is_live = only_looked && problem.status.is_server_error();
-    (
-        problem.status,
-        document(title, &html! {}, &main, is_live, &root),
-    )
-        .into_response()
+/// A page for somebody who has not signed in.
+fn document(title: &str, main: &Markup, is_live: bool, root: &str) -> Html<String> {
+    let main = html! { h1 { (title) } (main) };
+    navigation::shell(title, [&html! {}, &main, &html! {}], is_live, root)
 }

@@ -1,75 +1,217 @@
-//! The bar at the top of each page: the navigation, and who has signed in.
+//! The frame around each page. It needs no node, so that Pause stays reachable while one is down.
 
-use maud::{Markup, html};
+use std::sync::Arc;
+use std::time::Duration;
 
-/// The pages by their section, each with its link and its name. A section leads to its first page.
-const SECTIONS: [(&str, &[(&str, &str)]); 4] = [
-    ("Inbox", &[("./", "Inbox")]),
+use axum::http::request::Parts;
+use axum::response::Html;
+use futures_util::future::join_all;
+use maud::{DOCTYPE, Markup, html};
+use quorate_protocol::wire::{ListRunsRequest, ListRunsResponse, PaymentScope};
+
+use super::zone::Zone;
+use super::{View, health};
+use crate::access::{HasSession, Named};
+use crate::error::Problem;
+use crate::node::{Caller, within};
+
+/// Each section's name and its pages. A section leads to its first page.
+const SECTIONS: [(&str, &[&str]); 5] = [
+    ("Inbox", &["", "review"]),
     (
         "Payments",
-        &[
-            ("./requests", "Open requests"),
-            ("./history", "History"),
-            ("./new", "New request"),
-        ],
+        &["payments", "payment", "run", "history", "requests"],
     ),
-    (
-        "Balances",
-        &[("./balances", "Balances"), ("./statement", "Statement")],
-    ),
-    (
-        "Operations",
-        &[
-            ("./policy", "Policy"),
-            ("./ballots", "Ballots"),
-            ("./trustees", "Trustees"),
-            ("./health", "Health"),
-            ("./vote", "Vote"),
-        ],
-    ),
+    ("Payees", &["payees", "payee", "add-payee"]),
+    ("Accounts", &["balances", "statement"]),
+    ("Settings", &["settings", "policy"]),
 ];
 
-/// Pages without an entry, each with a page of the section that it belongs to.
-const WITHIN: [(&str, &str); 4] = [
-    ("./payment", "./requests"),
-    ("./calls", "./new"),
-    ("./ballot", "./ballots"),
-    ("./act", "./ballots"),
+const OPERATIONS: [(&str, &[&str]); 4] = [
+    ("Ballots", &["ballots", "ballot"]),
+    ("Trustees", &["trustees"]),
+    ("Health", &["health"]),
+    ("Vote", &["vote"]),
 ];
 
-/// The sections, and the pages of the section that has `path`. Only pages that are `offered` appear.
-pub(super) fn links(path: &str, offered: impl Fn(&str) -> bool) -> Markup {
-    let place = WITHIN
-        .iter()
-        .find(|it| it.0 == path)
-        .map_or(path, |it| it.1);
-    let current = SECTIONS
-        .iter()
-        .find(|(_, pages)| pages.iter().any(|it| it.0 == place));
-    html! {
-        nav aria-label="Sections" {
-            @for (name, pages) in SECTIONS {
-                @if let Some((first, _)) = pages.iter().find(|it| offered(it.0)) {
-                    a href=(first) aria-current=[current.filter(|it| it.0 == name).map(|_| "true")] { (name) }
+/// How long another account can delay a page, which needs it only for the inbox's count.
+const COUNT_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Who looks at which page.
+#[derive(Clone)]
+pub(crate) struct Frame {
+    pub(super) caller: Arc<Caller>,
+    pub(super) zone: Zone,
+    /// The way from this page to the pages of all accounts.
+    pub(super) root: String,
+    pub(super) page: String,
+    has_session: bool,
+    /// The number beside Inbox, or nothing.
+    count: String,
+}
+
+/// The relative link from a path of any depth to the first page.
+pub(super) fn root_of(path: &str) -> String {
+    format!(
+        "./{}",
+        "../".repeat(path.matches('/').count().saturating_sub(1))
+    )
+}
+
+impl Frame {
+    pub(crate) fn new(caller: Arc<Caller>, parts: &Parts) -> Self {
+        let named = parts.extensions.get::<Named>();
+        Self {
+            caller,
+            zone: Zone::of(&parts.headers),
+            root: root_of(named.map_or(&parts.uri, |it| &it.uri).path()),
+            page: parts.uri.path().trim_start_matches('/').to_owned(),
+            has_session: parts.extensions.get::<HasSession>().is_some(),
+            count: String::new(),
+        }
+    }
+
+    pub(super) fn of(parts: &Parts) -> Result<Self, Problem> {
+        let found = parts.extensions.get().cloned();
+        found.ok_or_else(|| Problem::internal("the request has no authenticated caller"))
+    }
+
+    pub(super) fn requests(&self) -> bool {
+        self.caller.me().role != "reader"
+    }
+
+    pub(super) fn approves(&self) -> bool {
+        self.requests() && self.caller.me().role != "requester"
+    }
+
+    pub(super) fn operates(&self) -> bool {
+        self.approves() && self.caller.me().role != "approver"
+    }
+
+    /// What the caller's first page lists.
+    pub(super) fn scope(&self) -> PaymentScope {
+        match self.approves() {
+            true => PaymentScope::Inbox,
+            false => PaymentScope::Open,
+        }
+    }
+
+    /// Counts the payments in the inbox of all accounts.
+    pub(super) async fn count(&mut self, parts: &Parts) {
+        // The action of a form is still to come, and would outdate the count.
+        if !parts.method.is_safe() {
+            return;
+        }
+        let fresh = !parts.headers.contains_key("x-refresh");
+        let request = ListRunsRequest {
+            scope: self.scope().into(),
+            ..ListRunsRequest::default()
+        };
+        let all = join_all(self.caller.nodes.iter().map(|it| {
+            within(
+                COUNT_PATIENCE,
+                it.look::<ListRunsResponse>("RequestService/ListRuns", request.clone(), fresh),
+            )
+        }))
+        .await;
+        let sum: u32 = all.iter().flatten().map(|it| it.0.total_payments).sum();
+        self.count = match (sum, all.iter().all(Result::is_ok)) {
+            (0, true) => String::new(),
+            (0, false) => "?".to_owned(),
+            (1..1000, true) => sum.to_string(),
+            _ => format!("{}+", sum.min(999)),
+        };
+    }
+
+    fn links(&self, base: &str, sections: &[(&str, &[&str])]) -> Markup {
+        html! {
+            @for (name, pages) in sections {
+                a href={ (base) (pages[0]) } aria-current=[pages.contains(&&*self.page).then_some("true")] {
+                    (name) @if *name == "Inbox" { " " span #count data-live { (self.count) } }
                 }
             }
         }
-        @if let Some((section, pages)) = current.filter(|it| it.1.len() > 1) {
-            nav #pages aria-label=(section) {
-                @for (link, name) in pages.iter().filter(|it| offered(it.0)) {
-                    a href=(link) aria-current=[(*link == path).then_some("page")] { (name) }
+    }
+
+    /// A whole page. `view` is an account that answers, if there is one.
+    pub(super) fn show(
+        &self,
+        view: Option<&View>,
+        title: &str,
+        main: &Markup,
+        is_live: bool,
+    ) -> Html<String> {
+        let (root, me) = (&self.root, self.caller.me());
+        let base = view.map_or(root, |it| &it.base);
+        let header = html! {
+            @if self.approves() { a #pause .button href={ (root) "act?do=pause" } { "Pause" } }
+            @if self.requests() { a #new-payment .button href={ (base) "new" } { "New payment" } }
+            nav aria-label="Sections" { (self.links(root, &SECTIONS)) }
+        };
+        let operation = OPERATIONS.iter().find(|it| it.1.contains(&&*self.page));
+        let main = html! {
+            @if let Some((view, (_, pages))) = view.zip(operation).filter(|_| self.operates()) {
+                nav .chips aria-label="Operations" {
+                    (self.links("./", &OPERATIONS))
+                    @for name in view.accounts.iter().filter(|it| **it != view.node.account) {
+                        a href={ (root) "accounts/" (name) "/" (pages[0]) } { "Switch to " (name) }
+                    }
+                }
+                p #standing .faint.small data-live {
+                    (view.rules.node_id) " · " (view.summary().threshold) " of " (view.summary().total_nodes) " decide "
+                    @if let Some(info) = &view.info { (health::at_a_glance(info)) }
                 }
             }
-        }
+            (main)
+        };
+        let footer = html! {
+            footer {
+                form #me method="post" action={ (root) "leave" } {
+                    span .grow { strong { (me.name) } @if me.role != me.name { " " (me.role) } }
+                    @if self.has_session { button .quiet { "Sign out" } }
+                }
+                @if self.operates() { a href={ (base) "ballots" } { "Operations" } }
+                span #zone { "Time zone: " (self.zone.name()) }
+            }
+        };
+        shell(title, [&header, &main, &footer], is_live, root)
     }
 }
 
-/// The caller's name, and the button that ends its session.
-pub(super) fn caller(name: &str, has_session: bool, root: &str) -> Markup {
-    html! {
-        form #me method="post" action={ (root) "leave" } {
-            strong { (name) }
-            @if has_session { button .quiet { "Sign out" } }
+/// The HTML document around a header, the content and a footer.
+pub(super) fn shell(
+    title: &str,
+    [header, main, footer]: [&Markup; 3],
+    is_live: bool,
+    root: &str,
+) -> Html<String> {
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) " · Quorate" }
+                link rel="icon" href={ (root) "icon.svg" };
+                link rel="stylesheet" href={ (root) "style.css" };
+                script type="module" src={ (root) "controls.js" } {}
+                script type="module" src={ (root) "passkeys.js" } {}
+                @if is_live { script #live type="module" src={ (root) "live.js" } {} }
+            }
+            body {
+                header {
+                    a .skip href="#main" { "Skip to the content" }
+                    a .brand href=(root) { "Quorate" }
+                    (header)
+                }
+                main #main {
+                    div #stale .notice.bad role="alert" {}
+                    div #spoken .unseen role="status" {}
+                    (main)
+                }
+                (footer)
+            }
         }
-    }
+    };
+    Html(page.into_string())
 }

@@ -8,48 +8,81 @@ use maud::{Markup, html};
 use quorate_protocol::statement::check_memo;
 use quorate_protocol::wire::{PauseRequest, PauseResponse};
 
-use super::{View, document, field};
+use super::words::technical;
+use super::{Frame, OLD, View, field};
 use crate::api::Pairs;
 use crate::error::Problem;
-use crate::node::{Caller, PATIENCE, within};
+use crate::node::{PATIENCE, within};
 
-fn show(title: &str, main: &Markup) -> Response {
-    document(title, &html! {}, main, false, "./").into_response()
+/// What every page says while an account is paused, its policy is not in force, or its data is old.
+pub(super) fn banner(views: &[View]) -> Markup {
+    let paused = Vec::from_iter(
+        views
+            .iter()
+            .filter_map(|it| Some((it, it.policy.paused.as_ref()?))),
+    );
+    html! {
+        div #banner data-live {
+            @for same in paused.chunk_by(|a, b| (&a.1.client, &a.1.reason) == (&b.1.client, &b.1.reason)) {
+                @let (view, it) = same[0];
+                p .notice.bad data-forget="pause" {
+                    strong {
+                        "Your company's approvals are paused"
+                        @if !view.accounts.is_empty() { " on " (Vec::from_iter(same.iter().map(|it| &*it.0.node.account)).join(", ")) } ". "
+                    }
+                    (it.client.rsplit('/').next().unwrap_or_default()) " paused them on " (view.time(it.since_ms))
+                    @if !it.reason.is_empty() { ": " q { bdi { (it.reason) } } } ". "
+                    @if view.node.is_operator { @for (view, _) in same { a href=(view.link("./act?do=resume")) { (view.prefix()) "Resume…" } " " } }
+                    @else { "Only your operator can resume them." }
+                }
+            }
+            @for view in views.iter().filter(|it| !it.policy.error.is_empty()) {
+                div .notice.bad { (view.prefix()) "The policy file has a mistake and is not in force. Tell your operator." (technical(&html! { (view.policy.error) })) }
+            }
+            @if views.iter().any(|it| it.age >= OLD) { p .notice { "Quorate is busy, so this page is more than " (OLD.as_secs()) " s behind." } }
+        }
+    }
+}
+
+fn show(frame: &Frame, title: &str, main: &Markup) -> Response {
+    let main = html! { h1 { (title) } div .card.narrow { (main) } };
+    frame.show(None, title, &main, false).into_response()
 }
 
 /// Explains the pause. `view` is absent if this page's own account does not answer.
-pub(super) fn confirm(caller: &Caller, view: Option<&View>) -> Response {
-    let own = view.map_or("your trustee", |it| &it.rules.node_id);
+pub(super) fn confirm(frame: &Frame, view: Option<&View>) -> Response {
+    let (caller, frame) = (&frame.caller, view.map_or(frame, |it| &it.frame));
+    if !frame.approves() {
+        let main = html! { p { "If you suspect a theft, call a colleague who approves payments, or your operator, now." } };
+        return show(frame, "Only an approver can pause", &main);
+    }
     let (accounts, rules) = (caller.accounts().join(", "), view.map(View::summary));
     let title = match accounts.is_empty() {
-        true => format!("Pause {own}"),
-        false => format!("Pause {own} on all accounts"),
+        true => "Pause approvals",
+        false => "Pause approvals on all accounts",
     };
     let main = html! {
-        p { "After a pause, " (own) " withdraws its approvals, and signs no approval, vote or payment until an operator resumes it." }
+        p { "A pause takes back your company's approvals. Your company then approves and signs nothing until your operator ends the pause." }
         @if !accounts.is_empty() { p { "This pauses the accounts " strong { (accounts) } "." } }
         p .notice.warn {
-            "The cluster can still pay until "
+            "Payments can still be made until "
             @match rules.filter(|_| accounts.is_empty()) {
                 Some(rules) => (rules.total_nodes + 1 - rules.threshold),
                 None => "enough",
             }
-            " of its trustees have paused, so tell the others. A payment that already has all its signatures cannot be stopped by a pause."
+            " of the trustees have paused, so tell the others. A payment that already has all its signatures cannot be stopped by a pause."
         }
-        form .fields method="post" {
+        form .fields method="post" data-keep="pause" {
             label { "Reason, shown to your colleagues" input name="reason" maxlength="256" autocomplete="off"; }
-            div .actions { button { (title) } a .button href="./" { "Cancel" } }
+            div .actions { button .danger { (title) } a .button href=(frame.root) { "Cancel" } }
         }
     };
-    // The frame of a page names one account.
-    match view.filter(|_| accounts.is_empty()) {
-        Some(view) => view.show(&format!("{title}?"), &main).into_response(),
-        None => show(&format!("{title}?"), &main),
-    }
+    show(frame, &format!("{title}?"), &main)
 }
 
 /// Pauses every account at once, and names each one that has not confirmed it.
-pub(super) async fn carry_out(caller: &Caller, form: &Pairs) -> Result<Response, Problem> {
+pub(super) async fn carry_out(frame: &Frame, form: &Pairs) -> Result<Response, Problem> {
+    let caller = &frame.caller;
     // A reason that the node would refuse must not delay an emergency stop.
     let reason = field(form, "reason")
         .trim()
@@ -65,30 +98,37 @@ pub(super) async fn carry_out(caller: &Caller, form: &Pairs) -> Result<Response,
         )
     }))
     .await;
-    let results = match <[_; 1]>::try_from(results) {
-        Ok([only]) => return only.map(|_| Redirect::to("./policy").into_response()),
-        Err(results) => results,
-    };
+    match &results[..] {
+        [Ok(_)] => return Ok(Redirect::to("./policy").into_response()),
+        [Err(problem), ..] if problem.reason == "WRONG_ROLE" => return Err(problem.clone()),
+        _ => {}
+    }
     let failure = results.iter().find_map(|it| it.as_ref().err());
     let main = html! {
         @for (node, result) in caller.nodes.iter().zip(&results) {
             @match result {
                 Ok(_) => p .notice.good { "The account " (node.account) " is paused." },
-                Err(problem) => p .notice.bad role="alert" {
-                    "The account " (node.account) " has not confirmed the pause, and may still pay: " (problem.message)
+                Err(problem) => div .notice.bad role="alert" {
+                    "The account " (node.account) " has not confirmed the pause, and may still pay." (technical(&html! { (problem.message) }))
                 },
             }
         }
         @if failure.is_some() {
-            p { "Call your operator now. A node that is down is not paused when it starts again." }
+            p { "Call your operator now. An account that is unreachable is not paused when it comes back." }
             form method="post" { input type="hidden" name="reason" value=(reason); button { "Try again" } }
         }
-        p { "Tell the other trustees, because a pause stops only your own trustee." }
-        p { a href="./" { "Back to the inbox" } }
+        p { "Tell the other trustees, because a pause stops only your own company." }
+        p { a href=(frame.root) { "Back to the inbox" } }
     };
     Ok(match failure {
-        None => (StatusCode::OK, show("All accounts are paused", &main)),
-        Some(problem) => (problem.status, show("Not all accounts are paused", &main)),
+        None => (
+            StatusCode::OK,
+            show(frame, "All accounts are paused", &main),
+        ),
+        Some(problem) => (
+            problem.status,
+            show(frame, "Not all accounts are paused", &main),
+        ),
     }
     .into_response())
 }

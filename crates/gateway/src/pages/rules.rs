@@ -93,7 +93,10 @@ fn waits(view: &View, proposal: &RulesProposal) -> bool {
 /// The proposals that this trustee has not voted for.
 pub(super) fn waiting(view: &View) -> Markup {
     let all = view.rules.proposals.iter().filter(|it| waits(view, it));
-    html! { @for it in all { (proposal(view, it)) } }
+    html! { @for it in all {
+        @if view.operates() { (proposal(view, it)) }
+        @else { p .notice { (view.prefix()) (it.node_id) " proposes to change the account's rules. Your operator answers that." } }
+    } }
 }
 
 pub(super) fn proposal(view: &View, proposal: &RulesProposal) -> Markup {
@@ -101,7 +104,7 @@ pub(super) fn proposal(view: &View, proposal: &RulesProposal) -> Markup {
     let next = all.iter().find(|it| it.document() == proposal.document);
     html! {
         div .notice.warn.proposal {
-            (proposal.node_id) " proposes new rules in the ballot " (proposal.tx_id) "."
+            (view.prefix()) (proposal.node_id) " proposes new rules in the ballot " (proposal.tx_id) "."
             @if proposal.state() != BallotState::Unspecified { " " (state(proposal.state())) }
             @if !proposal.voters.is_empty() { " Votes so far: " (proposal.voters.join(", ")) "." }
             @match next {

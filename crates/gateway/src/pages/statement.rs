@@ -7,12 +7,12 @@ use maud::{Markup, html};
 use quorate_protocol::wire::{AccountLine, AccountSummary, GetAccountStatementRequest};
 use quorate_sheet::{SUMMARY_COLUMNS, summary_cells};
 
-use super::words::{amount, badge, copy, copyable, memo, moment, payment_url, short, table};
-use super::{Page, View, field};
+use super::words::{
+    amount, badge, copy, copyable, empty, figure, memo, payment_url, short, table, technical, url,
+};
+use super::{Page, View, field, problem};
 use crate::api::Pairs;
 use crate::error::Problem;
-
-const DAY_MS: u64 = 86_400_000;
 
 /// How long the page waits for a statement. A longer one can only be downloaded.
 const PATIENCE: Duration = Duration::from_secs(25);
@@ -61,7 +61,7 @@ async fn read(view: &View, period: GetAccountStatementRequest) -> Result<Shown, 
     Ok(shown)
 }
 
-fn row(it: &AccountLine) -> (&'static str, [Markup; 6]) {
+fn row(view: &View, it: &AccountLine) -> (&'static str, [Markup; 6]) {
     let details = html! {
         @if !it.tx_id.is_empty() { a href=(payment_url(&it.tx_id)) { (it.tx_id) } " " }
         @if it.kind == "call" || it.counterparty.is_empty() { (it.description) } @else {
@@ -79,33 +79,32 @@ fn row(it: &AccountLine) -> (&'static str, [Markup; 6]) {
     let tone = if it.kind == "outflow" { "bad" } else { "" };
     let hash = &it.transaction_hash;
     let cells = [
-        moment(it.time_ms),
+        view.time(it.time_ms),
         badge(tone, &it.kind),
         html! { @if !it.amount.is_empty() { (amount(&it.amount, &it.asset, &it.token)) } },
         details,
         approved,
-        html! { @if !hash.is_empty() { code { (short(hash)) } (copy(hash, "transaction's hash")) } },
+        html! { @if !hash.is_empty() { code .whole { (short(hash)) } (copy(hash, "transaction's hash")) } },
     ];
     (tone, cells)
 }
 
-fn result(shown: &Shown, period: GetAccountStatementRequest) -> Markup {
+fn result(view: &View, shown: &Shown, period: GetAccountStatementRequest) -> Markup {
     let url = format!(
         "./v1/statement?from_ms={}&until_ms={}",
         period.from_ms, period.until_ms
     );
-    let download = html! { p { a href=(url) download { "Download the statement as CSV" } } };
+    let download =
+        html! { p { a .button href=(url) download { "Download the statement as CSV" } } };
     let Some(summary) = &shown.summary else {
         return html! {
-            p .notice.warn {
-                "This statement takes more than " (PATIENCE.as_secs()) " s. The node was still " (shown.progress) ". "
-                "Download it, choose a shorter period, or run " code { "quorate export --statement" } "."
+            div .notice.warn {
+                "This statement takes more than " (PATIENCE.as_secs()) " s. Download it, or choose a shorter period."
+                (technical(&html! { "The node was still " (shown.progress) "." }))
             }
             (download)
         };
     };
-    let totals = summary.assets.iter();
-    let totals = totals.map(|it| ("", summary_cells(it).map(|cell| html! { (cell) })));
     let headings = [
         "Time",
         "Kind",
@@ -115,11 +114,22 @@ fn result(shown: &Shown, period: GetAccountStatementRequest) -> Markup {
         "Transaction",
     ];
     html! {
-        p { "After block " (summary.opening_block) " up to block " (summary.closing_block) ", for the account " (copyable(&summary.address, "account's address")) }
-        div #totals { (table(SUMMARY_COLUMNS, totals)) }
+        div #assets {
+            @for it in &summary.assets {
+                @let cells = summary_cells(it);
+                section .card {
+                    h2 { (it.asset) " " (badge(if it.reconciled { "good" } else { "bad" }, &cells[7])) }
+                    ul .items.totals {
+                        @for at in [1, 2, 3, 4, 5, 8, 6].into_iter().filter(|at| !matches!((at, &*cells[*at]), (5 | 8, "0"))) {
+                            li { span .grow { (SUMMARY_COLUMNS[at]) } span .money { (figure(&cells[at])) } }
+                        }
+                    }
+                }
+            }
+        }
         @if !shown.outflows.is_empty() {
-            p .notice.bad { "No approval is known for this money. If no trustee knows why, pause your trustee and call your operator." }
-            div #outflows { (table(headings, shown.outflows.iter().map(row))) }
+            p .notice.bad { "No approval is known for this money. If no trustee knows why, have an approver press Pause, and call your operator." }
+            div #outflows { (table(headings, shown.outflows.iter().map(|it| row(view, it)))) }
         }
         @for it in &shown.doubts {
             p .notice.warn {
@@ -128,39 +138,46 @@ fn result(shown: &Shown, period: GetAccountStatementRequest) -> Markup {
                 ": " (it.description)
             }
         }
-        @for note in &summary.notes { p .faint { (note) } }
+        @for note in &summary.notes { p .faint.small { (note) } }
         (download)
         h2 { "Deposits, payments and fees" }
         @if shown.left_out > 0 { p .notice { "Lines that are only in the download: " (shown.left_out) ". The totals include them." } }
-        @if shown.lines.is_empty() { p { "None were found in this period." } }
-        @else { div #lines { (table(headings, shown.lines.iter().map(row))) } }
-    }
-}
-
-fn period_of(from: &str, to: &str) -> Result<GetAccountStatementRequest, &'static str> {
-    let day = |text| quorate_date::read_day(text).ok_or("Give dates such as 2026-03-31.");
-    let until_ms = if to.is_empty() { 0 } else { day(to)? + DAY_MS };
-    let from_ms = day(from)?;
-    match (1..=from_ms).contains(&until_ms) {
-        true => Err("The first day is later than the last day. Swap the two dates."),
-        false => Ok(GetAccountStatementRequest { from_ms, until_ms }),
+        @if shown.lines.is_empty() { (empty("None were found in this period", &html! {})) }
+        @else { div #lines { (table(headings, shown.lines.iter().map(|it| row(view, it)))) } }
+        (technical(&html! { "After block " (summary.opening_block) " up to block " (summary.closing_block) ", for the account " (copyable(&summary.address, "account's address")) }))
     }
 }
 
 pub(super) async fn page(view: View, Query(query): Query<Pairs>) -> Page {
-    let (from, to) = (field(&query, "from"), field(&query, "to"));
-    let below = match period_of(from, to) {
+    let presets = view.frame.zone.presets(view.rules.server_time_ms);
+    let (from, to) = match (field(&query, "from"), field(&query, "to")) {
+        ("", "") => (&*presets[0].1, &*presets[0].2),
+        given => given,
+    };
+    let below = match view.frame.zone.period(from, to) {
         // A statement comes from the chain, so an automatic refresh does not ask for it.
-        _ if !view.fresh || from.is_empty() && to.is_empty() => html! {},
-        Ok(period) => result(&read(&view, period).await?, period),
+        _ if !view.fresh => html! {},
+        Ok((from_ms, until_ms)) => {
+            let period = GetAccountStatementRequest { from_ms, until_ms };
+            match read(&view, period).await {
+                Ok(shown) => result(&view, &shown, period),
+                Err(why) => html! { div .notice.bad { (problem::brief(&why)) } },
+            }
+        }
         Err(why) => html! { p .notice.bad { (why) } },
     };
     let main = html! {
-        form role="search" action="./statement" {
-            label { "From (UTC)" input type="date" name="from" value=(from) required; }
-            label { "To (UTC)" input type="date" name="to" value=(to); }
-            button { "Show the statement" }
+        nav .chips aria-label="Period" {
+            @for (name, first, last) in &presets {
+                a href=(url("./statement", &[("from", first), ("to", last)])) aria-current=[(first == from && last == to).then_some("true")] { (name) }
+            }
         }
+        form role="search" action="./statement" {
+            label { "First day" input type="date" name="from" value=(from) required; }
+            label { "Last day" input type="date" name="to" value=(to); }
+            button .quiet { "Show the statement" }
+        }
+        p .faint.small { "Days begin at midnight in the time zone " (view.frame.zone.name()) "." }
         (below)
     };
     view.show("Account statement", &main)

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use quorate_invoice::status::{Outlook, Status};
 use quorate_invoice::warning::{Rank, rank};
 use quorate_protocol::ballot::state_name;
-use quorate_protocol::wire::{self, BallotState, PayloadEncoding};
+use quorate_protocol::wire::{self, BallotState, FailureEvidence, PayloadEncoding};
 pub(super) use quorate_protocol::words::span;
 use quorate_protocol::{Choice, Value};
 
@@ -142,21 +142,114 @@ pub(super) fn short(address: &str) -> String {
     }
 }
 
-/// A token that is not in the address book is named by its address, and counted in its smallest unit.
-pub(super) fn amount(amount: &str, asset: &str, token: &str) -> Markup {
-    html! {
-        (amount) " "
-        @if asset == token && !token.is_empty() { "base units of " code { (short(asset)) } } @else { (asset) }
+/// Groups digits with narrow spaces, which no country reads as a decimal sign.
+fn grouped(whole: &str) -> String {
+    let mut text = whole.to_owned();
+    let digits = whole.bytes().rev().take_while(u8::is_ascii_digit).count();
+    for behind in (3..digits).step_by(3) {
+        text.insert(whole.len() - behind, '\u{202f}');
+    }
+    text
+}
+
+/// An exact amount with at least two decimals. It never has three, because a German reader would
+/// take 1.125 for more than a thousand. A text that does not end in a number stays as it is.
+pub(super) fn figure(amount: &str) -> String {
+    if !amount.ends_with(|it: char| it.is_ascii_digit()) {
+        return amount.to_owned();
+    }
+    let (whole, fraction) = amount.split_once('.').unwrap_or((amount, ""));
+    let fraction = fraction.trim_end_matches('0');
+    let width = if fraction.len() == 3 { 4 } else { 2 };
+    format!("{}.{fraction:0<width$}", grouped(whole))
+}
+
+/// An amount with its asset. Without an asset, it is a plain number.
+pub(super) fn money_text(amount: &str, asset: &str) -> String {
+    match asset {
+        "" => amount.to_owned(),
+        _ => format!("{} {asset}", figure(amount)),
     }
 }
 
-/// The payee's name from the address book, and its whole address.
-pub(super) fn payee(payment: &wire::Payment) -> Markup {
-    html! {
-        @if !payment.payee_name.is_empty() { strong { (payment.payee_name) } " " }
-        (copyable(&payment.payee, "address"))
-        (chain_memo(payment))
+pub(super) fn money(amount: &str, asset: &str) -> Markup {
+    html! { span .money.long[amount.len() > 14] { (money_text(amount, asset)) } }
+}
+
+/// A token that is not in the address book is named by its address, and counted in its smallest unit.
+pub(super) fn amount(amount: &str, asset: &str, token: &str) -> Markup {
+    match asset == token && !token.is_empty() {
+        true => html! { (grouped(amount)) " base units of " code { (asset) } },
+        false => money(amount, asset),
     }
+}
+
+/// Where a payment stands, in the words of finance.
+pub(super) fn status_text(payment: &wire::Payment) -> &str {
+    let pays = !payment.payee.is_empty() || !payment.movements.is_empty();
+    let request = payment.request.as_ref();
+    match Status::of(payment) {
+        Status::Open if request.is_some_and(|it| it.approved_by.len() < it.threshold as usize) => {
+            "Waiting for approval"
+        }
+        Status::Collecting if request.is_none() => "Needs direct votes",
+        Status::Open | Status::Released | Status::Collecting | Status::ThresholdReached => {
+            "Approved"
+        }
+        Status::Submitted if pays => "Being paid",
+        Status::Submitted => "Being sent",
+        Status::Confirmed if pays => "Paid",
+        Status::Confirmed => "Confirmed",
+        Status::Failed => "Failed",
+        Status::Declined => "Declined",
+        Status::Expired => "Expired",
+        Status::Cancelled => "Cancelled",
+        Status::Superseded => "Reference used otherwise",
+        Status::AbortedTimeout => "Timed out",
+        Status::AbortedSplit | Status::AbortedByzantine => "Stopped by a disagreement",
+        Status::Unknown => &payment.status,
+    }
+}
+
+/// The same as badges. The title is the state's name, which the manual and the commands use.
+pub(super) fn status(payment: &wire::Payment) -> Markup {
+    html! {
+        span .badge.(tone(&payment.status)) title=(payment.status) { (status_text(payment)) }
+        @match payment.failure() {
+            FailureEvidence::Unspecified => {}
+            FailureEvidence::Unproven => { " " (badge("warn", "may still be paid")) }
+            FailureEvidence::Observed => { " " (badge("warn", "not proven unpaid")) }
+            FailureEvidence::Proven => { " " (badge("", "not paid")) }
+        }
+        (outcome(FailureEvidence::Unspecified, payment.undone_ms))
+    }
+}
+
+/// The person who has requested a payment, or else their trustee.
+pub(super) fn maker(payment: &wire::Payment) -> Markup {
+    let trustee = payment.request.as_ref().map_or("", |it| &it.requested_by);
+    html! { @match &*payment.requested_by_person { "" => (trustee), person => (person) } }
+}
+
+/// Folds away what only an operator needs.
+pub(super) fn technical(content: &Markup) -> Markup {
+    html! { details .technical { summary { "Technical details" } (content) } }
+}
+
+/// Takes the place of a list that has no entries.
+pub(super) fn empty(title: &str, hint: &Markup) -> Markup {
+    html! { div .empty { strong { (title) } " " div { (hint) } } }
+}
+
+/// A link with a query, from which empty fields are left out.
+pub(super) fn url(path: &str, fields: &[(&str, &str)]) -> String {
+    let set = Vec::from_iter(fields.iter().filter(|it| !it.1.is_empty()));
+    let query = serde_urlencoded::to_string(set).unwrap_or_default();
+    format!("{path}?{query}").trim_end_matches('?').to_owned()
+}
+
+pub(super) fn run_url(run: &wire::RunId) -> String {
+    format!("./run?by={}&expires={}", run.requested_by, run.expires_ms)
 }
 
 /// The memo on the chain, which decides whom an exchange credits.
@@ -202,6 +295,22 @@ mod tests {
             shown("uusdc", "uusdc"),
             "5 base units of <code>uusdc</code>"
         );
-        assert_eq!(shown("0xBTC", "0xb6ed"), "5 0xBTC");
+        assert!(shown("0xBTC", "0xb6ed").contains(">5.00 0xBTC<"));
+    }
+
+    #[test]
+    fn a_figure_is_exact_and_reads_the_same_in_english_and_german() {
+        for (amount, shown) in [
+            ("1250", "1_250.00"),
+            ("1.250", "1.25"),
+            ("1.125", "1.1250"),
+            ("-100000.5", "-100_000.50"),
+            ("1234567.000000000000000001", "1_234_567.000000000000000001"),
+            ("at least 1000", "at least 1_000.00"),
+            ("not known", "not known"),
+            ("", ""),
+        ] {
+            assert_eq!(super::figure(amount).replace('\u{202f}', "_"), shown);
+        }
     }
 }

@@ -1,0 +1,155 @@
+//! Tells a person what went wrong, and what they can do next. Programs get [`Problem::advice`].
+
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse as _, Response};
+use maud::{Markup, html};
+
+use super::navigation::root_of;
+use super::words::{sentence, technical};
+use super::{Frame, document, findings, sign_in};
+use crate::access::Site;
+use crate::error::Problem;
+
+/// What has happened, and the next step.
+fn explain(problem: &Problem, only_looked: bool) -> (String, String) {
+    let said = findings::plain(&problem.message);
+    let again = match only_looked {
+        true => "Try again in a moment, and tell your operator if it lasts",
+        false => {
+            "What you asked for may still have been done, so look it up before you try again. Never repeat a payment under a new reference, because both could be paid"
+        }
+    };
+    let (what, next) = match (&*problem.reason, problem.status.as_u16()) {
+        ("UNKNOWN_TRANSACTION", _) => (
+            "This account has no payment with that reference",
+            "Search for it under Payments, which covers all accounts. A payment that was just requested may still appear, so do not pay it in another way",
+        ),
+        ("WRONG_ROLE", _) => (
+            "Your role does not allow this",
+            "Ask a colleague who may do it, or your operator",
+        ),
+        ("OTHER_NODES_CLIENT", _) => ("Your access is not set up correctly", "Tell your operator"),
+        ("CROSS_ORIGIN", _) => (
+            "The form was sent from another site, so nothing was done",
+            "Start again from the inbox, and tell your operator if it happens again",
+        ),
+        ("NO_SUCH_ROUTE" | "UNKNOWN_ACCOUNT", _) | (_, 405) => (
+            "There is no page at this address",
+            "Check the link, or start from the inbox",
+        ),
+        ("NODE_TOO_OLD", _) => (
+            "The account runs an older version of Quorate",
+            "Ask your operator to upgrade it",
+        ),
+        ("SECOND_CHOICE" | "BAD_INVITATION" | "BAD_PASSKEY", _) => (&*said, problem.advice()),
+        ("STALE_CHALLENGE" | "PASSKEY_REQUIRED", _) => (
+            &*said,
+            "Confirm with your passkey again, which never counts twice",
+        ),
+        ("BAD_PAYEE_NAME" | "BAD_ADDRESS" | "PAYEE_EXISTS", _) => {
+            (&*said, "Check what you have typed")
+        }
+        (_, 403 | 501) => (&*said, "Ask your operator"),
+        (_, 404 | 409) => (&*said, "Open the page again to see how things stand now"),
+        (_, 410) => (&*said, "Start again from the inbox"),
+        (_, 408 | 429) => (&*said, again),
+        (_, 400..=499) => (&*said, "Correct this, and try again"),
+        (_, 502 | 504) => ("The account could not be reached", again),
+        _ => ("Quorate cannot do this at the moment", again),
+    };
+    (sentence(what), sentence(next))
+}
+
+/// The reason, and the node's own words if the explanation has replaced them and an operator needs them.
+fn details(problem: &Problem) -> Markup {
+    let is_needed = problem.status.is_server_error() || problem.reason == "CROSS_ORIGIN";
+    technical(&html! { code { (problem.reason) } @if is_needed { " " (problem.message) } })
+}
+
+/// Why a part of a page could not be read.
+pub(super) fn brief(problem: &Problem) -> Markup {
+    let (what, next) = explain(problem, true);
+    html! { (what) " " (next) (details(problem)) }
+}
+
+/// Why an action has failed.
+pub(super) fn notice(problem: &Problem) -> Markup {
+    told(problem, false)
+}
+
+fn told(problem: &Problem, only_looked: bool) -> Markup {
+    let (what, next) = explain(problem, only_looked);
+    html! { div .notice.bad { p #problem { strong { (what) } } p #advice { (next) } (details(problem)) } }
+}
+
+/// The page that had a form. A proxy's prefix is unknown, so only the end of the `Referer` counts.
+pub(crate) fn page_of_form(referer: &str) -> Option<Uri> {
+    let uri: Uri = referer.parse().ok()?;
+    let (directory, page) = uri.path().rsplit_once('/')?;
+    let account = directory
+        .rfind("/accounts/")
+        .map_or("", |at| &directory[at..]);
+    let query = uri.query().map(|it| format!("?{it}")).unwrap_or_default();
+    // Without a draft, these pages exist only as the answers to forms.
+    let page = match page {
+        "upload" if query.is_empty() => "new",
+        "confirm" if query.is_empty() => "",
+        page => page,
+    };
+    format!("{account}/{page}{query}").parse().ok()
+}
+
+/// Renders an error as a page. After a GET, the page retries by itself while the node is down.
+pub(crate) fn page(
+    site: &Site,
+    frame: Option<&Frame>,
+    problem: &Problem,
+    only_looked: bool,
+    uri: &Uri,
+    form: Option<&Uri>,
+) -> Response {
+    let (root, title) = (root_of(uri.path()), "That did not work");
+    let is_live = only_looked && problem.status.is_server_error();
+    let main = html! {
+        div #error { (told(problem, only_looked)) }
+        p .actions {
+            button .scripted type="button" data-back { "Go back" }
+            a .button href=(root) { "Back to the inbox" }
+        }
+    };
+    let page = match frame {
+        _ if problem.status == StatusCode::UNAUTHORIZED => {
+            let opened = Some(uri).filter(|it| only_looked || it.path() == "/enter");
+            let main = sign_in::form(site, problem, &root, opened.or(form));
+            document("Sign in", &main, false, &root)
+        }
+        Some(frame) => frame.show(None, title, &html! { h1 { (title) } (main) }, is_live),
+        None => document(title, &main, is_live, &root),
+    };
+    (problem.status, page).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_node_is_not_blamed_on_the_role() {
+        let refusal = Problem::new(StatusCode::FORBIDDEN, "WRONG_ROLE", "");
+        assert!(brief(&refusal.of_reading()).0.contains("older version"));
+    }
+
+    #[test]
+    fn a_sign_in_leads_back_to_the_form_under_any_prefix() {
+        for (referer, page) in [
+            ("https://a.example/pay/new?payee=a/b", "/new?payee=a/b"),
+            (
+                "https://a.example/pay/accounts/base/upload",
+                "/accounts/base/new",
+            ),
+            ("https://a.example//b.example/", "/"),
+        ] {
+            assert_eq!(page_of_form(referer).unwrap().to_string(), page);
+        }
+    }
+}
