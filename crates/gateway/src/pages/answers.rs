@@ -1,50 +1,12 @@
-//! Says in plain words where a request stands, what the person has answered, and who is missing.
+//! Says in plain words what the person has answered, what they may do, and who is missing.
 
 use maud::{Markup, html};
 use quorate_invoice::Status;
 use quorate_protocol::wire::{Payment, RequestAct};
+use quorate_review::{has_threshold, is_open};
 
 use super::View;
-use super::words::{badge, count, outcome, tone};
-
-/// A payment's status in plain words.
-pub(super) fn plain<'a>(view: &View, payment: &'a Payment) -> &'a str {
-    match Status::of(payment) {
-        Status::Open
-            if payment
-                .request
-                .as_ref()
-                .is_some_and(|it| it.approved_by.len() < it.threshold as usize) =>
-        {
-            "Needs approvals"
-        }
-        Status::Collecting if payment.request.is_none() => "Needs votes",
-        Status::Open | Status::Released | Status::Collecting | Status::ThresholdReached => {
-            "Approved"
-        }
-        Status::Submitted if view.pays() => "Being paid",
-        Status::Submitted => "Being sent",
-        Status::Confirmed if view.pays() && !payment.tx_id.starts_with("rules:") => "Paid",
-        Status::Confirmed => "Confirmed",
-        Status::Failed => "Failed",
-        Status::Declined => "Declined",
-        Status::Expired => "Expired",
-        Status::Cancelled => "Cancelled",
-        Status::Superseded => "Id used otherwise",
-        Status::AbortedTimeout => "Timed out",
-        Status::AbortedSplit => "Votes were split",
-        Status::AbortedByzantine => "Stopped by dissent",
-        Status::Unknown => &payment.status,
-    }
-}
-
-/// The same as a badge. Its title is the state's name, which the manual and the commands use.
-pub(super) fn status(view: &View, payment: &Payment) -> Markup {
-    html! {
-        span class={ "badge " (tone(&payment.status)) } title=(payment.status) { (plain(view, payment)) }
-        (outcome(payment.failure(), payment.undone_ms))
-    }
-}
+use super::words::{badge, count};
 
 /// The answer of the person who looks at the page, which can differ from that of their trustee.
 pub(super) fn own(view: &View, payment: &Payment) -> RequestAct {
@@ -61,6 +23,9 @@ pub(super) fn own(view: &View, payment: &Payment) -> RequestAct {
 pub(super) fn own_badge(view: &View, payment: &Payment) -> Option<Markup> {
     let trustee = &view.rules.node_id;
     Some(match (own(view, payment), payment.own_answer()) {
+        (RequestAct::Approve, _) if uncounted(view, payment).is_some() => {
+            badge("warn", "your approval does not count")
+        }
         (RequestAct::Approve, _) => badge("good", "you approved"),
         (RequestAct::Decline, _) => badge("warn", "you declined"),
         (_, RequestAct::Approve) => badge("good", &format!("{trustee} approved")),
@@ -69,91 +34,172 @@ pub(super) fn own_badge(view: &View, payment: &Payment) -> Option<Markup> {
     })
 }
 
-/// Whether the person's approval would be news.
-pub(super) fn may_approve(view: &View, payment: &Payment) -> bool {
-    view.approves() && ![own(view, payment), payment.own_answer()].contains(&RequestAct::Approve)
+/// Whether the person is offered an act. The node decides whether it is allowed.
+pub(super) fn may(view: &View, act: RequestAct, payment: &Payment) -> bool {
+    let (own, trustee) = (own(view, payment), payment.own_answer());
+    let is_nobodys = payment.approved_by_people.is_empty() && payment.declined_by_person.is_empty();
+    is_open(payment)
+        && Status::of(payment) != Status::Submitted
+        && match act {
+            RequestAct::Cancel => payment.request.iter().any(|it| {
+                let is_operator =
+                    view.me.role == "operator" && it.requested_by == view.rules.node_id;
+                it.tries.is_empty() && view.requests() && (is_operator || is_maker(view, payment))
+            }),
+            _ if !view.approves() => false,
+            RequestAct::Approve => own != act && trustee != act && !has_threshold(payment),
+            RequestAct::Decline => trustee != act,
+            // A colleague's answer is replaced by an answer of one's own, and not by a withdrawal.
+            _ => own != RequestAct::Unspecified || trustee != own && is_nobodys,
+        }
 }
 
-/// Says before a person approves that the policy will not count it.
-pub(super) fn uncounted(view: &View, payment: &Payment) -> Markup {
+fn is_maker(view: &View, payment: &Payment) -> bool {
+    !view.me.name.is_empty() && payment.requested_by_person == view.me.name
+}
+
+/// Whether the policy's words about a hold say that the person's approval does not count.
+pub(super) fn is_discounted(view: &View, held: &str) -> bool {
+    held.contains(&format!("The approval of {}, ", view.me.name))
+}
+
+/// Why the policy does not count the person's approval, whether or not they have given it.
+pub(super) fn uncounted(view: &View, payment: &Payment) -> Option<&'static str> {
     let (name, awaited) = (&view.me.name, &payment.awaited_people);
-    let why = if payment.needed_people == 0 || payment.approved_by_people.contains(name) {
-        None
-    } else if payment.requested_by_person == *name {
-        Some("you have made this request".to_owned())
-    } else if !awaited.is_empty() && !awaited.contains(name) {
-        Some(format!(
-            "the policy waits for {}, and you are {name}",
-            awaited.join(", ")
-        ))
-    } else {
-        (payment.needs_passkeys && view.node.person.is_none())
-            .then(|| "you have not signed in with a passkey".to_owned())
+    let is_other = match payment.approved_by_people.contains(name) {
+        true => payment
+            .policy
+            .iter()
+            .any(|it| is_discounted(view, &it.message)),
+        false => !awaited.is_empty() && !awaited.contains(name),
     };
-    html! { @if let Some(why) = why { p .notice.warn { "Your approval will not end the hold on " (payment.tx_id) ", because " (why) "." } } }
+    if payment.needed_people == 0 {
+        None
+    } else if is_maker(view, payment) {
+        Some("you made the request")
+    } else if payment.needs_passkeys && view.node.person.is_none() {
+        Some("you have not signed in with a passkey")
+    } else {
+        is_other.then_some("your policy asks for other approvals")
+    }
 }
 
-/// A trustee's name. The own trustee's is followed by the people who have acted for it.
-pub(super) fn trustee(view: &View, node_id: &str, people: &[String]) -> String {
-    let people = Vec::from_iter(
-        people
-            .iter()
-            .filter(|it| !it.is_empty())
-            .map(|it| you(view, it)),
-    );
+/// The people who have acted for the own trustee, or else the trustee's name.
+pub(super) fn who(view: &View, node_id: &str, people: &[String]) -> String {
+    let people = Vec::from_iter(people.iter().map(|it| you(view, it))).join(", ");
     match node_id == view.rules.node_id && !people.is_empty() {
-        true => format!("{node_id} ({})", people.join(", ")),
+        true => people,
         false => node_id.to_owned(),
     }
 }
 
 fn you<'a>(view: &View, name: &'a str) -> &'a str {
-    if name == view.me.name { "you" } else { name }
+    if name == view.me.name && !name.is_empty() {
+        "you"
+    } else {
+        name
+    }
 }
 
-/// The trustees that approve, and the people who approve while their trustee's policy still holds.
+/// The colleagues and the other trustees that approve.
 pub(super) fn approvers(view: &View, payment: &Payment) -> String {
     let (own, people) = (&view.rules.node_id, &payment.approved_by_people);
-    let mut all = Vec::from_iter(
-        payment
-            .approved_by
-            .iter()
-            .map(|it| trustee(view, it, people)),
-    );
-    if !payment.approved_by.contains(own) && !people.is_empty() {
-        let people = Vec::from_iter(people.iter().map(|it| you(view, it))).join(", ");
-        all.push(format!("{people} ({own} still holds it)"));
-    }
-    all.join(", ")
+    let held = Some(own).filter(|it| !payment.approved_by.contains(it) && !people.is_empty());
+    let all = held.into_iter().chain(&payment.approved_by);
+    Vec::from_iter(all.map(|it| who(view, it, people))).join(", ")
 }
 
-/// Whose approvals the request still needs.
-pub(super) fn missing(view: &View, payment: &Payment) -> Option<Markup> {
-    let request = payment.request.as_ref().filter(|it| !it.closed)?;
-    let trustees = (request.threshold as usize)
+fn some_of(number: usize, names: &[&str], noun: &str) -> String {
+    match names {
+        [] => count(number, noun),
+        _ if names.len() < number => format!(
+            "{} and {}",
+            names.join(", "),
+            count(number - names.len(), noun)
+        ),
+        _ if names.len() == number => names.join(" and "),
+        _ if number == 1 => names.join(" or "),
+        _ => format!("any {number} of {}", names.join(", ")),
+    }
+}
+
+/// Whose approvals a request still needs, as a sentence.
+pub(super) fn waiting(view: &View, payment: &Payment) -> Option<String> {
+    let request = payment
+        .request
+        .as_ref()
+        .filter(|_| Status::of(payment) == Status::Open)?;
+    let missing = (request.threshold as usize)
         .checked_sub(request.approved_by.len())
         .filter(|it| *it > 0)?;
-    let some_of = |number: usize, names: Vec<&str>| match names.len() > number {
-        true => format!("any {number} of these: {}", names.join(", ")),
-        false => names.join(", "),
-    };
-    let people = match Vec::from_iter(payment.awaited_people.iter().map(|it| you(view, it))) {
-        names if names.is_empty() => count(payment.needed_people as usize, "approval"),
-        names => some_of(payment.needed_people as usize, names),
-    };
-    let awaited = Vec::from_iter(payment.awaited_trustees.iter().map(String::as_str));
-    let is_short = (1..payment.needed_people as usize).contains(&payment.awaited_people.len());
-    (!awaited.is_empty() || payment.needed_people > 0).then(|| html! {
-        @if payment.needed_people > 0 {
-            div {
-                "People of " (view.rules.node_id) @if payment.needs_passkeys { ", with a passkey" } " – " (people)
-                @if is_short { ". That is not enough, because the person who made the request does not count" }
-            }
+    let own = &view.rules.node_id;
+    let mut others = Vec::from_iter(payment.awaited_trustees.iter().map(String::as_str));
+    let (needed, people) = (payment.needed_people as usize, &payment.awaited_people);
+    let own = others.iter().position(|it| it == own).map(|at| {
+        others.remove(at);
+        let names = Vec::from_iter(people.iter().map(|it| you(view, it)));
+        match needed {
+            0 if !payment.approved_by_people.is_empty() => "your policy's delay".to_owned(),
+            0 if view.approves() => "you".to_owned(),
+            0 => "a colleague".to_owned(),
+            _ => some_of(needed, &names, "more colleague"),
         }
-        @if !awaited.is_empty() { div {
-            @let declined = trustees.saturating_sub(awaited.len());
-            "Trustees – " (some_of(trustees, awaited))
-            @if declined > 0 { ", and " (declined) " of those that have declined" }
-        } }
-    })
+    });
+    let mut text = match (own, missing) {
+        (None, _) => some_of(missing, &others, "more trustee"),
+        (Some(own), 1) if others.is_empty() => own,
+        (Some(own), 1) => format!("{own}, or for {}", others.join(" or ")),
+        (Some(own), _) => format!(
+            "{own}, and for {}",
+            some_of(missing - 1, &others, "more trustee")
+        ),
+    };
+    if (1..needed).contains(&people.len()) {
+        text += ". Your policy names too few people, because the requester does not count";
+    }
+    Some(format!("Waiting for {text}."))
+}
+
+/// The tone and the words for a request that the person has approved.
+pub(super) fn approved(view: &View, payment: &Payment) -> (&'static str, String) {
+    let next = waiting(view, payment);
+    match (uncounted(view, payment), Status::of(payment)) {
+        (Some(why), _) => (
+            "warn",
+            format!(
+                "Your approval does not count, because {why}. {}",
+                next.unwrap_or_default()
+            ),
+        ),
+        (_, Status::Declined) => (
+            "warn",
+            "You approved, but too many others have declined.".to_owned(),
+        ),
+        _ => (
+            "good",
+            format!(
+                "Approved. {}",
+                next.as_deref().unwrap_or("No further approval is needed.")
+            ),
+        ),
+    }
+}
+
+/// Who has made a request, and when.
+pub(super) fn asked(view: &View, payment: &Payment) -> Markup {
+    html! {
+        @if let Some(request) = &payment.request {
+            "by " bdi { (who(view, &request.requested_by, std::slice::from_ref(&payment.requested_by_person))) }
+            ", " (view.time(request.opened_ms))
+        }
+    }
+}
+
+/// A held request as it would be if only the own trustee were missing.
+pub(super) fn own_part(view: &View, mut payment: Payment) -> Payment {
+    payment.awaited_trustees = vec![view.rules.node_id.clone()];
+    if let Some(request) = &mut payment.request {
+        request.threshold = request.approved_by.len() as u32 + 1;
+    }
+    payment
 }

@@ -1,8 +1,5 @@
 //! The forms for a contract call and for a Transaction Builder file, and how calls are shown.
 
-use axum::body::Bytes;
-use axum::extract::Query;
-use axum::http::{HeaderMap, header};
 use maud::{Markup, html};
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{
@@ -10,21 +7,15 @@ use quorate_protocol::wire::{
 };
 use quorate_review::{MAX_BATCH_FILE_LEN, Plan, Source, lines_of};
 
-use super::field;
+use super::drafts::Sent;
 use super::payment::corrected;
 use super::review::{self, Intent};
-use super::upload::parts;
 use super::words::{badge, days_field};
-use super::{Page, View};
-use crate::api::Pairs;
-
-pub(super) async fn form(view: View, Query(query): Query<Pairs>) -> Page {
-    let old = corrected(&view, field(&query, "tx_id")).await;
-    show(&view, &old, &|name| field(&query, name).to_owned(), None)
-}
+use super::{Page, View, findings};
 
 /// Shows both forms with what was typed into them.
-fn show(view: &View, old: &Markup, typed: &dyn Fn(&str) -> String, error: Option<&str>) -> Page {
+fn show(view: &View, old: &Markup, sent: &Sent, error: Option<&str>) -> Page {
+    let typed = |name: &str| sent.get(name);
     let line = |label: &str, name: &str, is_required: bool| {
         html! {
             label { (label) input name=(name) value=(typed(name)) required[is_required] autocapitalize="off" autocomplete="off"; }
@@ -33,73 +24,58 @@ fn show(view: &View, old: &Markup, typed: &dyn Fn(&str) -> String, error: Option
     let main = html! {
         (old)
         @if let Some(error) = error {
-            div .notice.bad role="alert" { p { "Nothing was requested or approved:" } @for line in error.lines() { p { (line) } } }
+            div .notice.bad role="alert" { p { "Nothing was requested or approved:" } @for line in error.lines() { p { (findings::plain(line)) } } }
         }
         h2 { "From Safe's Transaction Builder" }
-        p { "The calls of a file run in order, and a revert undoes all of them. You can request a file, or approve the open request with this id only if it has exactly the calls of your own copy." }
-        form #batch .fields method="post" action="./calls" enctype="multipart/form-data" {
-            (line("Id", "tx_id", true))
+        p { "The calls of a file run in order, and a revert undoes all of them. You can request a file, or approve the open request with this reference only if it has exactly the calls of your own copy." }
+        form #batch .fields.card data-keep="new batch" method="post" action="./calls" enctype="multipart/form-data" {
+            (line("Reference", "tx_id", true))
             label { "Transaction Builder file" input type="file" name="file" accept=".json,application/json" required; }
-            (line("Memo (optional)", "memo", false))
+            (line("Note (optional)", "memo", false))
             (line("Gas (leave it empty to have it estimated)", "gas", false))
-            (days_field(&typed("days")))
+            (days_field(typed("days")))
             div .actions {
                 button name="act" value="request" { "Request its calls…" }
-                button .quiet name="act" value="approve" { "Approve if it matches…" }
+                @if view.approves() { button .quiet name="act" value="approve" { "Approve if it matches…" } }
             }
         }
         h2 { "One call" }
-        form #call .fields method="post" action="./calls" enctype="multipart/form-data" {
-            (line("Id", "tx_id", true))
+        form #call .fields.card data-keep="new call" method="post" action="./calls" enctype="multipart/form-data" {
+            (line("Reference", "tx_id", true))
             (line("Contract, by name or address", "to", true))
             (line("Function, such as deposit(uint256,address)", "function", true))
             (line("Arguments, separated by commas", "args", false))
             (line("Ether to send, such as 0.1 ETH (optional)", "amount", false))
-            (line("Memo (optional)", "memo", false))
-            (days_field(&typed("days")))
-            div .actions { button name="act" value="request" { "Review" } }
+            (line("Note (optional)", "memo", false))
+            (days_field(typed("days")))
+            div .actions { button .quiet name="act" value="request" { "Review" } }
         }
     };
     view.show("Contract calls", &main)
 }
 
-pub(super) async fn submit(view: View, headers: HeaderMap, body: Bytes) -> Page {
-    let kind = headers.get(header::CONTENT_TYPE);
-    let parts = parts(
-        kind.and_then(|it| it.to_str().ok()).unwrap_or_default(),
-        &body,
-    );
-    let typed = |name: &str| {
-        let bytes = parts.get(name).filter(|it| it.len() <= MAX_BATCH_FILE_LEN);
-        String::from_utf8_lossy(bytes.unwrap_or(&&[][..]))
-            .trim()
-            .to_owned()
-    };
-    let old = corrected(&view, &typed("tx_id")).await;
-    let intent = Intent::read(&typed("act"), &typed("days"))?;
+pub(super) async fn page(mut view: View, sent: Sent) -> Page {
+    view.is_live = false;
+    let typed = |name: &str| sent.get(name).to_owned();
+    let old = corrected(&view, sent.get("tx_id")).await;
+    let refuse = |why: &str| show(&view, &old, &sent, Some(why));
+    if sent.url.is_none() {
+        return show(&view, &old, &sent, None);
+    }
+    let intent = Intent::read(sent.get("act"), sent.get("days"))?;
     let gas = Some(typed("gas"))
         .filter(|it| !it.is_empty())
         .map_or(Ok(0), |it| it.parse());
     let Ok(gas) = gas else {
-        return show(
-            &view,
-            &old,
-            &typed,
-            Some("The gas must be a whole number, such as 500000."),
-        );
+        return refuse("The gas must be a whole number, such as 500000.");
     };
     let mut order = CallsOrder {
         gas,
         ..CallsOrder::default()
     };
-    match parts.get("file") {
+    match &sent.file {
         Some(file) if file.len() > MAX_BATCH_FILE_LEN => {
-            return show(
-                &view,
-                &old,
-                &typed,
-                Some("A Transaction Builder file may have at most 1 MiB."),
-            );
+            return refuse("A Transaction Builder file may have at most 1 MiB.");
         }
         Some(file) => order.builder_file = file.to_vec(),
         None => order.calls.push(CallOrder {
@@ -121,8 +97,14 @@ pub(super) async fn submit(view: View, headers: HeaderMap, body: Bytes) -> Page 
         .first()
         .filter(|_| intent.act == RequestAct::Request)
     {
-        Some(refused) => show(&view, &old, &typed, Some(&refused.error.message)),
-        None => review::page_below(&view, &old, intent, &plan, "./calls"),
+        Some(refused) => refuse(&refused.error.message),
+        None => {
+            let parts = [(&view, plan)];
+            view.show(
+                &intent.question(&parts),
+                &html! { (old) (review::body(intent, &parts, ("", 0))) },
+            )
+        }
     }
 }
 
@@ -132,7 +114,7 @@ pub(super) fn list(payment: &Payment) -> Markup {
         @if !payment.calls.is_empty() {
             div .calls {
                 @if !payment.own_file.is_empty() { p { (payment.own_file) "." } }
-                p { strong { "The calls, as your node has decoded them" } @if payment.gas > 0 { span .faint { " with " (payment.gas) " gas in all" } } }
+                p { strong { "What the calls do" } @if payment.gas > 0 { span .faint { " with " (payment.gas) " gas in all" } } }
                 ol {
                     @for call in &payment.calls {
                         li {
@@ -161,13 +143,18 @@ pub(super) fn effects(payment: &Payment) -> Markup {
     html! {
         @if let Some(effects) = &payment.effects {
             div .calls.effects {
-                p { strong { "In your node's simulation" } }
+                p { strong { "In a trial without money" } }
                 ul {
-                    @for change in &effects.changes { li { (change.description) } }
+                    @for change in &effects.changes { li { (leaves(&change.description)) } }
                     @if effects.changes.is_empty() { li { "no balance and no allowance changes" } }
                 }
-                p .faint { (effects.scope) "." }
+                p .faint { (findings::plain(&effects.scope)) "." }
             }
         }
     }
+}
+
+/// Words a payment as money that leaves, because "loses" sounds like an accident.
+fn leaves(change: &str) -> String {
+    change.replacen("the account loses", "Leaves the account:", 1)
 }

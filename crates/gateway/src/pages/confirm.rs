@@ -1,30 +1,45 @@
-//! Carries out what the review page has shown.
+//! Carries out what a review has shown, and says what became of each payment.
 
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::{Extension, Form, Json};
-use maud::html;
-use quorate_protocol::wire::RequestAct;
-use quorate_review::{Answered, Interrupted, Pick, Plan, Source};
+use maud::{Markup, html};
+use quorate_protocol::wire::{RequestAct, RequestItem, RunId};
+use quorate_review::{Answered, CHUNK, Interrupted, Pick, Plan, Source};
 
-use super::review::{Intent, page_below, picked};
-use super::words::{count, payment_url, table};
-use super::{View, answers, field, passkeys};
+use super::drafts::{Content, Visit, gone};
+use super::review::{self, Intent, picked};
+use super::words::{count, payment_url, run_url};
+use super::{Accounts, Page, View, answers, field, findings, passkeys, payment, problem, run};
 use crate::api::Pairs;
 use crate::error::Problem;
 use crate::node::Node;
 
-const DAY_MS: u64 = 86_400_000;
+pub(super) const DAY_MS: u64 = 86_400_000;
 
-fn picks(form: &Pairs) -> Result<Vec<Pick>, Problem> {
+/// For how many different holds the result looks up who is missing.
+const MOST_HOLDS: usize = 20;
+
+const UNCOUNTED: &str = "Your policy asks for other approvals than yours.";
+const UNSURE: &str = "It is not known whether this was recorded. Go back and repeat the step with the same references, which is safe.";
+const UNSENT: &str = "Not requested. Go back and request the rest with the same references, which pays nothing twice.";
+
+/// The requests that a form answers. A form for several accounts ends its names with `.ACCOUNT`.
+fn picks(form: &Pairs, suffix: &str) -> Result<Vec<Pick>, Problem> {
     let mut picks = Vec::new();
     for (field, overrules) in [("pick", false), ("overrule", true)] {
-        picks.extend(
-            picked(form, field)?
-                .into_iter()
-                .map(|name| Pick { name, overrules }),
-        );
+        let names = picked(form, &format!("{field}{suffix}"))?.into_iter();
+        picks.extend(names.map(|name| Pick { name, overrules }));
+    }
+    if !field(form, "ticks").is_empty() {
+        let ticked = picked::<RequestItem>(form, "row")?.into_iter();
+        let ticked = HashSet::<_>::from_iter(ticked.map(|it| it.tx_id));
+        picks.retain(|it| ticked.contains(&it.name.tx_id));
+        if picks.is_empty() {
+            return Err(Problem::invalid("no payment is ticked"));
+        }
     }
     Ok(picks)
 }
@@ -35,117 +50,299 @@ pub(super) async fn challenge(
     Form(form): Form<Pairs>,
 ) -> Result<Json<serde_json::Value>, Problem> {
     Ok(passkeys::offer(
-        node.session().challenge(&picks(&form)?).await?,
+        node.session().challenge(&picks(&form, "")?).await?,
     ))
 }
 
-/// Whether the policy has counted this person's approval of a request that it still holds.
-async fn is_counted(view: &View, tx_id: &str) -> bool {
-    let found = super::payment::under_id(view, tx_id).await;
-    found
-        .iter()
-        .any(|it| answers::own(view, it) == RequestAct::Approve)
+/// Has the browser forget what was typed or ticked for an act that is done.
+pub(super) fn forget(act: &str) -> Markup {
+    html! { @if !act.is_empty() { span hidden data-forget=(if act == "request" { "new" } else { "picks" }) {} } }
 }
 
-pub(super) async fn submit(view: View, Form(form): Form<Pairs>) -> Result<Response, Problem> {
+#[derive(Default)]
+struct Outcome<'a> {
+    /// The account, id and further explanation of the payments, by their tone and what became of them.
+    groups: BTreeMap<(&'static str, String), Vec<(&'a View, String, String)>>,
+    runs: Vec<RunId>,
+    /// The new review of the payments that have a new warning.
+    review: Option<Markup>,
+    problem: Option<Problem>,
+}
+
+impl<'a> Outcome<'a> {
+    fn add(
+        &mut self,
+        (tone, text): (&'static str, impl ToString),
+        view: &'a View,
+        id: &str,
+        why: &str,
+    ) {
+        let group = self.groups.entry((tone, text.to_string())).or_default();
+        group.push((view, id.to_owned(), findings::plain(why)));
+    }
+
+    /// Requests one account's rows, unless an earlier account has failed.
+    async fn request(&mut self, view: &'a View, items: &[RequestItem], days: u64) {
+        let (session, made) = (
+            view.node.session(),
+            (
+                "good",
+                "Requested. The approvers find this in their inboxes.",
+            ),
+        );
+        for chunk in items.chunks(CHUNK) {
+            let mut fates = vec![("bad", UNSENT); chunk.len()];
+            if self.problem.is_none() {
+                match session
+                    .create_in(self.runs.last().cloned(), chunk, days * DAY_MS)
+                    .await
+                {
+                    Ok(created) => {
+                        self.runs.extend(created.run);
+                        self.runs.dedup();
+                        fates.fill(made);
+                    }
+                    Err(Interrupted { error, .. }) => {
+                        fates.fill(("bad", UNSURE));
+                        // After a refusal, nothing is under way, and the node knows what it has.
+                        if self.problem.insert(error.into()).status.is_client_error()
+                            && let Ok(now) = session.review(chunk).await
+                        {
+                            let known = now
+                                .reviews
+                                .iter()
+                                .map(|it| it.payment.iter().any(|it| !it.status.is_empty()));
+                            fates = known
+                                .map(|it| if it { made } else { ("bad", UNSENT) })
+                                .collect();
+                        }
+                    }
+                }
+            }
+            for (item, fate) in chunk.iter().zip(fates) {
+                self.add(fate, view, &item.tx_id, "");
+            }
+        }
+    }
+
+    async fn answer(
+        &mut self,
+        view: &'a View,
+        intent: Intent,
+        form: &Pairs,
+        picks: &[Pick],
+    ) -> Result<(), Problem> {
+        let session = view.node.session();
+        if intent.act == RequestAct::Approve && view.node.person.is_some() {
+            let answered = session
+                .approve_signed(picks, passkeys::assertion(form)?)
+                .await?;
+            self.note(view, intent, picks, answered).await;
+            return Ok(());
+        }
+        match session
+            .answer(intent.act, field(form, "reason").trim(), picks)
+            .await
+        {
+            Ok(answered) => self.note(view, intent, picks, answered).await,
+            Err(Interrupted { error, done }) => {
+                let is_refused =
+                    self.problem.insert(error.into()).status.is_client_error() && done == 0;
+                for it in picks {
+                    self.add(
+                        (
+                            "bad",
+                            if is_refused {
+                                "This was refused."
+                            } else {
+                                UNSURE
+                            },
+                        ),
+                        view,
+                        &it.name.tx_id,
+                        "",
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn note(&mut self, view: &'a View, intent: Intent, picks: &[Pick], answered: Answered) {
+        let mut rest = HashSet::<_>::from_iter(picks.iter().map(|it| &it.name.tx_id));
+        for it in &answered.recorded {
+            let fate = match intent.act {
+                RequestAct::Approve => answers::approved(view, it),
+                RequestAct::Withdraw => ("good", "Your answer is taken back.".to_owned()),
+                _ => ("good", format!("{}.", intent.past)),
+            };
+            rest.remove(&it.tx_id);
+            self.add(fate, view, &it.tx_id, "");
+        }
+        let mut holds = BTreeMap::new();
+        for (id, why) in &answered.held {
+            rest.remove(id);
+            if answers::is_discounted(view, why) {
+                self.add(("warn", UNCOUNTED), view, id, why);
+                continue;
+            }
+            if !holds.contains_key(why) && holds.len() < MOST_HOLDS {
+                let found = payment::under_id(view, id).await.unwrap_or_default();
+                let own = found
+                    .into_iter()
+                    .find(|it| answers::own(view, it) == RequestAct::Approve);
+                // The rows of one hold wait for the same colleagues, but not for the same trustees.
+                let fate = own.map(|it| answers::approved(view, &answers::own_part(view, it)));
+                holds.insert(why, fate);
+            }
+            let fate = holds.get(why).cloned().flatten();
+            self.add(
+                fate.unwrap_or_else(|| {
+                    ("warn", format!("Still waiting: {}.", findings::plain(why)))
+                }),
+                view,
+                id,
+                "",
+            );
+        }
+        for it in &answered.skipped {
+            let text = match &*it.error.reason {
+                "REVIEW_OUTDATED" => {
+                    "Not approved, because something has changed since your review. Read it, and decide again."
+                }
+                "TOO_LATE" => "Too late.",
+                _ => "This had no effect.",
+            };
+            rest.remove(&it.tx_id);
+            self.add(("bad", text), view, &it.tx_id, &it.error.message);
+        }
+        for id in rest {
+            self.add(
+                ("open", "Enough others had already approved."),
+                view,
+                id,
+                "",
+            );
+        }
+        if !answered.outdated.is_empty() {
+            let plan = Plan::new(
+                view.node.session(),
+                intent.act,
+                Source::Named(&answered.outdated),
+            )
+            .await;
+            self.review = Some(match plan {
+                Ok(plan) => review::body(intent, &[(view, plan)], ("", 0)),
+                Err(error) => problem::notice(&error.into()),
+            });
+        }
+    }
+}
+
+pub(super) async fn submit(
+    accounts: Accounts,
+    Extension(node): Extension<Arc<Node>>,
+    visit: Visit,
+) -> Result<Response, Problem> {
+    let form = visit.read().form;
     let intent = Intent::read(field(&form, "act"), field(&form, "days"))?;
     if field(&form, "doubts") != field(&form, "accepted") {
         return Err(Problem::invalid(
             "it is not certain what the file means. Go back, read the warnings, and tick the box",
         ));
     }
-    let partly = |Interrupted { done, error }| {
-        let mut problem = Problem::from(error);
-        if done > 0 {
-            let done = intent.title(intent.past, done);
-            problem.message = format!("{done}, and then this error occurred: {}", problem.message);
+    // Nothing is signed unless the whole form can be read, and all its accounts answer.
+    let (mut seen, mut parts) = (HashSet::new(), Vec::new());
+    for (name, _) in &form {
+        if let Some(suffix) = name.strip_prefix("pick").or(name.strip_prefix("overrule"))
+            && seen.insert(suffix)
+        {
+            let view = run::view_of(&accounts, suffix.strip_prefix('.').unwrap_or(&node.account))?;
+            parts.push(match intent.act {
+                RequestAct::Request => (view, picked(&form, name)?, Vec::new()),
+                _ => (view, Vec::new(), picks(&form, suffix)?),
+            });
         }
-        problem
-    };
-    let session = view.node.session();
-    let Answered {
-        recorded,
-        paid,
-        unconfirmed,
-        held,
-        skipped,
-        outdated,
-    } = if intent.act == RequestAct::Request {
-        let created = session
-            .create(&picked(&form, "pick")?, intent.days * DAY_MS)
-            .await;
-        Answered {
-            recorded: created.map_err(partly)?.payments,
-            ..Answered::default()
+    }
+    let view = parts
+        .first()
+        .ok_or_else(|| Problem::invalid("no payment is selected"))?
+        .0;
+    let mut outcome = Outcome::default();
+    for (view, items, picks) in &parts {
+        match intent.act {
+            RequestAct::Request => outcome.request(view, items, intent.days).await,
+            _ => outcome.answer(view, intent, &form, picks).await?,
         }
-    } else if intent.act == RequestAct::Approve && view.node.person.is_some() {
-        session
-            .approve_signed(&picks(&form)?, passkeys::assertion(&form)?)
-            .await?
-    } else {
-        session
-            .answer(intent.act, field(&form, "reason").trim(), &picks(&form)?)
-            .await
-            .map_err(partly)?
-    };
-    let done: Vec<_> = recorded.into_iter().map(|it| it.tx_id).collect();
-    let refused: Vec<_> = skipped
-        .into_iter()
-        .map(|it| (it.tx_id, it.error.message))
-        .collect();
-    if let ([tx_id], [], [], 0) = (&*done, &*held, &*refused, paid) {
-        return Ok(Redirect::to(&payment_url(tx_id)).into_response());
     }
-    if let ([], [(tx_id, _)], [], 0) = (&*done, &*held, &*refused, paid)
-        && is_counted(&view, tx_id).await
-    {
-        return Ok(Redirect::to(&payment_url(tx_id)).into_response());
-    }
-    let reasons = |all: &[(String, String)]| {
-        let row = |(tx_id, why): &(String, String)| {
-            (
-                "",
-                [
-                    html! { a href=(payment_url(tx_id)) { (tx_id) } },
-                    html! { (why) },
-                ],
-            )
+    let Outcome {
+        groups,
+        runs,
+        review,
+        problem,
+    } = outcome;
+    let all = groups.values().flatten().count();
+    let done = Vec::from_iter(
+        groups
+            .iter()
+            .filter(|it| it.0.0 == "good")
+            .flat_map(|it| it.1),
+    );
+    let next = Some(field(&form, "next")).filter(|it| it.starts_with("./"));
+    let rest = field(&form, "rest").parse().unwrap_or(0);
+    if let ([(view, id, _)], 1, 0) = (&done[..], all, rest) {
+        let done = if visit.is_browser {
+            format!("&done={}", intent.name)
+        } else {
+            String::new()
         };
-        table(["Id", "Reason"], all.iter().map(row))
-    };
-    if !outdated.is_empty() {
-        let plan = Plan::new(session, intent.act, Source::Named(&outdated)).await?;
-        let counted = done.len() + held.len();
-        let above = html! {
-            p #outdated .notice.bad role="alert" {
-                "You have not approved " (count(outdated.len(), "request")) ", because a new warning has appeared since your review. Read it, and then decide again."
-            }
-            @if counted > 0 { p .notice.good { "Your approval of " (count(counted, "other request")) " is recorded." } }
-            @if !held.is_empty() { (reasons(&held)) }
-            (reasons(&refused))
-        };
-        return Ok(page_below(&view, &above, intent, &plan, "./").into_response());
+        return Ok(Redirect::to(&(view.link(&payment_url(id)) + &done)).into_response());
     }
+    let title = match done.len() {
+        0 if problem.is_some() => "That did not work".to_owned(),
+        0 if groups.keys().any(|it| it.1 == UNCOUNTED) => "Your approval does not count".to_owned(),
+        0 => "Check what has happened".to_owned(),
+        done if done < all => format!("{} {done} of {all} payments", intent.past),
+        _ => format!("{} {}", intent.past, count(all, "payment")),
+    };
     let main = html! {
-        @if paid > 0 { p .notice { "The other trustees have " @if unconfirmed > 0 { "decided " } @else { "paid " } (count(paid, "request")) " in the meantime." } }
-        @if !held.is_empty() {
-            p .notice.warn { "Your policy holds " (count(held.len(), "request")) "." }
-            (reasons(&held))
-        }
-        @if refused.is_empty() && held.is_empty() {
-            p .notice.good {
-                @if intent.act == RequestAct::Request { "The requests are in the replicated log. Each trustee now finds them in its inbox, and so do you." }
-                @else { "Your answers are in the replicated log." }
+        @if let Some(problem) = &problem { (problem::notice(problem)) } @else { (forget(intent.name)) }
+        @for ((tone, text), rows) in &groups {
+            div .outcome.notice.(tone) {
+                strong { (text) }
+                details open[*tone == "bad" || rows.len() < 4] {
+                    summary { (count(rows.len(), "payment")) }
+                    @for (view, id, why) in rows {
+                        p { (run::link(view, id)) @if parts.len() > 1 { " from " (view.node.account) } @if !why.is_empty() { ": " bdi { (why) } } }
+                    }
+                }
             }
-        } @else if !refused.is_empty() {
-            p .notice.bad { "Your answer had no effect on " (count(refused.len(), "request")) "." }
-            (reasons(&refused))
         }
-        p .actions { a .button href="./" { "Back to the inbox" } a .button href="./requests" { "Open requests" } }
+        @if let Some(review) = review { (review) }
+        p .actions {
+            @if let Some(next) = next.filter(|_| rest > 0) { a .button.primary href=(view.top(next)) { "Continue with " (count(rest, "more payment")) } }
+            @else if let Some(next) = next.filter(|it| it.starts_with("./run")) { a .button href=(view.top(next)) { "Open the run" } }
+            @for run in &runs { a .button href=(view.top(&run_url(run))) { "Open the run" } }
+            a .button href=(view.top("./")) { "Back to the inbox" }
+        }
     };
-    let title = match done.is_empty() && !held.is_empty() {
-        true => "Held by your policy".to_owned(),
-        false => intent.title(intent.past, done.len()),
-    };
-    Ok(view.show(&title, &main).into_response())
+    match problem {
+        _ if visit.is_browser => Ok(visit.keep(Content::Result(title, main))?.into_response()),
+        None => Ok(accounts.show(&title, &main).into_response()),
+        Some(mut problem) => {
+            if !done.is_empty() {
+                problem.message =
+                    format!("{title}, and then this error occurred: {}", problem.message);
+            }
+            Err(problem)
+        }
+    }
+}
+
+pub(super) async fn result(mut accounts: Accounts, visit: Visit) -> Page {
+    accounts.is_live = false;
+    match visit.content {
+        Some(Content::Result(title, main)) => accounts.show(&title, &main),
+        _ => Err(gone()),
+    }
 }

@@ -1,249 +1,283 @@
-//! The page of one transaction id: its requests, the trustees' answers, and its ballots.
+//! The page of one payment: what it pays, who is missing, and what the person can do.
+
+use std::slice::from_ref;
 
 use axum::extract::Query;
 use maud::{Markup, html};
 use quorate_invoice::warning::decisive;
 use quorate_invoice::{Finding, Status};
-use quorate_protocol::wire::{Ballot, GetPaymentRequest, GetPaymentResponse, Payment, RequestAct};
-use quorate_review::{Plan, Source, exact, is_open, is_unconfirmed};
+use quorate_protocol::wire::{
+    Ballot, GetPaymentRequest, GetPaymentResponse, Payment, RequestAct, RunId,
+};
+use quorate_review::{Notice, Plan, Source, exact, has_threshold, is_open};
 
-use super::ballot::Which;
 use super::review::{self, pick};
 use super::words::{
-    advice, amount, badge, ballot_url, copyable, memo, moment, outcome, payee, payment_url, state,
-    table, warnings,
+    advice, amount, ballot_url, copy, copyable, outcome, payment_url, run_url, sentence, state,
+    status, technical, url,
 };
-use super::{Page, View, answers, calls, policy, rules};
+use super::{Page, View, answers, calls, confirm, field, findings, problem, rules};
+use crate::api::Pairs;
 use crate::error::Problem;
 
-const DAY_MS: u64 = 86_400_000;
-
-pub(super) async fn page(mut view: View, Query(Which { tx_id }): Query<Which>) -> Page {
+pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
+    let tx_id = field(&query, "tx_id");
     let request = GetPaymentRequest {
         compare: true,
-        tx_id: tx_id.clone(),
+        tx_id: tx_id.to_owned(),
     };
-    let GetPaymentResponse { payments, ballots } =
-        view.look("RequestService/GetPayment", request).await?;
-    let open: Vec<_> = payments.iter().filter(|it| is_open(it)).collect();
+    let GetPaymentResponse {
+        mut payments,
+        ballots,
+    } = view.look("RequestService/GetPayment", request).await?;
+    payments.sort_by_key(|it| !is_open(it));
+    let (first, others) = payments
+        .split_first()
+        .ok_or_else(|| Problem::invalid("no payment has this reference"))?;
+    let open = payments.iter().filter(|it| is_open(it)).count();
     // A review asks the chain, so an automatic refresh does not repeat it.
-    let mut reviews = Vec::new();
-    for payment in open.iter().filter(|_| view.fresh) {
-        let items = [exact(payment, "")];
+    let mut reviewed = None;
+    if open == 1 && view.fresh && !has_threshold(first) {
+        let items = [exact(first, "")];
         let plan = Plan::new(
             view.node.session(),
             RequestAct::Approve,
             Source::Named(&items),
+        )
+        .await;
+        reviewed = Some(
+            plan.map_err(Problem::from)
+                .and_then(|it| review::inline(&view, it)),
         );
-        reviews.push((payment, plan.await.map_err(Problem::from)));
     }
-    // A passkey's own prompt is the confirmation, so its holder approves on this page.
-    let is_direct = view.node.person.is_some() && open.len() == 1;
-    let is_paid =
-        |it: &Payment| Status::of(it) == Status::Confirmed && !it.transaction_hash.is_empty();
-    let first = payments
-        .first()
-        .map_or("unknown", |it| answers::plain(&view, it));
+    let is_final = Status::of(first) == Status::Confirmed && !first.transaction_hash.is_empty();
+    let warnings = |it: &Payment| findings::list(&Notice::about(it, None), &["bad"], false);
+    let spoken = findings::plain(&format!("{tx_id} is {}", first.status));
     let main = html! {
-        div #payment data-live data-reviewed=(open.iter().map(|it| version(it)).collect::<String>()) data-final[payments.iter().any(is_paid)] data-spoken={ (tx_id) ": " (first) } {
-            @if open.len() > 1 {
-                p .notice.bad { (open.len()) " different requests have this id, and at most one of them is paid. Compare each with your own records." }
+        (confirm::forget(field(&query, "done")))
+        div .card.payment.own-page {
+            div #payment data-live data-reviewed=(version(first)) data-final[is_final] data-spoken=(spoken) {
+                h1 { (heading(&view, first)) }
+                (standing(&view, first))
+                (facts(&view, first, ""))
             }
-            @for payment in &payments {
-                // A correction takes the place of what was cancelled.
-                @if Status::of(payment) == Status::Cancelled && !std::ptr::eq(payment, &payments[0]) {
-                    section { p .faint { "An earlier request with this id was cancelled: " (view.describe(payment)) ", requested at " (moment(payment.opened_ms)) } }
-                } @else {
-                    section { (facts(&view, payment, &ballots, is_direct)) }
+            @match &reviewed {
+                Some(Ok(review)) => div #review { (review) },
+                Some(Err(it)) => (problem::notice(it)),
+                None => {}
+            }
+            div #next data-live {
+                // This takes the place of a review that has become outdated.
+                div .current {
+                    (warnings(first))
+                    @if open == 1 && answers::may(&view, RequestAct::Approve, first) {
+                        div .decide {
+                            p .small { "This payment needs a new review before you can approve it." }
+                            a .button.primary href=(payment_url(&first.tx_id)) { "Review it again" }
+                        }
+                    }
                 }
+                (actions(&view, first, open > 1))
             }
-            @if !ballots.is_empty() && (view.node.person.is_none() || ballots.len() > 1) {
-                h2 { "Tries" }
-                (table(["Ballot", "State", "Reason", "Opened"], ballots.iter().map(|it| ("", [
-                    html! { a href=(ballot_url(&it.tx_id)) { (it.tx_id) } },
-                    html! { (state(it.state())) (outcome(it.failure(), it.undone_ms)) },
-                    html! { (it.reason) },
-                    moment(it.opened_ms),
-                ]))))
-            }
-        }
-        @if !reviews.is_empty() {
-            div #review {
-                h2 { "Review" }
-                p .faint { "Your node made these checks at " (moment(view.rules.server_time_ms)) "." }
-                @for (payment, reviewed) in &reviews {
-                    @if reviews.len() > 1 { p .value { (view.describe(payment)) } }
-                    @match reviewed {
-                        Ok(plan) => (review::findings(&view, plan, is_direct && answers::may_approve(&view, payment))),
-                        Err(problem) => p .notice.warn { "The request could not be reviewed: " (problem.message) },
+            div #record data-live {
+                (details(&view, first, &ballots))
+                @for other in others {
+                    section {
+                        p .faint { "Another request has this reference. At most one of them is paid." }
+                        h2 { (heading(&view, other)) }
+                        (standing(&view, other))
+                        @if Status::of(other) != Status::Cancelled { (facts(&view, other, "")) (details(&view, other, &ballots)) }
+                        @if is_open(other) { (warnings(other)) (actions(&view, other, true)) }
                     }
                 }
             }
         }
     };
-    view.show(&tx_id, &main)
+    view.show_bare(tx_id, &main)
 }
 
-/// Changes whenever a review of the request becomes outdated, so that `live.js` removes that review.
+/// Changes whenever a review becomes outdated, so that `live.js` removes that review. Another
+/// approval does that too, because the person's own may now be the one that sends the money.
 fn version(payment: &Payment) -> String {
     let request = payment
         .request
         .as_ref()
-        .map(|it| (it.expires_ms, &it.declines));
+        .map(|it| (it.expires_ms, it.closed, &it.declines));
     let warnings = Vec::from_iter(decisive(payment).map(|it| &it.reason));
-    let facts = format!(
-        "{:?}",
-        (&payment.digest, request, payment.own_answer, warnings)
-    );
+    let answers = (&payment.approved_by, &payment.approved_by_people);
+    let facts = format!("{:?}", (&payment.digest, request, answers, warnings));
     blake3::hash(facts.as_bytes()).to_hex()[..8].to_owned()
 }
 
-fn facts(view: &View, payment: &Payment, ballots: &[Ballot], is_direct: bool) -> Markup {
-    let (request, missing) = (payment.request.as_ref(), answers::missing(view, payment));
-    let ballot = ballots.iter().find(|it| it.tx_id == payment.ballot_id);
-    let explorer = ballot.and_then(|it| it.submission.as_ref());
-    let explorer = explorer
-        .map(|it| &it.explorer_url)
-        .filter(|url| url.starts_with("http"));
+/// The amount and the payee. An address without a name is whole.
+pub(super) fn heading(view: &View, payment: &Payment) -> Markup {
     html! {
-        p .standing {
-            (answers::status(view, payment))
-            @if let Some(own) = answers::own_badge(view, payment) { " " (own) }
-            @if Status::of(payment) == Status::Submitted { " It is approved, and can no longer be withdrawn. It waits for the chain." }
-            @else if Status::of(payment) == Status::ThresholdReached { " The trustees' nodes are signing it." }
-            @else if missing.is_none() { " " (payment.waits_for) }
-        }
-        @if is_unconfirmed(payment) { p .faint { "For operators: " (payment.waits_for) } }
-        (advice(&payment.advice))
-        @if let Some(due) = &payment.due_vote {
-            p .notice.warn { "Your vote in the ballot " (due.tx_id) " is due. Your node does not hold the vote key, so sign the vote on the machine that has it." }
-        }
-        // An automatic refresh has no review, and removes one that lacks these warnings.
-        div .current { (warnings(quorate_review::merged(decisive(payment)).iter().filter(|it| is_open(payment) && it.reason != Finding::Declined))) }
-        (warnings(payment.warnings.iter().filter(|it| it.reason == Finding::Declined)))
-        (rules::change(view, &payment.tx_id, payment.value.as_ref()))
-        dl {
-            @if payment.payee.is_empty() {
-                dt { "Value" } dd .value { (view.describe(payment)) }
-            } @else {
-                dt { "Amount" } dd { strong { (amount(&payment.amount, &payment.asset, &payment.token)) } }
-                dt { "Payee" } dd { (payee(payment)) }
-                @if !payment.token.is_empty() { dt { "Token" } dd { (copyable(&payment.token, "token's address")) } }
-            }
-            @if let Some(request) = request {
-                @if !request.memo.is_empty() { dt { "Memo" } dd { (memo(&request.memo)) " " (badge("", "unverified")) } }
-                dt { "Requested" } dd { "by " (answers::trustee(view, &request.requested_by, std::slice::from_ref(&payment.requested_by_person))) " at " (moment(request.opened_ms)) }
-                @if !request.closed { dt { "Expires" } dd { (moment(request.expires_ms)) } }
-                dt { "Approved by" }
-                dd {
-                    @let approvers = answers::approvers(view, payment);
-                    @if approvers.is_empty() { "nobody" } @else { (approvers) }
-                }
-                @if let Some(missing) = &missing { dt { "Still missing" } dd #missing { (missing) } }
-                @for decline in &request.declines {
-                    dt { "Declined by" }
-                    dd { (answers::trustee(view, &decline.node_id, std::slice::from_ref(&payment.declined_by_person))) " " (memo(&decline.reason)) }
-                }
-                @if request.retry_ms > view.rules.server_time_ms { dt { "Next try" } dd { (moment(request.retry_ms)) } }
-            } @else {
-                dt { "Voted for by" } dd { (payment.approved_by.join(", ")) span .faint { " (direct votes, without a request)" } }
-            }
-            @if !payment.transaction_hash.is_empty() {
-                dt { "Transaction" }
-                dd {
-                    (copyable(&payment.transaction_hash, "hash"))
-                    @if let Some(url) = explorer { " " a href=(url) rel="noreferrer" { "Open in the block explorer" } }
-                }
-            }
-            @if payment.block_number > 0 {
-                dt { "Block" } dd { (payment.block_number) @if payment.block_time_ms > 0 { " at " (moment(payment.block_time_ms)) } }
-            }
-            dt { "Id" } dd { (copyable(&payment.tx_id, "id")) }
-            @if request.is_some() { dt { "Digest" } dd { (copyable(&hex::encode(&payment.digest), "digest")) } }
-        }
-        (policy::ruling(payment))
-        (calls::list(payment))
-        @if payment.advice.contains("--replace") {
-            form method="post" action="./new" {
-                input type="hidden" name="days" value="7";
-                button .quiet name="replace" value=(payment.tx_id) { "Replace…" }
-            }
-        }
-        (actions(view, payment, is_direct))
+        @if payment.payee.is_empty() { bdi .value { (view.describe(payment)) } }
+        @else { (amount(&payment.amount, &payment.asset, &payment.token)) " to " (payee(payment)) }
     }
 }
 
-/// What the person can do with a request. With `is_direct`, the review has the button that approves.
-fn actions(view: &View, payment: &Payment, is_direct: bool) -> Markup {
-    let Some(request) = &payment.request else {
-        return html! {};
-    };
-    let (own, trustee) = (answers::own(view, payment), payment.own_answer());
-    let is_maker = match &*view.me.role {
-        "operator" => request.requested_by == view.rules.node_id,
-        role => !role.is_empty() && role != "reader" && payment.requested_by_person == view.me.name,
-    };
-    // A colleague's answer is replaced by an answer of one's own, and not by a withdrawal.
-    let is_nobodys = trustee != RequestAct::Unspecified
-        && payment.approved_by_people.is_empty()
-        && payment.declined_by_person.is_empty();
-    let days = request
-        .expires_ms
-        .saturating_sub(request.opened_ms)
-        .saturating_add(DAY_MS / 2)
-        / DAY_MS;
-    let days = days.clamp(1, 90).to_string();
-    let typed = [
-        ("days", &days),
-        ("tx_id", &payment.tx_id),
-        (
-            "payee",
-            if payment.payee_name.is_empty() {
-                &payment.payee
-            } else {
-                &payment.payee_name
-            },
-        ),
-        ("amount", &payment.amount),
-        ("asset", &payment.asset),
-        ("chain_memo", &payment.chain_memo),
-        ("memo", &request.memo),
+pub(super) fn payee(payment: &Payment) -> Markup {
+    html! { @if payment.payee_name.is_empty() { span .address { (payment.payee) } } @else { bdi { (payment.payee_name) } } }
+}
+
+fn standing(view: &View, payment: &Payment) -> Markup {
+    let is_pending = is_open(payment) && !has_threshold(payment);
+    let waiting = answers::waiting(view, payment);
+    html! {
+        @if is_pending && answers::own(view, payment) == RequestAct::Approve {
+            @let (tone, text) = answers::approved(view, payment);
+            p .standing.notice.(tone) { (text) }
+        } @else if let Some(waiting) = &waiting {
+            p .standing { @if answers::own(view, payment) == RequestAct::Decline { "You declined. " } (waiting) }
+        } @else {
+            p .standing {
+                (status(payment)) " "
+                @if Status::of(payment) == Status::Submitted { "It is approved, and can no longer be taken back." }
+                @else if payment.ended_ms > 0 { (view.time(payment.ended_ms)) }
+            }
+        }
+        @if is_pending && waiting.is_none() && !payment.waits_for.is_empty() {
+            p .small.faint { (sentence(&findings::plain(&payment.waits_for))) }
+        }
+        @if view.operates() { (advice(&payment.advice)) } @else if !payment.advice.is_empty() {
+            p .notice.warn { "Ask your operator to look at this payment. Do not request it under a new reference, because it could then be paid twice." }
+        }
+        @if let Some(due) = &payment.due_vote {
+            p .notice.warn { "Your vote in the ballot " (due.tx_id) " is due. Your operator must sign it on the machine that has the vote key." }
+        }
+    }
+}
+
+/// All that a person signs, and who has answered. `note` is for a payment that is not yet requested.
+pub(super) fn facts(view: &View, payment: &Payment, note: &str) -> Markup {
+    let request = payment
+        .request
+        .as_ref()
+        .filter(|_| !payment.status.is_empty());
+    let (note, approvers) = (
+        request.map_or(note, |it| &it.memo),
+        answers::approvers(view, payment),
+    );
+    html! {
+        (rules::change(view, &payment.tx_id, payment.value.as_ref()))
+        dl .facts {
+            dt { "Reference" } dd { (payment.tx_id) }
+            @if !note.is_empty() { dt { "Note" } dd { q { bdi { (note) } } " " small { "unverified" } } }
+            @if !payment.payee_name.is_empty() { dt { "Address" } dd { span .address { (payment.payee) } (copy(&payment.payee, "address")) } }
+            @if !payment.chain_memo.is_empty() { dt { "Chain memo" } dd .value { bdi { (payment.chain_memo) } } }
+            @if !payment.token.is_empty() && payment.asset == payment.token { dt { "Asset" } dd .address { (payment.token) } }
+            @if !view.accounts.is_empty() { dt { "Account" } dd { (view.node.account) ", " (view.network()) } }
+            @if request.is_some() { dt { "Requested" } dd { (answers::asked(view, payment)) } }
+            @if !approvers.is_empty() { dt { "Approved by" } dd { (approvers) } }
+            @if let Some(request) = request {
+                @for it in &request.declines {
+                    dt { "Declined by" }
+                    dd { (answers::who(view, &it.node_id, from_ref(&payment.declined_by_person))) @if !it.reason.is_empty() { " " q { bdi { (it.reason) } } } }
+                }
+                @if request.retry_ms > view.rules.server_time_ms { dt { "Next try" } dd { (view.time(request.retry_ms)) } }
+                @if !request.closed { dt { "Expires" } dd { (view.time(request.expires_ms)) } }
+            }
+        }
+        (calls::list(payment))
+    }
+}
+
+fn details(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
+    let ballot = ballots.iter().find(|it| it.tx_id == payment.ballot_id);
+    let explorer = ballot.and_then(|it| Some(&it.submission.as_ref()?.explorer_url));
+    let digest = hex::encode(&payment.digest);
+    let codes = [
+        ("Transaction", &payment.transaction_hash),
+        ("Token", &payment.token),
+        ("Digest", &digest),
     ];
     html! {
-        @if is_open(payment) && Status::of(payment) != Status::Submitted {
-            form method="post" action="./review" {
-                input type="hidden" name="pick" value=(pick(payment, ""));
-                @match (answers::may_approve(view, payment), is_direct) {
-                    (false, _) => {}
-                    (true, false) => button name="act" value="approve" { "Approve…" },
-                    // The link loads the page anew, because the review does not refresh itself.
-                    (true, true) => a .button href={ (payment_url(&payment.tx_id)) "&at=" (version(payment)) "#review" } { "Review and approve ↓" },
-                }
-                @if view.approves() {
-                    @if trustee != RequestAct::Decline { button .quiet name="act" value="decline" { "Decline…" } }
-                    @if own != RequestAct::Unspecified || is_nobodys { button .quiet name="act" value="withdraw" { "Withdraw…" } }
-                }
-                @if is_maker && request.tries.is_empty() { button .quiet name="act" value="cancel" { "Cancel the request…" } }
+        p .actions.small {
+            @if !payment.payee_name.is_empty() { a href=(view.top(&url("./payee", &[("name", &payment.payee_name)]))) { "About this payee" } }
+            @if let Some(it) = &payment.request {
+                @let run = RunId { requested_by: it.requested_by.clone(), expires_ms: it.expires_ms };
+                a href={ (view.top(&run_url(&run))) "&skip=0" } { "Requested together" }
             }
-        } @else if Status::of(payment) == Status::Cancelled && view.is_offered("./new") {
+            @if let Some(url) = explorer.filter(|it| it.starts_with("http")) { a href=(url) rel="noreferrer" { "Open in the block explorer" } }
+        }
+        (technical(&html! {
+            @if !view.operates() { (advice(&payment.advice)) }
+            dl .facts {
+                dt { "State" } dd { (payment.status) " " (payment.waits_for) }
+                @if let Some(ruling) = &payment.policy { dt { "Policy" } dd { (ruling.message) } }
+                @for (name, code) in codes.iter().filter(|it| !it.1.is_empty()) { dt { (name) } dd { (copyable(code, &name.to_lowercase())) } }
+                @if payment.block_number > 0 {
+                    dt { "Block" } dd { (payment.block_number) @if payment.block_time_ms > 0 { ", " (view.time(payment.block_time_ms)) } }
+                }
+                @for it in ballots {
+                    dt { "Ballot" }
+                    dd { a href=(ballot_url(&it.tx_id)) { (it.tx_id) } " " (state(it.state())) (outcome(it.failure(), it.undone_ms)) " " (it.reason) }
+                }
+            }
+        }))
+    }
+}
+
+/// Whether a payment is a transfer that is certainly paid, so that a new reference is a new payment.
+pub(super) fn can_repeat(payment: &Payment) -> bool {
+    let is_doubted = payment
+        .warnings
+        .iter()
+        .any(|it| it.reason == Finding::FinalityBroken);
+    Status::of(payment) == Status::Confirmed && !payment.payee.is_empty() && !is_doubted
+}
+
+/// The secondary actions. A request that `competes` with another is approved on a page of its own.
+fn actions(view: &View, payment: &Payment, competes: bool) -> Markup {
+    let may = |act| answers::may(view, act, payment);
+    let cancelled = payment
+        .request
+        .as_ref()
+        .filter(|_| Status::of(payment) == Status::Cancelled);
+    html! {
+        @if is_open(payment) {
+            form .actions method="post" action="./review" {
+                input type="hidden" name="pick" value=(pick(payment, ""));
+                @if competes && may(RequestAct::Approve) { button .quiet name="act" value="approve" { "Approve this one…" } }
+                @if may(RequestAct::Decline) { button .quiet name="act" value="decline" { "Decline…" } }
+                @if may(RequestAct::Withdraw) {
+                    button .quiet name="act" value="withdraw" { "Take back my " @if payment.own_answer() == RequestAct::Decline { "decline…" } @else { "approval…" } }
+                }
+                @if may(RequestAct::Cancel) { button .quiet name="act" value="cancel" { "Cancel…" } }
+            }
+        } @else if !view.requests() {
+        } @else if can_repeat(payment) {
+            p .actions { a .button href=(url("./new", &[("again", &payment.tx_id)])) { "Pay again" } }
+        } @else if payment.advice.contains("--replace") {
+            form .actions method="post" action="./new" { button .quiet name="replace" value=(payment.tx_id) { "Replace…" } }
+        } @else if let Some(request) = cancelled {
             @if payment.warnings.iter().any(|it| it.reason == Finding::SharedMarker) {
-                p .notice.warn { "This request repeated an earlier payment. Make it again only with " code { "quorate request --again" } ", so that the two cannot both be paid." }
+                p .notice.warn { "This request repeated an earlier payment. Only your operator can repeat it in such a way that the two cannot both be paid." }
             } @else {
-                @let form = if view.makes_calls && view.pays() && payment.payee.is_empty() { "./calls?" } else { "./new?" };
-                p { a .button href={ (form) (serde_urlencoded::to_string(typed).unwrap_or_default()) } { "Request a correction" } }
+                @let form = if view.makes_calls && view.pays() && payment.payee.is_empty() { "./calls" } else { "./new" };
+                @let days = (request.expires_ms.saturating_sub(request.opened_ms) / (confirm::DAY_MS / 2)).div_ceil(2).clamp(1, 90).to_string();
+                @let payee = if payment.payee_name.is_empty() { &payment.payee } else { &payment.payee_name };
+                @let amount = retyped(payment);
+                @let typed = [("days", &*days), ("tx_id", &payment.tx_id), ("payee", payee), ("amount", &amount), ("asset", &payment.asset), ("chain_memo", &payment.chain_memo), ("memo", &request.memo)];
+                p .actions { a .button href=(url(form, &typed)) { "Request a correction" } }
             }
         }
     }
 }
 
-/// The payments under an id. There are none if the node does not answer.
-pub(super) async fn under_id(view: &View, tx_id: &str) -> Vec<Payment> {
+/// The amount for a form. With exactly three decimals, its point could be a thousands separator.
+pub(super) fn retyped(Payment { amount, .. }: &Payment) -> String {
+    amount.clone() + quorate_invoice::amount::doubt(amount).map_or("", |_| "0")
+}
+
+/// The payments under an id.
+pub(super) async fn under_id(view: &View, tx_id: &str) -> Result<Vec<Payment>, Problem> {
     let request = GetPaymentRequest {
         compare: false,
         tx_id: tx_id.to_owned(),
     };
-    let found = view.node.client.get_payment(request).await;
-    found.unwrap_or_default().payments
+    Ok(view.node.client.get_payment(request).await?.payments)
 }
 
 /// Shows the cancelled request that a new one with this id would correct.
@@ -251,7 +285,7 @@ pub(super) async fn corrected(view: &View, tx_id: &str) -> Markup {
     if tx_id.is_empty() {
         return html! {};
     }
-    let found = under_id(view, tx_id.trim()).await;
+    let found = under_id(view, tx_id.trim()).await.unwrap_or_default();
     html! {
         @if let Some(old) = found.first().filter(|it| Status::of(it) == Status::Cancelled) {
             div #corrected .notice {

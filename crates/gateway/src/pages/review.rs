@@ -4,19 +4,17 @@
 //! for a new request, and its digest for an answer. A later change of the address book or a
 //! competing request therefore cannot change what the trustee has confirmed.
 
-use std::collections::HashSet;
-
-use axum::Form;
-use quorate_invoice::Finding;
+use std::collections::{BTreeSet, HashSet};
 
 use maud::{Markup, html};
 use prost::Message as _;
-use quorate_invoice::warning::{Rank, rank};
+use quorate_invoice::warning::is_decisive;
 use quorate_protocol::wire::{Payment, RequestAct, RequestItem};
-use quorate_review::{CHUNK, Entry, Group, Plan, Source, exact, groups, merged, warnings_of};
+use quorate_review::{CHUNK, Entry, Pick, Plan, Source, exact};
 
-use super::words::{amount, count, memo, payee, table, warnings};
-use super::{Page, View, answers, field, passkeys};
+use super::drafts::Sent;
+use super::words::{amount, count};
+use super::{Page, View, answers, calls, findings, passkeys, payment, run};
 use crate::api::Pairs;
 use crate::error::Problem;
 
@@ -28,8 +26,8 @@ const ACTS: [(RequestAct, &str, &str, &str); 5] = [
     (
         RequestAct::Withdraw,
         "withdraw",
-        "Withdraw your answer to",
-        "Withdrew your answer to",
+        "Take back my answer to",
+        "Took back your answer to",
     ),
     (RequestAct::Cancel, "cancel", "Cancel", "Cancelled"),
 ];
@@ -38,7 +36,7 @@ const ACTS: [(RequestAct, &str, &str, &str); 5] = [
 #[derive(Clone, Copy)]
 pub(super) struct Intent {
     pub(super) act: RequestAct,
-    name: &'static str,
+    pub(super) name: &'static str,
     verb: &'static str,
     pub(super) past: &'static str,
     /// How long new requests stay open. 0 means the node's default.
@@ -71,13 +69,26 @@ impl Intent {
         })
     }
 
-    pub(super) fn title(self, verb: &str, items: usize) -> String {
-        let noun = match self.act {
-            RequestAct::Request => "payment",
-            _ => "request",
-        };
-        format!("{verb} {}", count(items, noun))
+    fn button(self, items: usize) -> String {
+        format!("{} {}", self.verb, count(items, "payment"))
     }
+
+    pub(super) fn question(self, parts: &[Part<'_>]) -> String {
+        match entries(parts).count() {
+            0 => format!(
+                "There is nothing to {}",
+                self.name.replace("withdraw", "take back")
+            ),
+            rows => self.button(rows) + "?",
+        }
+    }
+}
+
+/// What an act would do on one account.
+pub(super) type Part<'a> = (&'a View, Plan);
+
+fn entries<'a>(parts: &'a [Part<'a>]) -> impl Iterator<Item = &'a Entry> {
+    parts.iter().flat_map(|it| &it.1.entries)
 }
 
 /// The item for exactly this payment, as the value of a form's field.
@@ -96,244 +107,277 @@ pub(super) fn picked<M: prost::Message + Default>(
         .ok_or_else(|| Problem::invalid("the form is damaged. Load the page again"))
 }
 
-/// Reviews the requests that were ticked in a list.
-pub(super) async fn ticked(view: View, Form(form): Form<Pairs>) -> Page {
-    let intent = Intent::read(field(&form, "act"), "")?;
-    let items: Vec<RequestItem> = picked(&form, "pick")?;
+/// Reviews the requests that were ticked in a list, or in another review.
+pub(super) async fn ticked(mut view: View, sent: Sent) -> Page {
+    view.is_live = false;
+    let url = sent.url.as_deref().ok_or_else(super::drafts::gone)?;
+    let (act, boxes) = match sent.get("instead") {
+        "" => (sent.get("act"), "pick"),
+        act => (act, "row"),
+    };
+    let intent = Intent::read(act, "")?;
+    let items: Vec<RequestItem> = picked(&sent.form, boxes)?;
     let mut ids = HashSet::new();
     let twice = items.iter().find(|it| !ids.insert(&it.tx_id));
     if items.is_empty() || twice.is_some() {
         let main = html! {
             p .notice.warn {
                 @match twice {
-                    Some(item) => { "You selected two different requests with the id " (item.tx_id) ". At most one of them can be paid, so answer them one at a time." }
-                    None => "No request is selected. Tick the box of each request that you want to answer.",
+                    Some(item) => { "You selected two different requests with the reference " (item.tx_id) ". At most one of them can be paid, so answer them one at a time." }
+                    None => "No payment is selected. Tick each payment that you want to answer.",
                 }
             }
             p { a href="./" { "Back to the inbox" } }
         };
-        return view.show("Select requests", &main);
+        return view.show("Select payments", &main);
     }
     let plan = Plan::new(view.node.session(), intent.act, Source::Named(&items)).await?;
-    page(&view, intent, &plan, "./")
+    let mut parts = [(&view, plan)];
+    let onward = match narrow(intent, &mut parts).await? {
+        0 => (
+            sent.get("next"),
+            sent.get("rest").parse::<u16>().unwrap_or(0).into(),
+        ),
+        rest => (url, rest),
+    };
+    view.show(
+        &intent.question(&parts),
+        &html! { (body(intent, &parts, onward)) (back(&view.top("./"), "Back to the inbox")) },
+    )
 }
 
-/// Shows the reviewed items with their totals, and asks for the confirmation.
-pub(super) fn page(view: &View, intent: Intent, plan: &Plan, back: &str) -> Page {
-    page_below(view, &html! {}, intent, plan, back)
+pub(super) fn back(url: &str, words: &str) -> Markup {
+    html! { p { a .button href=(url) { (words) } } }
 }
 
-/// The same page with something above the review.
-pub(super) fn page_below(
-    view: &View,
-    above: &Markup,
-    intent: Intent,
-    plan: &Plan,
-    back: &str,
-) -> Page {
-    let skipped = plan
-        .skipped
-        .iter()
-        .map(|it| ("bad", &it.tx_id, it.row, it.error.message.clone()));
-    let done = plan.done.iter().map(|it| {
-        (
-            "",
-            &it.payment.tx_id,
-            it.row,
-            format!("it {}", quorate_invoice::status::standing(&it.payment)),
-        )
-    });
-    let left_out: Vec<_> = skipped.chain(done).collect();
-    let mut rows: Vec<_> = plan.entries.iter().collect();
-    rows.sort_by_cached_key(|it| {
-        warnings_of(&it.payment)
-            .first()
-            .map_or(Rank::Routine, |it| rank(&it.reason))
-    });
-    let (title, is_new) = (
-        intent.title(intent.verb, rows.len()),
-        intent.act == RequestAct::Request,
-    );
-    let main = html! {
-        (above)
-        @if !rows.is_empty() { p { (consequence(view, intent)) } }
-        (notices(plan))
-        @if !plan.totals.is_empty() && !rows.is_empty() {
-            h2 { "Totals" }
-            div #totals {
-                (table(["Total", "Payments", "Balance", "Already committed"], plan.totals.iter().map(|it| ("", [
-                    amount(&it.amount, &it.asset, &it.token),
-                    html! { (it.count) },
-                    html! { @if it.balance.is_empty() { "could not be read" } @else { (amount(&it.balance, &it.asset, &it.token)) } },
-                    amount(&it.committed, &it.asset, &it.token),
-                ]))))
-                @for total in plan.totals.iter().filter(|it| !it.fee.is_empty()) {
-                    p { "The account also pays a fee of about " (amount(&total.fee, &total.asset, &total.token)) "." }
+/// Reduces an approval that takes several gestures to the next ones. Returns how many rows remain.
+pub(super) async fn narrow(intent: Intent, parts: &mut [Part<'_>]) -> Result<usize, Problem> {
+    let (mut rest, are_several) = (0, parts.len() > 1);
+    for (view, plan) in parts {
+        let is_long = view.node.person.is_some() && plan.entries.len() > CHUNK;
+        if intent.act == RequestAct::Approve && (is_long || are_several) {
+            plan.done.extend(
+                plan.entries
+                    .extract_if(.., |it| !answers::may(view, intent.act, &it.payment)),
+            );
+            rest += plan.entries.len().saturating_sub(CHUNK);
+            plan.entries.truncate(CHUNK);
+            let items = Vec::from_iter(plan.entries.iter().map(Entry::item));
+            plan.totals = view.node.session().review(&items).await?.totals;
+        }
+    }
+    Ok(rest)
+}
+
+/// The review with its buttons. The result leads on to `next`, where `rest` further rows wait.
+pub(super) fn body(intent: Intent, parts: &[Part<'_>], (next, rest): (&str, usize)) -> Markup {
+    let approves = intent.act == RequestAct::Approve;
+    let all = entries(parts).count() + rest;
+    // An approval is given on one account, and any other act on all at once.
+    let forms = parts.chunks(if approves { 1 } else { usize::MAX });
+    html! {
+        @for own in forms {
+            @let rows = entries(own).count();
+            @let has_ticks = approves && rows > 1;
+            div .review.single[rows == 1 && parts.len() == 1] { (form(intent, own, &html! {
+                input type="hidden" name="next" value=(next);
+                input type="hidden" name="rest" value=(all - rows);
+                @for (view, plan) in own { (summary(view, intent, plan)) }
+                @if rows > 0 {
+                    @let has_doubts = own.iter().any(|it| !it.1.doubts.is_empty());
+                    @if has_doubts {
+                        input type="hidden" name="doubts" value="on";
+                        label .accept { input type="checkbox" name="accepted" required; "I have read the warnings, and these are the payments that I mean." }
+                    }
+                    @if intent.act == RequestAct::Decline {
+                        label { "Reason, which all approvers can read" input name="reason" maxlength="256" autocomplete="off"; }
+                    }
+                    // The bar sticks only within this element, so it never comes before a warning.
+                    div {
+                        @for (view, plan) in own.iter().filter(|it| it.1.entries.len() > 1) {
+                            (run::table(view, &plan.entries, has_ticks, false))
+                        }
+                        div .decide.sticks[rows > 1] {
+                            (consequence(intent, own))
+                            button .danger[matches!(intent.act, RequestAct::Decline | RequestAct::Cancel)] {
+                                span .if-all { (intent.button(rows)) }
+                                @if has_ticks { span .if-some { "Approve the " span data-count {} " ticked" } }
+                            }
+                            @if signs(own[0].0, intent) { (passkeys::trouble()) }
+                        }
+                    }
+                    @if has_ticks {
+                        @let url = own[0].0.link("./review");
+                        // This box is sent with the others, and says that a missing tick counts.
+                        div hidden { input type="checkbox" name="ticks" checked; }
+                        div .actions {
+                            button .quiet formaction=(url) formnovalidate name="instead" value="decline" { "Decline the ticked…" }
+                            button .quiet.if-some formaction=(url) name="instead" value="approve" { "Total the ticked" }
+                        }
+                    }
+                }
+            })) }
+        }
+        @if rest > 0 { p .notice { "One approval covers one account and at most 1,000 rows. The next page leads on to " (count(rest, "more payment")) "." } }
+    }
+}
+
+fn signs(view: &View, intent: Intent) -> bool {
+    intent.act == RequestAct::Approve && view.node.person.is_some()
+}
+
+/// The form that carries plans out.
+fn form(intent: Intent, parts: &[Part<'_>], inner: &Markup) -> Markup {
+    let Some((view, plan)) = parts.first() else {
+        return html! {};
+    };
+    let action = if parts.len() > 1 {
+        view.top("./confirm")
+    } else {
+        view.link("./confirm")
+    };
+    // A row that was left out stays so in every review, but a reason belongs to its payment.
+    let key = match plan.entries.first() {
+        Some(first) if intent.act != RequestAct::Approve => {
+            format!("picks {}", first.payment.tx_id)
+        }
+        _ => "rows".to_owned(),
+    };
+    html! {
+        form .plain method="post" action=(action) data-keep=(key) data-passkey=[signs(view, intent).then(|| view.link("./challenge"))] {
+            input type="hidden" name="act" value=(intent.name);
+            input type="hidden" name="days" value=(intent.days);
+            @for (view, plan) in parts {
+                @let account = if parts.len() > 1 { format!(".{}", view.node.account) } else { String::new() };
+                @for (entry, pick) in plan.entries.iter().zip(plan.picks()) {
+                    @let bytes = if intent.act == RequestAct::Request { entry.item().encode_to_vec() } else { pick.name.encode_to_vec() };
+                    input type="hidden" name={ (if pick.overrules { "overrule" } else { "pick" }) (account) } value=(hex::encode(bytes));
+                }
+                // The result of a cancellation names every row that was too late.
+                @for late in plan.done.iter().filter(|_| intent.act == RequestAct::Cancel) {
+                    input type="hidden" name={ "pick" (account) } value=(hex::encode(Pick::from(&late.payment).name.encode_to_vec()));
+                }
+            }
+            (inner)
+        }
+    }
+}
+
+/// The totals and the exceptions of one account.
+fn summary(view: &View, intent: Intent, plan: &Plan) -> Markup {
+    let pays = matches!(intent.act, RequestAct::Request | RequestAct::Approve);
+    html! {
+        @if view.base != "./" { h2 .from { "From " (view.node.account) " " span .faint.small { (view.network()) } } }
+        @if let [only] = &plan.entries[..] {
+            div .card.payment {
+                h2 { (payment::heading(view, &only.payment)) }
+                (payment::facts(view, &only.payment, &only.memo))
+                (calls::effects(&only.payment))
+                @if pays { (balances(plan)) }
+            }
+        } @else if !plan.totals.is_empty() && !plan.entries.is_empty() {
+            div .card.totals {
+                @for it in &plan.totals { p { strong { (amount(&it.amount, &it.asset, &it.token)) } " " span .faint { (count(it.count as usize, "payment")) } } }
+                @if pays { (balances(plan)) }
+                p .if-some.small { "These totals include the rows that you have left out." }
+            }
+        }
+        @if !plan.skipped.is_empty() {
+            div .finding.notice.bad.left-out {
+                strong { "Left out (" (plan.skipped.len()) ")" }
+                @for it in &plan.skipped {
+                    p .lines { (it.tx_id) @if let Some(row) = it.row { " (row " (row) ")" } ": " bdi { (findings::plain(&it.error.message)) } }
                 }
             }
         }
-        @if !left_out.is_empty() {
-            h2 { "Left out: " (left_out.len()) }
-            div #left-out {
-                (table(["Id", "Reason"], left_out.iter().map(|(tone, tx_id, row, why)| {
-                    (*tone, [html! { (tx_id) @if let Some(row) = row { " (row " (row) ")" } }, html! { @for line in why.lines() { div { (line) } } }])
-                })))
+        (findings::list(&plan.notices, &["bad", "warn", ""], plan.entries.len() + plan.done.len() + plan.skipped.len() > 1))
+        @if !plan.done.is_empty() {
+            details .finding.notice.bad[!pays] open[!pays || plan.entries.is_empty() && plan.done.len() < 10] {
+                summary {
+                    @match intent.act { RequestAct::Request => "Already requested", RequestAct::Approve => "Already approved", _ => "Too late" }
+                    " (" (plan.done.len()) ")"
+                }
+                (run::table(view, &plan.done, false, true))
             }
         }
-        @if rows.is_empty() {
-            p { a .button href=(back) { "Back" } }
-        } @else {
-            h2 { @if is_new { "Payments" } @else { "Requests" } }
-            ul #reviewed { @for row in &rows { (entry(view, row, intent.act, rows.len() > 1)) } }
-            (confirmation(view, intent, plan, &title, Some(back)))
-        }
-    };
-    match rows.is_empty() {
-        true => view.show(&format!("There is nothing to {}", intent.name), &main),
-        false => view.show(&format!("{title}?"), &main),
     }
 }
 
-/// The form that carries a plan out.
-fn confirmation(
-    view: &View,
-    intent: Intent,
-    plan: &Plan,
-    button: &str,
-    back: Option<&str>,
-) -> Markup {
-    let signs = intent.act == RequestAct::Approve && view.node.person.is_some();
-    if signs && plan.entries.len() > CHUNK {
-        return html! { p .notice.bad { "A passkey approves at most " (CHUNK) " requests at once. Select fewer, or divide the file." } };
-    }
+fn balances(plan: &Plan) -> Markup {
     html! {
-        form .bar method="post" action="./confirm" data-passkey=[signs.then_some("./challenge")] {
-            input type="hidden" name="act" value=(intent.name);
-            input type="hidden" name="days" value=(intent.days);
-            @for (entry, pick) in plan.entries.iter().zip(plan.picks()) {
-                @let bytes = if intent.act == RequestAct::Request { entry.item().encode_to_vec() } else { pick.name.encode_to_vec() };
-                input type="hidden" name=(if pick.overrules { "overrule" } else { "pick" }) value=(hex::encode(bytes));
+        @for it in &plan.totals {
+            @let money = |number: &str| amount(number, &it.asset, &it.token);
+            div .faint.small {
+                @if it.balance.is_empty() { "The balance in " (it.asset) " could not be read" } @else { "Balance " (money(&it.balance)) }
+                @if !it.committed.trim_matches(['0', '.']).is_empty() { ", with " (money(&it.committed)) " already committed" }
+                @if !it.fee.is_empty() { ". The account also pays a fee of about " (money(&it.fee)) }
             }
-            @if !plan.doubts.is_empty() {
-                input type="hidden" name="doubts" value="on";
-                label .accept { input type="checkbox" name="accepted" required; "I have read the warnings at the top, and these are the payments that I mean." }
-            }
-            @if intent.act == RequestAct::Decline {
-                label { "Reason, shown to the other trustees" input name="reason" maxlength="256" autocomplete="off"; }
-            }
-            button { (button) }
-            @if let Some(back) = back { a .button href=(back) { "Back" } }
-            @if signs { (passkeys::trouble()) }
         }
     }
 }
 
 /// The review of one request on its own page, which has shown the payment itself.
-pub(super) fn findings(view: &View, plan: &Plan, approves: bool) -> Markup {
-    let intent = Intent::read("approve", "")
-        .ok()
-        .filter(|_| approves && !plan.entries.is_empty());
-    html! {
-        @if plan.notices.is_empty() && plan.skipped.is_empty() { p { "There are no warnings." } }
-        (notices(plan))
-        @for it in &plan.skipped { p .notice.bad { "This request cannot be approved: " (it.error.message) } }
+pub(super) fn inline(view: &View, plan: Plan) -> Result<Markup, Problem> {
+    let (intent, parts) = (Intent::read("approve", "")?, [(view, plan)]);
+    let plan = &parts[0].1;
+    Ok(html! {
+        (findings::list(&plan.notices, &["bad", "warn"], false))
+        @for it in &plan.skipped { p .notice.bad { "This cannot be approved: " (findings::plain(&it.error.message)) } }
         @for Entry { payment, .. } in &plan.entries {
-            (warnings(merged(warnings_of(payment)).iter().filter(|it| rank(&it.reason) >= Rank::Ordinary)))
-            (super::calls::effects(payment))
-        }
-        @if let Some(intent) = intent {
-            @for Entry { payment, .. } in &plan.entries {
-                p .value { strong { (payment.tx_id) } ": " (view.describe(payment)) }
-                (answers::uncounted(view, payment))
+            (calls::effects(payment))
+            @if answers::may(view, intent.act, payment) {
+                (form(intent, &parts, &html! { div .decide {
+                    (consequence(intent, &parts))
+                    button .quiet[answers::uncounted(view, payment).is_some()] { "Approve" }
+                    @if signs(view, intent) { (passkeys::trouble()) }
+                } }))
             }
-            p { (consequence(view, intent)) }
-            (confirmation(view, intent, plan, "Approve with your passkey", None))
         }
-    }
+        div .routine { (balances(plan)) (findings::list(&plan.notices, &[""], false)) }
+    })
 }
 
-/// What could change the decision, and then the other warnings that belong to no payment.
-fn notices(plan: &Plan) -> Markup {
-    let groups = groups(&plan.notices);
-    let is_general = |group: &&Group<'_>| group.shown.iter().all(|it| it.tx_id.is_empty());
+/// What pressing the button does.
+fn consequence(intent: Intent, parts: &[Part<'_>]) -> Markup {
+    let all = Vec::from_iter(entries(parts).map(|it| &it.payment));
+    let automatic = all
+        .iter()
+        .flat_map(|it| &it.policy)
+        .filter(|it| it.enforced && it.result == "approve")
+        .count();
+    // A browser can reopen a long page below its warnings, so the button names them again.
+    let reasons = parts
+        .iter()
+        .flat_map(|it| &it.1.notices)
+        .map(|it| &*it.reason);
+    let grave = BTreeSet::from_iter(reasons.filter(|it| is_decisive(it)).map(findings::title));
+    let sends = all.iter().filter(|it| it.approval_sends).count();
+    let uncounted = Vec::from_iter(
+        all.iter()
+            .filter_map(|it| answers::uncounted(parts.first()?.0, it)),
+    );
+    let approves = intent.act == RequestAct::Approve;
     html! {
-        div #notices {
-            @for group in groups.iter().filter(|it| it.is_decisive || is_general(it)) {
-                @let (tone, label) = match Finding::of(group.reason) {
-                    Some(Finding::Cost) => ("", "Cost: "),
-                    _ => (if group.is_decisive { "bad" } else { "warn" }, "Warning: "),
-                };
-                div .notice.(tone) data-reason=(group.reason) {
-                    @for notice in &group.shown { p { (label) (notice) } }
-                    @if !group.more.is_empty() {
-                        details { summary { (group.more.len()) " more like this" } @for notice in &group.more { p { (notice) } } }
-                    }
-                }
-            }
+        @if approves && all.len() > 1 && !grave.is_empty() {
+            p .notice.bad.small { a href="#main" { "Read the warnings" } ": " (Vec::from_iter(grave).join(", ")) }
         }
-    }
-}
-
-fn consequence(view: &View, intent: Intent) -> String {
-    let (own, t) = (&view.rules.node_id, view.summary().threshold);
-    match intent.act {
-        RequestAct::Approve => format!(
-            "You approve for the trustee {own}. A request is paid as soon as it is approved by {}, and cannot be stopped after that.",
-            count(t as usize, "trustee")
-        ),
-        RequestAct::Decline => format!(
-            "You decline for the trustee {own}, which also takes back your colleagues' approvals. Nobody is banned for declining, and you can still approve later. A request is still paid if it gets {} from the others.",
-            count(t as usize, "approval")
-        ),
-        RequestAct::Withdraw => format!(
-            "You take back the answer of the trustee {own}, together with your colleagues' approvals and declines. This cannot stop a payment that your node has already voted for."
-        ),
-        RequestAct::Cancel => "The request ends for all trustees, and loses its approvals. You can then request the right payment under the same id.".to_owned(),
-        _ => format!(
-            "The trustee {own} makes the request. A request is not an approval, so nothing is paid before it has {}.",
-            count(t as usize, "approval")
-        ),
-    }
-}
-
-/// One payment in full. Nothing is shortened here, because the trustee signs all of it.
-fn entry(view: &View, item: &Entry, act: RequestAct, is_in_list: bool) -> Markup {
-    let payment = &item.payment;
-    // The warnings at the top are repeated only where they could be out of sight.
-    let own = warnings_of(payment)
-        .into_iter()
-        .filter(|it| is_in_list || rank(&it.reason) >= Rank::Ordinary);
-    let request = payment
-        .request
-        .as_ref()
-        .filter(|_| act != RequestAct::Request);
-    html! {
-        li {
-            div .facts {
-                strong .id { (payment.tx_id) }
-                @if payment.payee.is_empty() {
-                    span .value { (view.describe(payment)) }
-                } @else {
-                    strong { (amount(&payment.amount, &payment.asset, &payment.token)) }
-                    span { "to " (payee(payment)) }
-                    @if payment.asset == payment.token { span { "token " code { (payment.token) } } }
+        @if let Some(why) = uncounted.first().filter(|_| approves) {
+            p .finding.notice.warn { "Your approval will not count" @if uncounted.len() < all.len() { " for " (count(uncounted.len(), "payment")) } ", because " (why) "." }
+        }
+        p .small {
+            @if approves && all.iter().any(|it| it.own_answer() == RequestAct::Decline) { strong { "You overrule your company's decline. " } }
+            @match intent.act {
+                RequestAct::Approve if sends > 0 => {
+                    strong { "Your approval sends " @if all.len() == 1 { "this payment." } @else if sends == all.len() { "the ticked payments." } @else { "up to " (sends) " of these payments." } }
+                    " It is final."
                 }
+                RequestAct::Approve => "A payment is sent once it has all its approvals.",
+                RequestAct::Decline => "You decline for your whole company, which also takes back your colleagues' approvals. A payment is still sent if enough other trustees approve it.",
+                RequestAct::Withdraw => "This also takes back your colleagues' approvals and declines. It cannot stop a payment that is already under way.",
+                RequestAct::Cancel => "A cancelled payment loses its approvals. You can then request the right one under the same reference.",
+                _ if automatic > 0 => strong { "Your policy approves " (count(automatic, "payment")) " automatically, so the money may be sent at once." },
+                _ => "A payment is sent once it has all its approvals. A request is not one of them.",
             }
-            div .facts.faint {
-                @let text = request.map_or(&item.memo, |it| &it.memo);
-                @if !text.is_empty() { span { "Memo (unverified): " (memo(text)) } }
-                @if let Some(request) = request { span { "Requested by " (request.requested_by) } }
-                @let approvers = answers::approvers(view, payment);
-                @if !approvers.is_empty() { span { "Approved by " (approvers) } }
-                @for decline in request.iter().flat_map(|it| &it.declines) {
-                    span { "Declined by " (decline.node_id) " " (memo(&decline.reason)) }
-                }
-            }
-            (super::calls::list(payment))
-            (super::calls::effects(payment))
-            (super::policy::ruling(payment))
-            @if act == RequestAct::Approve { (answers::uncounted(view, payment)) }
-            (warnings(&merged(own)))
         }
     }
 }

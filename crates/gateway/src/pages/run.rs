@@ -1,0 +1,306 @@
+//! The page of a payment run on all its accounts, and the table in which every review lists its rows.
+
+use std::collections::BTreeSet;
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use futures_util::future::join_all;
+use maud::{Markup, html};
+use quorate_invoice::Status;
+use quorate_protocol::wire::{
+    Payment, PaymentStage, RequestAct, RunId, SearchPaymentsRequest, SearchPaymentsResponse,
+};
+use quorate_review::{CHUNK, Entry, Plan, Source, is_open, warnings_of};
+
+use super::drafts::Sent;
+use super::review::{self, Intent};
+use super::words::{amount, badge, count, empty, payment_url, run_url, status};
+use super::{Accounts, View, answers, calls, findings, payment, problem, upload};
+use crate::error::Problem;
+
+/// The most rows of a page that refreshes itself.
+const MOST_LIVE: usize = 200;
+
+pub(super) fn named(sent: &Sent) -> Option<RunId> {
+    Some(RunId {
+        requested_by: sent.get("by").to_owned(),
+        expires_ms: sent.get("expires").parse().ok()?,
+    })
+}
+
+pub(super) fn view_of<'a>(accounts: &'a Accounts, name: &str) -> Result<&'a View, Problem> {
+    let why = format!("the account {name} does not answer, so nothing was done");
+    let found = accounts.views.iter().find(|it| it.node.account == name);
+    found.ok_or_else(|| Problem::new(StatusCode::CONFLICT, "ACCOUNT_UNREACHABLE", why))
+}
+
+/// All rows of a run on one account, in the order of their references.
+pub(super) async fn rows(view: &View, id: &RunId) -> Result<SearchPaymentsResponse, Problem> {
+    let mut all = SearchPaymentsResponse::default();
+    loop {
+        let request = SearchPaymentsRequest {
+            run: Some(id.clone()),
+            page_size: CHUNK as u32,
+            page_token: all.page_tokens.pop().unwrap_or_default(),
+            ..Default::default()
+        };
+        let earlier = all.payments;
+        all = view.node.client.search_payments(request).await?;
+        all.payments.extend(earlier);
+        if !all.more || all.page_tokens.is_empty() {
+            all.payments
+                .sort_by_cached_key(|it| (it.tx_id.len(), it.tx_id.clone()));
+            if all.payments.len() != all.total as usize {
+                all.caveats.push("The run changed while it was read, so rows may be missing. Load this page again.".into());
+            }
+            return Ok(all);
+        }
+    }
+}
+
+fn is_declined(payment: &Payment) -> bool {
+    is_open(payment) && payment.own_answer() == RequestAct::Decline
+}
+
+/// Whether an act on the whole run covers a row. Only a row's own page can undo a decline.
+fn covers(view: &View, act: RequestAct, payment: &Payment) -> bool {
+    answers::may(view, act, payment) && (act == RequestAct::Cancel || !is_declined(payment))
+}
+
+pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response, Problem> {
+    let id =
+        named(&sent).ok_or_else(|| Problem::invalid("this link to a payment run is incomplete"))?;
+    let act = Some(sent.get("act")).filter(|it| ["cancel", "withdraw"].contains(it));
+    let (intent, url) = (Intent::read(act.unwrap_or("approve"), "")?, run_url(&id));
+    let skip = usize::from(sent.get("skip").parse::<u16>().unwrap_or(0));
+    let mut found = Vec::new();
+    let answered = join_all(accounts.views.iter().map(|it| rows(it, &id))).await;
+    for (at, answer) in answered.into_iter().enumerate() {
+        match answer {
+            Ok(rows) => found.push((at, rows)),
+            Err(problem) => accounts.fail(at, problem),
+        }
+    }
+    let views = &accounts.views;
+    let all = Vec::from_iter(
+        found
+            .iter()
+            .flat_map(|(at, it)| it.payments.iter().map(|it| (&views[*at], it))),
+    );
+    let offers = |act| {
+        all.iter()
+            .filter(|(view, it)| covers(view, act, it))
+            .count()
+    };
+    accounts.is_live = act.is_none() && offers(intent.act) == 0 && all.len() <= MOST_LIVE;
+    let caveats =
+        html! { @for it in found.iter().flat_map(|it| &it.1.caveats) { p .notice.warn { (it) } } };
+    let (view, first) = match all[..] {
+        [] => {
+            let main = html! { (caveats) (empty("No payment of this run was found", &html! { "Search for its references under Payments." })) };
+            return Ok(accounts.show("Payment run", &main).into_response());
+        }
+        [(view, only)]
+            if accounts.is_whole() && caveats.0.is_empty() && sent.get("skip").is_empty() =>
+        {
+            return Ok(Redirect::to(&view.link(&payment_url(&only.tx_id))).into_response());
+        }
+        [first, ..] => first,
+    };
+    let (mut parts, mut others, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    for (at, rows) in &found {
+        let view = &views[*at];
+        let mut entries = Vec::from_iter(rows.payments.iter().cloned().map(|payment| Entry {
+            row: None,
+            memo: String::new(),
+            payment,
+        }));
+        entries.sort_by_key(|it| !covers(view, intent.act, &it.payment));
+        if act.is_none() {
+            entries = entries.into_iter().skip(skip).take(CHUNK).collect();
+        }
+        let mut done =
+            entries.split_off(entries.partition_point(|it| covers(view, intent.act, &it.payment)));
+        if act.is_some() {
+            done.retain(|it| {
+                it.payment.request.iter().any(|it| !it.tries.is_empty())
+                    || Status::of(&it.payment) == Status::Confirmed
+            });
+            parts.extend((entries.len() + done.len() > 0).then(|| {
+                (
+                    view,
+                    Plan {
+                        entries,
+                        done,
+                        ..Plan::default()
+                    },
+                )
+            }));
+            continue;
+        }
+        let items = Vec::from_iter(entries.iter().map(Entry::item));
+        if !items.is_empty() && view.fresh {
+            match Plan::new(view.node.session(), intent.act, Source::Named(&items)).await {
+                Ok(plan) => parts.push((view, plan)),
+                Err(error) => failures.push((view, Problem::from(error))),
+            }
+        } else {
+            done.extend(entries);
+        }
+        others.extend((!done.is_empty()).then_some((view, done)));
+    }
+    if act.is_some() {
+        let main = html! { (caveats) (review::body(intent, &parts, (&url, 0))) (review::back(&url, "Back to the run")) };
+        return Ok(accounts
+            .show(&intent.question(&parts), &main)
+            .into_response());
+    }
+    let shown: usize = parts
+        .iter()
+        .map(|(_, it)| it.entries.len() + it.done.len() + it.skipped.len())
+        .sum();
+    let declined = Vec::from_iter(all.iter().filter(|it| is_declined(it.1)));
+    let standing = |(view, it): &(&View, &Payment)| match answers::own(view, it) {
+        RequestAct::Approve if is_open(it) => Some(answers::approved(view, it)),
+        _ => answers::waiting(view, it)
+            .filter(|_| !is_declined(it))
+            .map(|it| ("", it)),
+    };
+    let mut standings = Vec::from_iter(all.iter().filter_map(standing));
+    standings.sort();
+    // Nodes that share no machine, or an older one, cannot keep two people's runs apart.
+    let makers = BTreeSet::from_iter(
+        all.iter()
+            .map(|it| &it.1.requested_by_person)
+            .filter(|it| !it.is_empty()),
+    );
+    let main = html! {
+        div #run data-live {
+            p .faint.small { "Requested " (answers::asked(view, first)) @if !standings.is_empty() { ". Expires " (view.date(id.expires_ms)) } "." }
+            (caveats)
+            @if makers.len() > 1 { p .notice.bad { "Different people have requested these rows: " (quorate_invoice::listed(&makers, 10)) ". Details names the requester of each." } }
+            @for same in standings.chunk_by(|one, next| one == next) {
+                p .standing.notice[!same[0].0.is_empty()].(same[0].0) { @if same.len() < all.len() { (count(same.len(), "payment")) ": " } (same[0].1) }
+            }
+            @if parts.len() != 1 || shown < all.len() {
+                div .card.totals { @for it in found.iter().flat_map(|it| &it.1.sums) {
+                    @let stage = match it.stage() { PaymentStage::Paid => " paid", PaymentStage::Open => " open", _ => " ended" };
+                    p { strong { (amount(&it.amount, &it.asset, &it.token)) } " " span .faint { (it.count) (stage) } }
+                } }
+            }
+            p .actions {
+                @if offers(RequestAct::Withdraw) > 0 { a .button href={ (url) "&act=withdraw" } { "Take back my approvals…" } }
+                @if offers(RequestAct::Cancel) > 0 { a .button href={ (view.top(&url)) "&act=cancel" } { "Cancel the run…" } }
+            }
+            @if !declined.is_empty() {
+                div #declined .finding.notice.bad {
+                    strong { "Declined by your company, and left out (" (declined.len()) ")" }
+                    @for (view, it) in declined {
+                        @let own = it.request.iter().flat_map(|it| &it.declines).find(|it| it.node_id == view.rules.node_id);
+                        p { (link(view, &it.tx_id)) " " (it.declined_by_person) @if let Some(own) = own.filter(|it| !it.reason.is_empty()) { ": " q { bdi { (own.reason) } } } }
+                    }
+                }
+            }
+        }
+        @for (view, it) in &failures { h2 { "The payments from " (view.node.account) " could not be reviewed" } (problem::notice(it)) }
+        @if shown > 0 { details .compare { summary { "Compare with my file" } div .card { (upload::form(view, &sent)) } } }
+        (review::body(intent, &parts, (&url, offers(intent.act).saturating_sub(shown))))
+        div #rest data-live {
+            p .actions {
+                @if found.iter().any(|it| it.1.payments.len() > skip + CHUNK) { a .button href={ (url) "&skip=" (skip + CHUNK) } { "Show the next rows" } }
+            }
+            @if shown > 0 && !others.is_empty() { h2 { "The rest of this run" } }
+            @for (view, rows) in &others { (table(view, rows, false, true)) }
+        }
+    };
+    Ok(accounts
+        .show(&format!("Run of {}", count(all.len(), "payment")), &main)
+        .into_response())
+}
+
+pub(super) fn link(view: &View, tx_id: &str) -> Markup {
+    html! { a href=(view.link(&payment_url(tx_id))) { (tx_id) } }
+}
+
+/// One line for each ordinary row, after the exceptions. Nothing is shortened.
+pub(super) fn table(view: &View, rows: &[Entry], has_ticks: bool, has_status: bool) -> Markup {
+    let flags = |it: &Payment| {
+        let ruling = it
+            .policy
+            .iter()
+            .filter(|it| it.enforced && it.result == "refuse")
+            .map(|it| &it.result);
+        let reasons = ruling.chain(warnings_of(it).into_iter().map(|it| &it.reason));
+        let mut all = Vec::from_iter(
+            reasons
+                .map(|it| (findings::tone(it), findings::title(it)))
+                .filter(|it| !it.0.is_empty()),
+        );
+        all.dedup();
+        all.extend(
+            it.due_vote
+                .iter()
+                .map(|_| ("warn", "Your company must sign")),
+        );
+        all
+    };
+    let mut rows = Vec::from_iter(rows.iter().map(|it| (flags(&it.payment), it)));
+    rows.sort_by_key(|(flags, it)| {
+        (
+            has_status.then(|| it.payment.status.clone()),
+            flags.is_empty(),
+            flags.first().map(|it| it.0),
+        )
+    });
+    let is_alike = |one: &Payment, next: &Payment| !has_status || status(one).0 == status(next).0;
+    html! {
+        @for same in rows.chunk_by(|one, next| is_alike(&one.1.payment, &next.1.payment)) {
+            div .card.sheet {
+                div .caption {
+                    span {
+                        @if has_status { (status(&same[0].1.payment)) " " }
+                        (count(same.len(), "row")) @if !view.accounts.is_empty() { " from " (view.node.account) }
+                    }
+                    label { input .expand type="checkbox"; "Details" }
+                }
+                table {
+                    thead { tr {
+                        @if has_ticks { td .tick { input .scripted type="checkbox" data-all checked aria-label="Include all"; } }
+                        th scope="col" { "Reference" } th scope="col" { @if view.pays() { "Payee" } @else { "Value" } }
+                        th .remark scope="col" { "Requester's note" } th .sum scope="col" { "Amount" }
+                    } }
+                    @for (flags, Entry { payment: it, memo, .. }) in same {
+                        @let note = it.request.as_ref().map_or(memo, |it| &it.memo);
+                        @let more = html! {
+                            @for (tone, title) in flags { (badge(tone, title)) " " }
+                            @if !it.chain_memo.is_empty() { "Chain memo " code { bdi { (it.chain_memo) } } " " }
+                            @if !it.token.is_empty() && it.asset == it.token { "Asset " span .address { (it.token) } }
+                            (calls::list(it)) (calls::effects(it))
+                        };
+                        tbody {
+                            tr {
+                                @if has_ticks { td .tick { label { input type="checkbox" name="row" value=(review::pick(it, "")) checked aria-label={ "Include " (it.tx_id) }; } } }
+                                th scope="row" { @if it.status.is_empty() { (it.tx_id) } @else { (link(view, &it.tx_id)) } }
+                                td { @if it.payee.is_empty() { (payment::heading(view, it)) } @else { (payment::payee(it)) } }
+                                td .remark { bdi { (note) } }
+                                td .sum { @if !it.payee.is_empty() { (amount(&it.amount, &it.asset, &it.token)) } }
+                            }
+                            tr .more.expanded[more.0.is_empty()] {
+                                @if has_ticks { td {} }
+                                td colspan="4" {
+                                    (more)
+                                    div .expanded.faint {
+                                        div .again { bdi { (note) } }
+                                        div .address { (it.payee) }
+                                        @if it.request.is_some() { "Requested " (answers::asked(view, it)) }
+                                        @if it.ended_ms > 0 { ". Ended " (view.time(it.ended_ms)) }
+                                    }
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
