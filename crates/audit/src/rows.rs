@@ -340,6 +340,41 @@ pub struct PasskeyApproval {
     pub approved_ms: u64,
 }
 
+/// A row of `payee_steps`. It waits in the node's journal in protobuf's encoding.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct PayeeStep {
+    /// The trustee.
+    #[prost(string, tag = "1")]
+    pub node_id: String,
+    /// The proposal's id.
+    #[prost(string, tag = "2")]
+    pub id: String,
+    /// `proposed`, `confirmed`, `announced`, `added` or `stopped`.
+    #[prost(string, tag = "3")]
+    pub step: String,
+    /// The payee's name.
+    #[prost(string, tag = "4")]
+    pub name: String,
+    /// The payee's address.
+    #[prost(string, tag = "5")]
+    pub address: String,
+    /// Who has taken the step. It is empty if the node has.
+    #[prost(string, tag = "6")]
+    pub actor: String,
+    /// Why it was stopped.
+    #[prost(string, tag = "7")]
+    pub detail: String,
+    /// The assertion of a proposal or a confirmation. It is empty otherwise.
+    #[prost(message, required, tag = "8")]
+    pub assertion: quorate_protocol::wire::PasskeyAssertion,
+    /// The passkey's public key in DER.
+    #[prost(bytes = "vec", tag = "9")]
+    pub public_key: Vec<u8>,
+    /// The node's time, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "10")]
+    pub time_ms: u64,
+}
+
 /// A row of `policy_results`: what a trustee's policy said about a value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PolicyResult {

@@ -14,8 +14,9 @@ use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
-    AccusationRow, BanRow, DecisionRow, Filter, PasskeyApproval, PolicyResult, ReputationRow,
-    SubmissionCounts, SubmissionRow, SubmissionState, ViolationRow, VoteRequest, VoteRow,
+    AccusationRow, BanRow, DecisionRow, Filter, PasskeyApproval, PayeeStep, PolicyResult,
+    ReputationRow, SubmissionCounts, SubmissionRow, SubmissionState, ViolationRow, VoteRequest,
+    VoteRow,
 };
 use crate::seal::Head;
 
@@ -146,6 +147,12 @@ pub trait AuditStore: Send + Sync + 'static {
     /// # Errors
     /// The same as for [`Self::record_transactions`].
     async fn record_passkey_approvals(&self, rows: &[PasskeyApproval]) -> Result<(), AuditError>;
+
+    /// Records the steps of proposed payees. A repeated step adds no row.
+    ///
+    /// # Errors
+    /// The same as for [`Self::record_transactions`].
+    async fn record_payee_steps(&self, rows: &[PayeeStep]) -> Result<(), AuditError>;
 
     /// Records the results of a trustee's policy. A repeated result keeps its first time.
     ///

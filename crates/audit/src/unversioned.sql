@@ -52,3 +52,22 @@ CREATE TABLE IF NOT EXISTS passkey_approvals (
     approved_ms BIGINT NOT NULL,
     PRIMARY KEY (node_id, signature)
 );
+
+-- Every step of the payees that a trustee's people have proposed. A proposal and a confirmation have
+-- an assertion, as in passkey_approvals.
+CREATE TABLE IF NOT EXISTS payee_steps (
+    node_id TEXT NOT NULL,
+    id TEXT NOT NULL,
+    step TEXT NOT NULL,
+    name TEXT NOT NULL,
+    address TEXT NOT NULL,
+    actor TEXT NOT NULL,
+    detail TEXT NOT NULL,
+    challenge TEXT NOT NULL,
+    client_data BYTEA NOT NULL,
+    authenticator_data BYTEA NOT NULL,
+    signature BYTEA NOT NULL,
+    public_key BYTEA NOT NULL,
+    time_ms BIGINT NOT NULL,
+    PRIMARY KEY (node_id, id, step, time_ms)
+);

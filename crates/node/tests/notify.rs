@@ -31,20 +31,20 @@ use crate::common::*;
 const KEY: [u8; 32] = [7; 32];
 
 /// An HTTPS server whose requests the test reads and answers one by one.
-struct Receiver {
+pub(crate) struct Receiver {
     dir: TempDir,
     listener: TcpListener,
     acceptor: TlsAcceptor,
 }
 
-struct Post {
+pub(crate) struct Post {
     stream: BufReader<TlsStream<TcpStream>>,
     headers: BTreeMap<String, String>,
-    body: Value,
+    pub(crate) body: Value,
 }
 
 impl Receiver {
-    async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let own = Certificates::new(dir.path()).server("receiver");
         let (chain, key) = (pem::certificates(&own.cert), pem::private_key(&own.key));
@@ -67,7 +67,7 @@ impl Receiver {
     }
 
     /// Starts node 0 with this webhook, and waits until it has a cursor.
-    async fn node(
+    pub(crate) async fn node(
         &self,
         cluster: &mut Cluster,
         format: &str,
@@ -112,7 +112,7 @@ impl Receiver {
     }
 
     /// Waits for a notification, and verifies its signature.
-    async fn next(&self) -> Post {
+    pub(crate) async fn next(&self) -> Post {
         let (post, body) = self.next_at("/hook/S3CRET").await;
         let headers = &post.headers;
         let (id, seconds) = (&headers["webhook-id"], &headers["webhook-timestamp"]);
@@ -129,7 +129,7 @@ impl Receiver {
 
 impl Post {
     /// Sends a status line, which may be followed by headers.
-    async fn answer(&mut self, status: &str) {
+    pub(crate) async fn answer(&mut self, status: &str) {
         let text = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
         self.stream.write_all(text.as_bytes()).await.unwrap();
         self.stream.shutdown().await.unwrap();

@@ -24,8 +24,9 @@ use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::Mark;
 use crate::rows::{
-    AccusationRow, BanRow, DecisionRow, Filter, PasskeyApproval, PolicyResult, ReputationRow,
-    SubmissionCounts, SubmissionRow, SubmissionState, ViolationRow, VoteRequest, VoteRow,
+    AccusationRow, BanRow, DecisionRow, Filter, PasskeyApproval, PayeeStep, PolicyResult,
+    ReputationRow, SubmissionCounts, SubmissionRow, SubmissionState, ViolationRow, VoteRequest,
+    VoteRow,
 };
 use crate::seal::Head;
 use crate::sql::select::{self, Query, oldest_first};
@@ -148,6 +149,7 @@ impl PostgresAudit {
                 "vote_requests",
                 "policy_results",
                 "passkey_approvals",
+                "payee_steps",
             ] {
                 schema::need_unversioned(&all, table).await?;
             }
@@ -270,6 +272,12 @@ impl AuditStore for PostgresAudit {
     async fn record_passkey_approvals(&self, rows: &[PasskeyApproval]) -> Result<(), AuditError> {
         let table = "passkey_approvals";
         self.run(async |client| write::record(client, table, writes::passkey_approvals(rows)).await)
+            .await
+    }
+
+    async fn record_payee_steps(&self, rows: &[PayeeStep]) -> Result<(), AuditError> {
+        let table = "payee_steps";
+        self.run(async |client| write::record(client, table, writes::payee_steps(rows)).await)
             .await
     }
 

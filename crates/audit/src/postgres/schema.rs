@@ -50,6 +50,7 @@ const GRANTS: &[(&str, &str)] = &[
     ("vote_requests", "SELECT, INSERT"),
     ("policy_results", "SELECT, INSERT"),
     ("passkey_approvals", "SELECT, INSERT"),
+    ("payee_steps", "SELECT, INSERT"),
 ];
 
 /// Brings the tables to the newest version, all or nothing, and gives that version.

@@ -12,7 +12,7 @@ use crate::batch::Marked;
 use crate::fork::{Divergence, LostFork};
 use crate::page::Page;
 use crate::quarantine::Quarantined;
-use crate::rows::{PasskeyApproval, PolicyResult, SubmissionState, VoteRequest};
+use crate::rows::{PasskeyApproval, PayeeStep, PolicyResult, SubmissionState, VoteRequest};
 use crate::seal::Head;
 
 // The PostgreSQL type of the array that carries a column's values.
@@ -55,6 +55,16 @@ impl<'a, R: Copy> Rows<'a, R> {
     fn value(self, of: impl Fn(R) -> Option<&'a Value>) -> Self {
         self.with("value", WIDE, |row| split(of(row)).0)
             .with("data", BYTES, |row| split(of(row)).1)
+    }
+
+    fn assertion(self, of: impl Fn(R) -> &'a quorate_protocol::wire::PasskeyAssertion) -> Self {
+        let text = |it| of(it).challenge.as_ref().map_or("", |it| &*it.text);
+        self.with("challenge", TEXT, text)
+            .with("client_data", BYTES, |it| &of(it).client_data[..])
+            .with("authenticator_data", BYTES, |it| {
+                &of(it).authenticator_data[..]
+            })
+            .with("signature", BYTES, |it| &of(it).signature[..])
     }
 
     fn peer(self, of: impl Fn(R) -> Option<&'a PeerId>) -> Self {
@@ -323,17 +333,26 @@ pub(crate) fn passkey_approvals(rows: &[PasskeyApproval]) -> Statement<'_> {
     Rows::of(rows)
         .with("node_id", TEXT, |it| it.node_id.as_str())
         .with("person", TEXT, |it| it.person.as_str())
-        .with("challenge", TEXT, |it| {
-            it.assertion.challenge.as_ref().map_or("", |it| &*it.text)
-        })
-        .with("client_data", BYTES, |it| &it.assertion.client_data[..])
-        .with("authenticator_data", BYTES, |it| {
-            &it.assertion.authenticator_data[..]
-        })
-        .with("signature", BYTES, |it| &it.assertion.signature[..])
+        .assertion(|it| &it.assertion)
         .with("public_key", BYTES, |it| &it.public_key[..])
         .with("approved_ms", INT, |it| it.approved_ms.cast_signed())
         .insert("passkey_approvals", "ON CONFLICT DO NOTHING")
+}
+
+/// Records the steps of proposed payees.
+pub(crate) fn payee_steps(rows: &[PayeeStep]) -> Statement<'_> {
+    Rows::of(rows)
+        .with("node_id", TEXT, |it| it.node_id.as_str())
+        .with("id", TEXT, |it| it.id.as_str())
+        .with("step", TEXT, |it| it.step.as_str())
+        .with("name", TEXT, |it| it.name.as_str())
+        .with("address", TEXT, |it| it.address.as_str())
+        .with("actor", TEXT, |it| it.actor.as_str())
+        .with("detail", TEXT, |it| it.detail.as_str())
+        .assertion(|it| &it.assertion)
+        .with("public_key", BYTES, |it| &it.public_key[..])
+        .with("time_ms", INT, |it| it.time_ms.cast_signed())
+        .insert("payee_steps", "ON CONFLICT DO NOTHING")
 }
 
 /// Records the results of a trustee's policy.

@@ -22,8 +22,9 @@ use crate::fork::{Divergence, Losses, LostFork};
 use crate::lineage::Lineage;
 use crate::mark::{self, Mark};
 use crate::rows::{
-    AccusationRow, BanRow, DecisionRow, Filter, PasskeyApproval, PolicyResult, ReputationRow,
-    SubmissionCounts, SubmissionRow, SubmissionState, ViolationRow, VoteRequest, VoteRow,
+    AccusationRow, BanRow, DecisionRow, Filter, PasskeyApproval, PayeeStep, PolicyResult,
+    ReputationRow, SubmissionCounts, SubmissionRow, SubmissionState, ViolationRow, VoteRequest,
+    VoteRow,
 };
 use crate::seal::Head;
 use crate::sql::select::{self, Query, oldest_first};
@@ -174,6 +175,12 @@ impl AuditStore for SqliteAudit {
     async fn record_passkey_approvals(&self, rows: &[PasskeyApproval]) -> Result<(), AuditError> {
         let rows = rows.to_vec();
         self.run(move |connection| write::record(connection, writes::passkey_approvals(&rows)))
+            .await
+    }
+
+    async fn record_payee_steps(&self, rows: &[PayeeStep]) -> Result<(), AuditError> {
+        let rows = rows.to_vec();
+        self.run(move |connection| write::record(connection, writes::payee_steps(&rows)))
             .await
     }
 

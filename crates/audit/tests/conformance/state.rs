@@ -108,6 +108,24 @@ async fn transactions_are_recorded_once(place: &dyn AuditFixture) {
                WHERE challenge = 'it''s' AND length(signature) = 1024 AND length(public_key) = 3";
     place.sql(sum).await.unwrap();
 
+    let step = |step: &str, assertion, time_ms| crate::rows::PayeeStep {
+        step: step.into(),
+        name: "O'Neil".into(),
+        assertion,
+        time_ms,
+        ..Default::default()
+    };
+    let steps = [
+        step("proposed", approval(0).assertion, 4),
+        step("stopped", Default::default(), 5),
+    ];
+    for _ in 0..2 {
+        store.record_payee_steps(&steps).await.unwrap();
+    }
+    let sum = "INSERT INTO one SELECT sum(time_ms) FROM payee_steps
+               WHERE name = 'O''Neil' AND (step = 'proposed') = (length(signature) = 1024)";
+    place.sql(sum).await.unwrap();
+
     // An older version has not made the table. Only a role that owns the others can add it.
     place.sql("DROP TABLE chain_transactions").await.unwrap();
     let store = place.open(rules).await.unwrap();

@@ -14,6 +14,7 @@ use quorate_console::configs;
 use quorate_engine::policy::{Action, Case, Kind, Policy, Verdict};
 use quorate_node::policy::{Loaded, load};
 use quorate_protocol::Rules;
+use quorate_wire::v1::{PayeeProposal, PayeeState};
 use serde_json::json;
 
 pub(crate) use self::install::write_starting_files;
@@ -114,19 +115,32 @@ impl FileArgs {
         &self,
         remote: &RemoteArgs,
     ) -> Outcome<(Loaded, Outcome<(Client, Arc<Rules>)>)> {
+        let mut added = Vec::new();
         let node = async {
             let client = Client::connect(&remote.target()?)?;
             let rules = current(&client.rules().await?)?;
+            match client.list_payee_proposals(Default::default()).await {
+                Err(older) if older.code() == Some(tonic::Code::Unimplemented) => {}
+                // An older node keeps the methods that it does not know for operators.
+                Err(older) if older.code() == Some(tonic::Code::PermissionDenied) => {}
+                listed => added = listed?.proposals,
+            }
+            added.retain(|it| it.state() == PayeeState::Added);
             Ok((client, rules))
         };
         let node: Outcome<_> = node.await;
         let local = || configured(&configs::of_context(&remote.target().ok()?.context)?).ok();
         let book = local().map(|(it, _)| it.node.address_book);
-        let loaded = self.load(node.as_ref().ok().map(|(_, rules)| &**rules), book)?;
+        let loaded = self.load(node.as_ref().ok().map(|(_, rules)| &**rules), book, added)?;
         Ok((loaded, node))
     }
 
-    fn load(&self, rules: Option<&Rules>, of_node: Option<PathBuf>) -> Outcome<Loaded> {
+    fn load(
+        &self,
+        rules: Option<&Rules>,
+        of_node: Option<PathBuf>,
+        added: Vec<PayeeProposal>,
+    ) -> Outcome<Loaded> {
         let beside = self.file.with_file_name("address-book.toml");
         let book = match &self.address_book {
             Some(path) if !path.exists() => {
@@ -144,17 +158,19 @@ impl FileArgs {
                 book.display()
             )
         });
-        let mut loaded = load(&self.file, &book, payment_format(rules)).map_err(|error| {
-            let is_of_book = error.cause.contains("address book");
-            let hint = missing.as_deref().filter(|_| is_of_book);
-            let mut hint = hint
-                .unwrap_or("docs/operate/policy.md describes every key")
-                .to_owned();
-            if is_of_book && rules.is_none() {
-                hint += ". If the cluster does not pay on Ethereum, name its rules with --rules";
-            }
-            Failure::named("BAD_POLICY", &error).hint(hint)
-        })?;
+        let mut loaded =
+            load(&self.file, &book, payment_format(rules), added).map_err(|error| {
+                let is_of_book = error.cause.contains("address book");
+                let hint = missing.as_deref().filter(|_| is_of_book);
+                let mut hint = hint
+                    .unwrap_or("docs/operate/policy.md describes every key")
+                    .to_owned();
+                if is_of_book && rules.is_none() {
+                    hint +=
+                        ". If the cluster does not pay on Ethereum, name its rules with --rules";
+                }
+                Failure::named("BAD_POLICY", &error).hint(hint)
+            })?;
         loaded.warnings.extend(missing);
         Ok(loaded)
     }
@@ -192,9 +208,11 @@ pub(crate) async fn run(args: PolicyArgs, out: Out) -> Outcome {
         } => {
             let rules = rules.as_deref().map(super::rules::read).transpose()?;
             let mut loaded = match account.named()?.as_deref().map(configured).transpose()? {
-                Some((_, rules)) if args.address_book.is_some() => args.load(Some(&rules), None)?,
+                Some((_, rules)) if args.address_book.is_some() => {
+                    args.load(Some(&rules), None, Vec::new())?
+                }
                 Some((config, rules)) => install::checked(&args.file, &config, &rules)?.1,
-                None => args.load(rules.as_deref(), None)?,
+                None => args.load(rules.as_deref(), None, Vec::new())?,
             };
             loaded.warnings.extend(about_rules(&loaded.policy));
             let (rules, limits) = (loaded.policy.rules.len(), loaded.policy.limits.len());

@@ -259,8 +259,11 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
             }
             "revocations_ignored" => "docs/operate/certificates.md#revocation-lists",
             "trustee_banned" => "docs/recover/bans.md#lift-a-ban",
-            "transactions_unrecorded" | "vote_requests_unrecorded" => "docs/operate/upgrading.md",
+            "transactions_unrecorded" | "vote_requests_unrecorded" | "payee_steps_unrecorded" => {
+                "docs/operate/upgrading.md"
+            }
             "signer_slow" => "docs/operate/keys.md",
+            "payee_unannounced" | "payee_stalled" => "docs/operate/policy.md",
             "passkeys_missing" => "docs/operate/people.md",
             "ids_unchecked" => "docs/operate/accounts.md",
             "webhook_failing" => "docs/build/notifications.md",

@@ -11,7 +11,7 @@ const ADVICE: &str = "follow \"When a watcher stops\" in docs/build/bridge.md";
 pub(super) async fn examine(config: &Config, findings: &mut Findings) {
     let (node, rules) = (&config.node, pinned_rules(config).ok());
     let format = quorate_chains::payment_format(rules.as_deref());
-    let watchers = match load(&node.policy.path, &node.address_book, format) {
+    let watchers = match load(&node.policy.path, &node.address_book, format, Vec::new()) {
         Ok(loaded) => loaded.watchers,
         Err(_) if !node.policy.path.exists() => return,
         Err(error) => {

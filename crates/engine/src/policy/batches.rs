@@ -39,10 +39,11 @@ pub(super) fn strictest(all: Vec<Ruling<'_>>) -> Ruling<'_> {
 
 impl Policy {
     /// The ruling for each call of a batch, and then one for a limit that only their sum exceeds.
-    /// Any other value has one ruling. All of them apply.
+    /// A call or any other value has one ruling, or two holds. All of them apply.
     pub fn rulings(&self, case: &Case<'_>) -> Vec<Ruling<'_>> {
         let Some(batch) = &case.action.batch else {
-            return vec![self.rule(case)];
+            let (first, second) = self.rule_one(case);
+            return [first].into_iter().chain(second).collect();
         };
         if batch.calls.is_empty() {
             let why = "refuses a batch whose calls are not known";
@@ -50,15 +51,16 @@ impl Policy {
         }
         let each = (1..)
             .zip(with_totals(&batch.calls))
-            .map(|(number, mut call)| {
+            .flat_map(|(number, mut call)| {
                 call.again.clone_from(&case.action.again);
-                Ruling {
+                let (first, second) = self.rule_one(&Case {
+                    action: &call,
+                    ..*case
+                });
+                [first].into_iter().chain(second).map(move |it| Ruling {
                     call: Some(number),
-                    ..self.rule(&Case {
-                        action: &call,
-                        ..*case
-                    })
-                }
+                    ..it
+                })
             });
         each.chain(self.exceeded(case.action)).collect()
     }

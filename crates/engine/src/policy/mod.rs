@@ -78,6 +78,9 @@ pub struct Rule {
     pub signals: Option<BTreeSet<String>>,
     /// The rule stops matching at this time, in milliseconds since the Unix epoch.
     pub until_ms: Option<u64>,
+    /// The same rule for further payees, whom it does not permit. If a later rule permits a payment
+    /// to one of them, this one applies too, so that the payment cannot get past a hold.
+    pub wider: Option<Box<Rule>>,
 }
 
 /// A contract function, and conditions on its arguments.
@@ -169,7 +172,7 @@ pub struct Ruling<'a> {
     /// The noun and the predicate of a refusal that is not the rule's own result.
     because: Option<(&'static str, &'static str)>,
     /// The number of the call of a batch that this is about, from 1 on.
-    call: Option<usize>,
+    pub(crate) call: Option<usize>,
 }
 
 impl Scope {
@@ -294,11 +297,30 @@ impl Policy {
         if case.action.batch.is_some() {
             return batches::strictest(self.rulings(case));
         }
+        self.rule_one(case).0
+    }
+
+    /// The ruling for a value that is not a batch, and a second hold that applies to it as well.
+    fn rule_one(&self, case: &Case<'_>) -> (Ruling<'_>, Option<Ruling<'_>>) {
         let (action, signals) = (case.action, LazyCell::new(|| (case.signals)(case.action)));
-        let mut rules = self.rules.iter();
-        let Some(rule) = rules.find(|rule| rule.mismatch(case, &signals).is_none()) else {
-            return Ruling::refusal("", "", "");
+        let matches = |rule: &Rule| rule.mismatch(case, &signals).is_none();
+        let Some(at) = self.rules.iter().position(matches) else {
+            return (Ruling::refusal("", "", ""), None);
         };
+        let own = self.apply(&self.rules[at], action);
+        let mut earlier = self.rules[..at].iter().filter_map(|it| it.wider.as_deref());
+        let Some(wider) = earlier.find(|it| matches(it)) else {
+            return (own, None);
+        };
+        let other = self.apply(wider, action);
+        match (own.verdict, other.verdict) {
+            (Verdict::Hold(_), Verdict::Hold(_)) => (own, Some(other)),
+            _ => (batches::strictest(vec![own, other]), None),
+        }
+    }
+
+    /// The ruling of a rule that matches.
+    fn apply<'a>(&'a self, rule: &'a Rule, action: &Action) -> Ruling<'a> {
         let is_for_calls =
             rule.kind == Some(Kind::Call) || rule.function.is_some() || rule.contract.is_some();
         let takes_marker = action.again.is_some();
@@ -378,6 +400,10 @@ impl Policy {
         let signals = LazyCell::new(|| (case.signals)(case.action));
         let sentence = |rule: &Rule| {
             let why = rule.mismatch(case, &signals)?;
+            let why = match rule.wider.as_ref().map(|it| it.mismatch(case, &signals)) {
+                Some(None) => "it cannot permit an added payee. It can still restrict a later rule",
+                _ => why,
+            };
             Some(format!(
                 "the rule \"{}\" does not match, because {why}",
                 rule.name

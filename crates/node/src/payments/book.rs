@@ -1,8 +1,9 @@
 //! Reads the trustee's address book, which names payees, tokens and contracts.
 //!
 //! The book is a file on the node's machine, so neither another trustee nor a stolen client
-//! certificate can give an address a trusted name.
+//! certificate can give an address a trusted name. People can only add further payees.
 
+mod added;
 mod arguments;
 mod calls;
 mod describe;
@@ -17,7 +18,9 @@ use parking_lot::Mutex;
 use quorate_chain::contracts::Signature;
 use quorate_chains::CONTRACTS;
 use quorate_protocol::payment::{Address, Denomination, PaymentFormat};
+use quorate_protocol::wire::PayeeProposal;
 use serde::Deserialize;
+use tokio::sync::watch;
 
 pub(super) use self::movements::burnt;
 use crate::record::journal::Seen;
@@ -29,7 +32,7 @@ const MOST_BYTES: u64 = 8 << 20;
 const MOST_DECIMALS: u32 = 36;
 
 /// The content of an address book. Names are compared without regard to letter case.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Book {
     /// By name in lower case.
     payees: BTreeMap<String, Address>,
@@ -42,6 +45,10 @@ pub(crate) struct Book {
     /// The addresses that a name in lower case had earlier, and the same the other way round.
     former: BTreeMap<String, BTreeSet<Address>>,
     former_names: BTreeMap<Address, String>,
+    /// Every address that people have added, and whether their entry still applies.
+    pub(crate) added: BTreeMap<Address, bool>,
+    /// The book without those, if there are any.
+    file: Option<Arc<Book>>,
     /// How the chain writes addresses and payments.
     pub(crate) format: Arc<dyn PaymentFormat>,
 }
@@ -105,6 +112,8 @@ impl Book {
             needs_memo: BTreeSet::new(),
             former: BTreeMap::new(),
             former_names: BTreeMap::new(),
+            added: BTreeMap::new(),
+            file: None,
             format,
         }
     }
@@ -177,6 +186,7 @@ impl Book {
                     "tokens.{symbol}: decimals must be 0 to {MOST_DECIMALS}"
                 ));
             }
+            listed.push((format!(" {symbol}"), address.clone()));
             book.assets.push(Denomination {
                 symbol,
                 alias: None,
@@ -203,10 +213,11 @@ impl Book {
                 book.set_units(&mut functions, function, units)
                     .map_err(|why| format!("contracts.{name}.amounts.{function}: {why}"))?;
             }
+            listed.push((format!(" {name}"), address.clone()));
             book.contracts.insert(address, (name, functions));
         }
         seen.extend(listed);
-        for (name, address) in &*seen {
+        for (name, address) in seen.iter().filter(|it| !it.0.starts_with(' ')) {
             if book.payees.get(&name.to_lowercase()) != Some(address) {
                 book.former
                     .entry(name.to_lowercase())
@@ -307,6 +318,8 @@ pub(crate) struct AddressBook {
     path: PathBuf,
     format: Arc<dyn PaymentFormat>,
     last: Mutex<Last>,
+    /// See [`Self::set_added`].
+    pub(crate) added: watch::Sender<Vec<PayeeProposal>>,
 }
 
 struct Last {
@@ -324,7 +337,12 @@ impl AddressBook {
             bytes: None,
             book: Arc::new(Book::empty(format.clone())),
         });
-        Self { path, format, last }
+        Self {
+            path,
+            format,
+            last,
+            added: watch::Sender::default(),
+        }
     }
 
     /// What the journal must remember.
@@ -359,6 +377,7 @@ impl AddressBook {
             let text = quorate_crypto::file::text(&bytes)
                 .ok_or_else(|| named("save it as UTF-8".into()))?;
             let book = Book::read(&text, self.format.clone(), &mut last.seen).map_err(named)?;
+            let book = book.with_added(&self.added.borrow(), &last.seen);
             (last.bytes, last.book) = (Some(bytes), Arc::new(book));
         }
         Ok(last.book.clone())

@@ -72,7 +72,7 @@ struct Aside {
 
 /// The task that sends notifications.
 pub(crate) struct Notifier {
-    pub(crate) webhook: Webhook,
+    pub(crate) webhook: Arc<Webhook>,
     /// The pages of this node's account, to which messages link.
     pub(crate) pages: Option<PagesUrl>,
     pub(crate) notices: Notices,

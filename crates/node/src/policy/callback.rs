@@ -282,6 +282,8 @@ async fn assessed(desk: &Desk, due: &[Waiting]) -> Result<Vec<Payment>, ApiError
         return Ok(Vec::new());
     }
     let mut viewer = Viewer::new(&desk.assessor)?;
+    // A service may approve whatever has a name, so it sees an added payee as unknown.
+    viewer.book = viewer.book.of_file().clone();
     let items = due.iter().map(|(tx_id, it)| Item::of_request(tx_id, it));
     let (mut rows, _) = rows(&mut viewer, items.collect()).await?;
     assess(&viewer, &mut rows, Purpose::Callback, &[]).await?;

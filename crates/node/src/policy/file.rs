@@ -4,8 +4,10 @@
 //! `rules` reads rules and limits, `programs` reads watchers and callbacks, and `values` reads the
 //! addresses, amounts and times in them.
 
+mod payees;
 mod programs;
 mod rules;
+mod sentences;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -16,9 +18,13 @@ use std::sync::Arc;
 
 use quorate_engine::policy::Policy;
 use quorate_protocol::payment::{Address, PaymentFormat};
+use quorate_protocol::wire::DescribePolicyResponse;
+use quorate_protocol::wire::PayeeProposal;
 use serde::Deserialize;
 use toml::Spanned;
 
+pub(crate) use self::payees::Adding;
+pub(super) use self::sentences::sentence;
 use super::callback::Callback;
 use super::watcher::Watcher;
 use crate::payments::book::{AddressBook, Book};
@@ -55,6 +61,8 @@ pub struct Loaded {
     /// The payees that it names, and that have been deleted from the address book.
     pub(super) deleted: BTreeSet<String>,
     pub(super) text: String,
+    pub(super) sentences: DescribePolicyResponse,
+    pub(super) adding: Option<Arc<Adding>>,
     /// Its watchers, which are not running.
     pub watchers: Vec<Watcher>,
     pub(super) callbacks: Vec<Callback>,
@@ -85,6 +93,7 @@ enum Mode {
 #[serde(default, deny_unknown_fields)]
 struct File {
     mode: Mode,
+    add_payees: Option<payees::AddingTable>,
     lists: BTreeMap<Text, Vec<Text>>,
     limit: Vec<rules::LimitTable>,
     rule: Vec<rules::RuleTable>,
@@ -103,7 +112,14 @@ struct Payees {
 
 /// What the parts of a file refer to, and what has been found in them so far.
 struct Reader<'a> {
+    /// It lacks the added payees, so that people cannot give a meaning to a name in the policy.
     book: &'a Book,
+    /// The address book with all addresses that people have ever added, if there are any.
+    wide_book: Option<Payees>,
+    /// Whether `address-book` means that list in what is being read.
+    widens: bool,
+    /// Whether a rule that permits payments names the list of added payees.
+    names_added: bool,
     /// The directory that relative paths start from.
     dir: &'a Path,
     lists: BTreeMap<String, Payees>,
@@ -118,7 +134,7 @@ struct Reader<'a> {
     files: Vec<PathBuf>,
 }
 
-/// Reads a policy with the address book at another path, which need not exist.
+/// Reads a policy with the address book at another path, which need not exist, and with added payees.
 ///
 /// # Errors
 /// [`PolicyError`] for the first mistake.
@@ -126,8 +142,10 @@ pub fn load(
     path: &Path,
     address_book: &Path,
     format: Arc<dyn PaymentFormat>,
+    added: Vec<PayeeProposal>,
 ) -> Result<Loaded, PolicyError> {
     let book = AddressBook::new(address_book.to_owned(), format, Seen::new());
+    book.set_added(added);
     load_with(path, book.current(), None)
 }
 
@@ -167,7 +185,8 @@ pub(super) fn load_with(
     })
 }
 
-fn read(text: &str, book: &Book, dir: &Path) -> Read<Loaded> {
+fn read(text: &str, whole: &Arc<Book>, dir: &Path) -> Read<Loaded> {
+    let book = &**whole.of_file();
     let file: File = toml::from_str(text).map_err(|error| {
         (
             error.span().map_or(0, |it| it.start),
@@ -190,6 +209,9 @@ fn read(text: &str, book: &Book, dir: &Path) -> Read<Loaded> {
         dir,
         lists: [(BOOK.to_owned(), all)].into(),
         restricts: false,
+        wide_book: None,
+        widens: true,
+        names_added: false,
         deleted: BTreeSet::new(),
         warnings: BTreeSet::new(),
         programs: BTreeSet::new(),
@@ -207,6 +229,7 @@ fn read(text: &str, book: &Book, dir: &Path) -> Read<Loaded> {
         let list = reader.named(entries)?;
         reader.lists.insert(name.as_ref().clone(), list);
     }
+    reader.define_added(whole, file.add_payees.as_ref())?;
     let watchers = file
         .watcher
         .iter()
@@ -227,11 +250,18 @@ fn read(text: &str, book: &Book, dir: &Path) -> Read<Loaded> {
         rules: file
             .rule
             .iter()
-            .map(|it| reader.rule(it))
+            .map(|it| reader.rule_with_added(it))
             .collect::<Read<Vec<_>>>()?
             .concat(),
     };
+    let adding = file.add_payees.as_ref().map(|it| reader.adding(it));
+    let adding = adding.transpose()?;
+    reader
+        .known
+        .extend(whole.added.keys().filter(|it| whole.is_added(it)).cloned());
     Ok(Loaded {
+        sentences: reader.describe(&file, &policy, adding.as_deref()),
+        adding,
         warnings: reader
             .warnings
             .into_iter()

@@ -20,14 +20,17 @@ use std::time::Duration;
 
 use quorate_engine::policy::Verdict;
 use quorate_engine::{Event, Mandate};
+use quorate_protocol::wire::PayeeProposal;
+use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::file::{Loaded, load_with};
+use super::file::{Loaded, load_with, sentence};
 use super::permit;
 use super::program::Desk;
 use crate::config::PolicyFile;
 use crate::payments::book::Book;
 use crate::record::journal::SharedJournal;
+use crate::shared::human::utc;
 
 const EVERY: Duration = Duration::from_millis(500);
 
@@ -79,7 +82,8 @@ impl Keeper {
         let mandate = keeper.mandate(&loaded);
         keeper.desk.oversight.read(loaded.as_ref().err());
         keeper.adopt(loaded.ok().flatten(), &mandate, book);
-        tokio::spawn(keeper.run());
+        let added = keeper.desk.book.added.subscribe();
+        tokio::spawn(keeper.run(added));
         mandate
     }
 
@@ -120,6 +124,11 @@ impl Keeper {
             }
             let mut loaded = load_with(&file.path, current, None).map_err(|it| it.to_string())?;
             if let Some(rule) = permit::rule(&file.path) {
+                let text = format!(
+                    "Your operator has allowed one particular change of the trustees' shared rules until {}.",
+                    utc(rule.until_ms.unwrap_or_default())
+                );
+                loaded.sentences.rules.insert(0, sentence("", text));
                 Arc::make_mut(&mut loaded.policy).rules.insert(0, rule);
             }
             if !has_had {
@@ -190,10 +199,14 @@ impl Keeper {
         }
     }
 
-    async fn run(mut self) {
+    async fn run(mut self, mut added: watch::Receiver<Vec<PayeeProposal>>) {
         let mut seen = self.stamps();
         for look in (0..RETRY_AFTER).cycle() {
-            tokio::time::sleep(EVERY).await;
+            // A change of the added payees applies at once, unless a file has just changed too.
+            let is_early = tokio::time::timeout(EVERY, added.changed()).await.is_ok();
+            if is_early && std::mem::take(&mut self.read) != seen {
+                continue;
+            }
             // A file that is still being written could lack its last limits and yet be valid.
             let is_still = std::mem::replace(&mut seen, self.stamps()) == seen;
             let is_due = seen != self.read || look == 0 && self.desk.oversight.has_error();

@@ -2,12 +2,13 @@
 //!
 //! `file` reads `policy.toml`, and `keeper` reads it again when it changes. `watcher` and `callback`
 //! are clients of the engine like any person, so the policy applies to them too. `oversight` reports
-//! on all of this. The engine evaluates the policy.
+//! on all of this. The engine evaluates the policy. `payees` lets the people that it names add payees.
 
 mod callback;
 mod file;
 pub(crate) mod keeper;
 pub(crate) mod oversight;
+pub(crate) mod payees;
 pub mod permit;
 pub(crate) mod program;
 mod starting;

@@ -11,11 +11,12 @@ use quorate_engine::signals::{PAYMENT_SIGNALS, Patterns};
 use quorate_engine::{Engine, Ruled, Screening};
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{
-    BallotState, BoardEntry, GetPolicyResponse, PolicyRuling, ProgramState, Request, RequestChange,
+    BallotState, BoardEntry, DescribePolicyResponse, GetPolicyResponse, PolicyRuling, ProgramState,
+    Request, RequestChange,
 };
 use quorate_protocol::{NodeId, TxId, Value};
 
-use super::file::Loaded;
+use super::file::{Adding, Loaded, sentence};
 use super::program::Waiting;
 use crate::monitoring::alerts::{Alerts, Found, Lasting, Name};
 use crate::monitoring::metrics::Meter;
@@ -48,17 +49,23 @@ pub(crate) struct Oversight {
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) record: Arc<VoteRequests>,
     pub(crate) notices: Notices,
+    /// Whether the node has a notification channel.
+    pub(crate) has_channel: bool,
     pub(crate) state: Mutex<State>,
 }
 
 #[derive(Default)]
 pub(crate) struct State {
     fingerprint: String,
+    sentences: DescribePolicyResponse,
     error: Option<String>,
     /// How the policy in force and the address book do not fit together.
     misfit: Option<String>,
     /// See [`Loaded::warnings`].
     advice: Vec<String>,
+    adding: Option<Arc<Adding>>,
+    /// Why a duty for new payees fails, by the name of its warning.
+    payees: BTreeMap<&'static str, String>,
     programs: BTreeMap<String, ProgramState>,
     /// Why each of these watchers may be unable to see a deposit.
     doubts: BTreeMap<String, Vec<String>>,
@@ -104,6 +111,7 @@ impl Oversight {
             fingerprint,
             policy,
             deleted,
+            sentences,
             warnings,
             ..
         }) = loaded
@@ -111,6 +119,15 @@ impl Oversight {
             let stopped = "automatic approvals, watchers and callbacks have stopped, because the \
                            policy cannot be read with the changed address book";
             state.misfit = (!state.fingerprint.is_empty()).then(|| stopped.to_owned());
+            let text = "Until your operator has corrected the policy, no program runs, and what \
+                        these rules would approve automatically needs one person's approval.";
+            let (first, rules) = (
+                sentence("Automatic approvals have stopped", text),
+                &mut state.sentences.rules,
+            );
+            if rules.first().is_some_and(|it| *it != first) {
+                rules.insert(0, first);
+            }
             return;
         };
         // Manual: The node has read its [policy](docs/operate/policy.md). The event gives the
@@ -120,7 +137,13 @@ impl Oversight {
             enforced = !policy.only_reports,
             "policy.loaded"
         );
+        state.sentences = sentences.clone();
         (state.fingerprint, state.advice) = (fingerprint.clone(), warnings.clone());
+        state.adding = loaded.and_then(|it| it.adding.clone());
+        let unannounced = loaded.filter(|_| !self.has_channel);
+        state
+            .advice
+            .extend(unannounced.and_then(Loaded::without_channel));
         state.misfit = (!deleted.is_empty()).then(|| format!(
         "the policy names payees that were deleted from the address book: {}. No rule allows \
                  a payment by those names any more. Remove them from the policy too",
@@ -136,6 +159,22 @@ impl Oversight {
             .iter()
             .map(|it| format!("the policy file is not in force, because of an error in {it}"));
         error.chain(state.misfit.clone()).collect()
+    }
+
+    /// What the policy in force says about adding payees.
+    pub(super) fn adding(&self) -> Option<Arc<Adding>> {
+        self.state.lock().adding.clone()
+    }
+
+    /// Sets or clears a warning about new payees.
+    pub(super) fn warn(&self, name: &'static str, why: Option<String>) {
+        let all = &mut self.state.lock().payees;
+        all.remove(name);
+        all.extend(why.map(|why| (name, why)));
+    }
+
+    pub(super) fn warns_of(&self, name: &str) -> bool {
+        self.state.lock().payees.contains_key(name)
     }
 
     pub(super) fn has_error(&self) -> bool {
@@ -296,6 +335,10 @@ impl Oversight {
         }
     }
 
+    pub(crate) fn sentences(&self) -> DescribePolicyResponse {
+        self.state.lock().sentences.clone()
+    }
+
     /// The part of the policy's state that the engine does not know.
     pub(crate) fn view(&self) -> GetPolicyResponse {
         let state = self.state.lock();
@@ -327,6 +370,7 @@ impl Oversight {
             .iter()
             .cloned()
             .chain(state.shortage.clone().map(|it| ("passkeys_missing", it)))
+            .chain(state.payees.clone())
             .chain(state.held.clone().map(|it| ("approval_held", it)))
             .chain(doubts.map(|it| ("watcher_doubtful", it)))
             .collect()

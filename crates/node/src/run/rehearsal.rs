@@ -27,7 +27,8 @@ pub fn rehearse(config: &Config, rules: &Arc<Rules>) -> Vec<(&'static str, Optio
     let policy = &config.node.policy;
     if policy.is_required || policy.path.exists() {
         let format = quorate_chains::payment_format(Some(rules));
-        let loaded = crate::policy::load(&policy.path, &config.node.address_book, format);
+        let loaded =
+            crate::policy::load(&policy.path, &config.node.address_book, format, Vec::new());
         parts.push(("the policy's rules", loaded.err().map(StartError::from)));
     }
     parts

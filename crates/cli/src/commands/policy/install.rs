@@ -142,11 +142,11 @@ pub(super) fn init(draft: &Path, account: &AccountArgs, out: Out) -> Outcome {
         out.line(format!("Name your payees in {}.", book.display()));
     }
     out.json_pretty(&json!({ "path": draft }));
-    let draft = draft.display();
+    let draft = crate::shell::word(&draft);
     out.line(match path {
         Some(path) => format!(
             "Wrote {draft}. Edit it, and run `quorate policy apply {draft} --config {}`.",
-            path.display()
+            crate::shell::word(path)
         ),
         None => format!(
             "Wrote {draft} for Ethereum, because neither --account nor --config names an account. \
@@ -173,13 +173,15 @@ pub(super) fn checked(draft: &Path, config: &Config, rules: &Rules) -> Outcome<(
         ));
     }
     let format = payment_format(Some(rules));
-    let loaded = load_draft(&text, &node.policy.path, &node.address_book, format).map_err(|it| {
+    let mut loaded = load_draft(&text, &node.policy.path, &node.address_book, format).map_err(|it| {
         let path = draft.to_owned();
         Failure::named("BAD_POLICY", PolicyError { path, ..it }).hint(format!(
             "the node's policy is unchanged. Its address book is {}, and docs/operate/policy.md describes every key",
             node.address_book.display()
         ))
     })?;
+    let unannounced = loaded.without_channel().filter(|_| config.notify.is_none());
+    loaded.warnings.extend(unannounced);
     Ok((text, loaded))
 }
 

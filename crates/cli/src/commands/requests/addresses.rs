@@ -1,13 +1,15 @@
-//! `quorate addresses` shows this trustee's address book and the account's balances.
+//! `quorate addresses` shows this trustee's address book and the account's balances, and stops
+//! payees that people have proposed.
 
 mod import;
 
 use clap::Args;
-use quorate_wire::v1::GetAddressBookResponse;
+use quorate_wire::v1::{GetAddressBookResponse, PayeeProposal, StopPayeeRequest};
 
 use crate::accounts::AccountsArgs;
 use crate::client::Client;
 use crate::failure::Outcome;
+use crate::operator::as_operator;
 use crate::output::{Out, Tone, message_json};
 
 const EXAMPLES: &str = "\
@@ -15,6 +17,8 @@ Examples:
   quorate addresses
   quorate addresses --json | jq .assets
   quorate addresses --import safe-address-book.csv --into data/address-book.toml
+  quorate addresses --proposed --all-accounts
+  quorate addresses --stop 5f1c0e7a9b3d2468 --reason \"Acme knows nothing of it\"
 
 The address book is the file address-book.toml in the node's data directory. The node reads it
 again when it changes. Each trustee keeps its own, and checks every address itself:
@@ -33,6 +37,18 @@ pub(crate) struct AddressesArgs {
     #[command(flatten)]
     import: import::ImportArgs,
 
+    /// List the payees that people have proposed or added on the pages
+    #[arg(long, conflicts_with = "import")]
+    proposed: bool,
+
+    /// Stop the proposed payee with this id. An operator can also remove an added payee
+    #[arg(long, value_name = "ID", conflicts_with_all = ["import", "proposed", "all_accounts"])]
+    stop: Option<String>,
+
+    /// The reason to show to your colleagues: one line of at most 256 bytes
+    #[arg(long, value_name = "TEXT", requires = "stop")]
+    reason: Option<String>,
+
     #[command(flatten)]
     nodes: AccountsArgs,
 }
@@ -41,11 +57,48 @@ pub(crate) async fn run(args: AddressesArgs, out: Out) -> Outcome {
     if let Some(path) = &args.import.import {
         return import::run(path, &args.import, &args.nodes.remote, out).await;
     }
+    if let Some(id) = args.stop {
+        let reason = args.reason.unwrap_or_default();
+        let target = args.nodes.remote.target()?;
+        let client = Client::connect(&as_operator(target.clone()).unwrap_or(target))?;
+        let answer = client.stop_payee(StopPayeeRequest { id, reason }).await?;
+        print_proposals(out, answer.proposal.as_slice());
+        out.json_pretty(&message_json("StopPayeeResponse", &answer));
+        return Ok(());
+    }
+    if args.proposed {
+        let ask = async |it: &Client| it.list_payee_proposals(Default::default()).await;
+        let shown = args.nodes.show(out, ask, |_, list| {
+            print_proposals(out, &list.proposals);
+            if !list.obstacle.is_empty() {
+                out.line(&list.obstacle);
+            }
+            message_json("ListPayeeProposalsResponse", &list)
+        });
+        return shown.await;
+    }
     let show = |_: &Client, book| {
         print(out, &book);
         message_json("GetAddressBookResponse", &book)
     };
     args.nodes.show(out, Client::get_address_book, show).await
+}
+
+/// Prints lines and not a table, which could wrap an address.
+fn print_proposals(out: Out, all: &[PayeeProposal]) {
+    if all.is_empty() {
+        out.line("nobody has proposed a payee");
+    }
+    for it in all {
+        let state = it.state().as_str_name().replace("PAYEE_STATE_", "");
+        out.line(format!("{}  {state}  {}  {:?}", it.id, it.address, it.name));
+        let people = [&*it.proposed_by, &it.confirmed_by].join(" and ");
+        out.line(format!(
+            "  Signed by {}. {}",
+            people.trim_end_matches(" and "),
+            it.detail
+        ));
+    }
 }
 
 fn print(out: Out, book: &GetAddressBookResponse) {
@@ -69,7 +122,12 @@ fn print(out: Out, book: &GetAddressBookResponse) {
     } else {
         let mut table = out.table(&["payee", "address"]);
         for payee in &book.payees {
-            table.add_row([&payee.name, &payee.address]);
+            let origin = if payee.added {
+                " (added by people)"
+            } else {
+                ""
+            };
+            table.add_row([&format!("{}{origin}", payee.name), &payee.address]);
         }
         out.line(table);
     }

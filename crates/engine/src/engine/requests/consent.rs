@@ -20,7 +20,7 @@ use crate::policy::{Action, Hold, Ruling, Verdict};
 
 /// Whether the policy lets the trustee approve a request. A greater value is stricter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Grant {
+pub(super) enum Grant {
     Yes,
     /// From this wall-clock time on.
     From(u64),
@@ -168,6 +168,7 @@ impl Engine {
             None => self.gate.kept.consents.remove(tx_id),
         };
         if before != consents {
+            self.gate.changed_consents += 1;
             self.persist(Record::Consents {
                 tx_id: tx_id.clone(),
                 consents,
@@ -204,7 +205,7 @@ impl Engine {
     }
 
     /// Evaluates the policy for a request. Returns `None` if there is no policy.
-    fn grant(
+    pub(super) fn grant(
         &self,
         now_ms: u64,
         (tx_id, value): (&TxId, &Value),
@@ -224,7 +225,8 @@ impl Engine {
         let rule = |clients| self.with_case(now_ms, action, clients, |case| policy.rulings(case));
         let (clients, best) = (consent.clients(), LazyCell::new(|| rule(None)));
         let is_replacement = self.is_replacement(tx_id);
-        let judge = |(at, mut ruling): (usize, Ruling<'_>)| {
+        let best = |call| best.iter().find(|it| it.call == call).copied();
+        let judge = |mut ruling: Ruling<'_>| {
             if is_replacement && *ruling.verdict == Verdict::Approve {
                 ruling.verdict = &Verdict::Allow;
             }
@@ -237,7 +239,7 @@ impl Engine {
                     view.message += &words;
                     grant
                 }
-                Verdict::Refuse => match best[at] {
+                Verdict::Refuse => match best(ruling.call).unwrap_or(ruling) {
                     best if *best.verdict == Verdict::Refuse => Grant::Never,
                     mut best if consent.approvers.is_empty() => {
                         if *best.verdict == Verdict::Approve {
@@ -253,7 +255,7 @@ impl Engine {
             (grant, view)
         };
         // A batch has several rulings. The strictest decides, and every hold that remains is named.
-        let mut all = Vec::from_iter(rule(Some(&clients)).into_iter().enumerate().map(judge));
+        let mut all = Vec::from_iter(rule(Some(&clients)).into_iter().map(judge));
         all.sort_by_key(|(grant, it)| (Reverse(*grant), it.result != "hold", it.result != "allow"));
         let mut all = all.into_iter();
         let (grant, mut view) = all.next()?;

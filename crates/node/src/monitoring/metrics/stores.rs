@@ -300,6 +300,7 @@ audit_methods! {
     fn record_transactions(&self, found: &[ChainTransaction]) -> ();
     fn record_vote_requests(&self, rows: &[quorate_audit::rows::VoteRequest]) -> ();
     fn record_passkey_approvals(&self, rows: &[quorate_audit::rows::PasskeyApproval]) -> ();
+    fn record_payee_steps(&self, rows: &[quorate_audit::rows::PayeeStep]) -> ();
     fn record_policy_results(&self, rows: &[quorate_audit::rows::PolicyResult]) -> ();
     fn lease(&self, holder: &NodeId, ttl: Duration) -> bool;
     fn archivable(&self, horizon: Horizon) -> Archived;

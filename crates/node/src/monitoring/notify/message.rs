@@ -310,18 +310,23 @@ impl Event {
     }
 }
 
-/// Shortens a text to one line, and escapes the three characters that Slack interprets.
+/// Shortens a text to one line, and escapes it.
 fn escaped(text: &str) -> String {
     let breaks = |c: char| c.is_control() || c.is_whitespace();
     let mut chars = text.chars().map(|c| if breaks(c) { ' ' } else { c });
     let mut line: String = chars.by_ref().take(SLACK_TEXT).collect();
     line.extend(chars.next().map(|_| '…'));
+    inert(&line)
+}
+
+/// Escapes the three characters that Slack interprets.
+pub(super) fn inert(line: &str) -> String {
     line.replace('&', "&amp;")
         .replace('<', "&lt;")
         .replace('>', "&gt;")
 }
 
-fn rfc3339(time_ms: u64) -> Option<String> {
+pub(super) fn rfc3339(time_ms: u64) -> Option<String> {
     quorate_date::rfc3339(std::time::Duration::from_millis(time_ms))
 }
 

@@ -3,6 +3,7 @@
 
 mod message;
 mod notices;
+mod payees;
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -17,6 +18,7 @@ use quorate_http::{Answer as HttpAnswer, Endpoint, Http};
 
 pub(crate) use message::{Batch, Kind, Message};
 pub(crate) use notices::{Notice, Notices};
+pub(crate) use payees::announcement;
 
 /// How long the receiver may take to answer.
 const ANSWER: Duration = Duration::from_secs(15);

@@ -99,6 +99,8 @@ impl Book {
                     "{payee} was the address of {name}, but has been removed from your address book"
                 ))
             }));
+        } else if self.is_added(payee) {
+            all.extend(self.lookalike(payee));
         }
         if self.has_token(payee) {
             let why = "the payee is a token's own contract, from which money rarely comes back";
@@ -108,10 +110,10 @@ impl Book {
     }
 
     /// Without a checksum, nothing else reveals a typing error at either end of an address.
-    fn lookalike(&self, payee: &Address) -> Option<Warning> {
+    pub(crate) fn lookalike(&self, payee: &Address) -> Option<Warning> {
         let text = Some(payee.as_str()).filter(|_| !self.format.has_checksums())?;
         let (start, end) = (text.get(..12)?, text.get(text.len() - 12..)?);
-        let is_alike = |it: &str| it.starts_with(start) || it.ends_with(end);
+        let is_alike = |it: &str| it != text && (it.starts_with(start) || it.ends_with(end));
         let (address, name) = self.names.iter().find(|it| is_alike(it.0.as_str()))?;
         let why = format!("{payee} differs only slightly from {address}, the address of {name}");
         Some(Finding::LookalikePayee.warning(why))

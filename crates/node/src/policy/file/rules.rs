@@ -28,7 +28,7 @@ pub(super) struct LimitTable {
     name: Text,
     amount: Any,
     window: Text,
-    payees: Option<List>,
+    pub(super) payees: Option<List>,
     above: Option<Any>,
     up_to: Option<Any>,
 }
@@ -36,18 +36,18 @@ pub(super) struct LimitTable {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RuleTable {
-    name: Text,
-    result: Text,
+    pub(super) name: Text,
+    pub(super) result: Text,
     kind: Option<Text>,
     clients: Option<List>,
-    payees: Option<List>,
+    pub(super) payees: Option<List>,
     asset: Option<Text>,
     above: Option<Any>,
     up_to: Option<Any>,
     contract: Option<Text>,
-    function: Option<Text>,
+    pub(super) function: Option<Text>,
     #[serde(default)]
-    args: BTreeMap<Text, toml::Value>,
+    pub(super) args: BTreeMap<Text, toml::Value>,
     signals: Option<List>,
     until: Option<Any>,
     approvers: Option<List>,
@@ -221,6 +221,7 @@ impl Reader<'_> {
             function: self.function(table)?,
             signals: table.signals.as_ref().map(signals).transpose()?,
             until_ms: table.until.as_ref().map(end_of_day_ms).transpose()?,
+            wider: None,
         };
         contradiction(&rule).map_or(Ok(()), |cause| wrong(&table.name, cause))?;
         if !self.restricts {

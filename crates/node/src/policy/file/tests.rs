@@ -340,5 +340,164 @@ fn a_former_address_is_still_restricted_and_no_longer_allowed() {
                 .map(|to| ruling_of(loaded_after(seen.clone(), &policy).unwrap(), ether(to, 1))),
             [removed, renamed]
         );
+        let loaded = loaded_after(seen.clone(), &policy).unwrap();
+        let said = loaded.sentences.rules;
+        assert_eq!(said.len(), loaded.policy.rules.len() + 1);
+        let refusal = format!("A payment to {OLD_VAULT} is declined.");
+        assert_eq!(said[0].text == refusal, removed.contains("former"));
     }
+}
+
+/// Reads a policy after people have added the thief as "New", with each version of the book in turn.
+fn with_added(books: &[&str], text: &str) -> Result<Loaded, PolicyError> {
+    let dir = tempfile::tempdir().unwrap();
+    let book = AddressBook::new(
+        dir.path().join("book"),
+        quorate_chains::payment_format(None),
+        Seen::new(),
+    );
+    book.set_added(vec![PayeeProposal {
+        name: "New".into(),
+        address: THIEF.to_string(),
+        state: quorate_protocol::wire::PayeeState::Added.into(),
+        ..PayeeProposal::default()
+    }]);
+    for version in books {
+        std::fs::write(book.path(), version).unwrap();
+        book.current().unwrap();
+    }
+    load_with(Path::new("policy"), book.current(), Some(text.into()))
+}
+
+#[test]
+fn a_rule_over_the_address_book_restricts_an_added_payee_and_never_permits_it() {
+    let hold = "'hold', delay = '1h'";
+    let by_argument = "function = 'approve(address to, uint256 n)', args.to =";
+    for (key, call) in [
+        ("payees =", ether(THIEF, 1)),
+        (by_argument, token("approve", THIEF, dollars(1))),
+    ] {
+        let (book, added) = (
+            &*format!("{key} ['address-book']"),
+            &*format!("{key} ['added-payees']"),
+        );
+        for (rules, expected) in [
+            (
+                &[(book, "'approve'"), (book, "'allow'"), (book, hold)][..],
+                "refuse ",
+            ),
+            (&[(added, "'approve'"), (book, hold)], "approve 0"),
+            (&[(book, "'refuse'"), (added, "'allow'")], "refuse 0"),
+            (&[(book, hold), (added, "'approve'")], "hold 0"),
+            (&[(book, hold), ("kind = 'any'", "'approve'")], "hold 0"),
+            (&[("kind = 'any'", hold), (added, "'approve'")], "hold 0"),
+            (&[(book, "'approve'"), (added, hold)], "hold 1"),
+            (&[(book, hold), (added, hold)], "hold 1, hold 0"),
+        ] {
+            let rules = rules.iter().enumerate().map(|(at, (only, result))| {
+                format!("{{ name = '{at}', {only}, result = {result} }},")
+            });
+            let text = format!("rule = [{}]", String::from_iter(rules));
+            let (policy, alone) = (
+                with_added(&[], &text).unwrap().policy,
+                Action::from(call.clone()),
+            );
+            let mut batch = Action::plain(quorate_engine::policy::Kind::Call);
+            batch.batch = Some(Box::new(quorate_protocol::payment::Batch {
+                hash: [0; 32],
+                gas: 0,
+                calls: vec![alone.clone()],
+            }));
+            for action in [&alone, &batch] {
+                let all = policy.rulings(&Case {
+                    action,
+                    clients: None,
+                    now_ms: NOW,
+                    signals: &|_| Vec::new(),
+                });
+                let all = all
+                    .into_iter()
+                    .map(|it| format!("{} {}", policy.view(it).result, it.rule));
+                assert_eq!(Vec::from_iter(all).join(", "), expected, "{text}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_operators_files_win_over_an_added_payee() {
+    let rule = "rule = [{ name = 'r', payees = ['added-payees'], result = 'allow' }]";
+    let pays = |books: &[&str], text: &str, to| {
+        ruling_of(with_added(books, text).unwrap(), ether(to, 1)) != "refuse"
+    };
+    assert!(pays(&[], rule, THIEF));
+    for book in [
+        format!("payees.new = '{ACME}'"),
+        format!("payees.x = '{THIEF}'"),
+        format!("contracts.NEW.address = '{ACME}'"),
+    ] {
+        assert!(
+            !pays(&[&book], rule, THIEF) && !pays(&[&book, ""], rule, THIEF),
+            "{book}"
+        );
+    }
+    let (own_list, own_payee) = (
+        format!("{rule}\nlists.added-payees = ['{ACME}']"),
+        format!("payees.Added-Payees = '{ACME}'"),
+    );
+    for (book, text) in [("", &*own_list), (&*own_payee, rule)] {
+        assert!(pays(&[book], text, ACME) && !pays(&[book], text, THIEF));
+    }
+    for (text, words) in [
+        (rule.replace("added-payees", "New"), "has no payee"),
+        (
+            format!("{own_list}\nadd_payees.people = ['a', 'b']"),
+            "needs the name",
+        ),
+        (
+            format!("{rule}\nadd_payees.people = ['a', 'A']"),
+            "two people",
+        ),
+    ] {
+        assert!(
+            with_added(&[], &text).err().unwrap().cause.contains(words),
+            "{text}"
+        );
+    }
+    let usual = loaded(format!("{rule}\nadd_payees.people = ['a', 'b']")).unwrap();
+    assert_eq!(usual.adding.unwrap().delay_ms, 86_400_000);
+}
+
+#[test]
+fn every_condition_is_in_the_sentences() {
+    let text = r#"
+        lists = { suppliers = ["acme", "vault"] }
+        add_payees = { people = ["ann", "ben"], delay = "90m" }
+        limit = [{ name = "l", amount = "1234567.125 USDC", window = "49h", payees = ["address-book"] }]
+        rule = [
+          { name = "a", result = "refuse", asset = "ETH", payees = ["added-payees"], clients = ["eve"] },
+          { name = "b", result = "hold", payees = ["address-book"], above = "100 USDC", up_to = "5000 USDC", approvers = ["ann", "ben"], delay = "7d", signals = ["UNUSUAL_AMOUNT"] },
+          { name = "c", result = "approve", payees = ["suppliers"], until = 2027-06-30 },
+          { name = "d", result = "allow", contract = "USDC", function = "f(address to, uint8 n)", args = { to = ["acme", "vault"], n = { min = 1, max = 9 } } },
+        ]"#;
+    let said = loaded(text).unwrap().sentences;
+    let all = [said.rules, said.limits, said.others].concat();
+    let expected = [
+        "Any request in ETH to a payee that colleagues have added is declined. This applies only if eve \
+         approves it, or has requested it and nobody has approved yet.",
+        "A payment above 100 USDC and up to 5\u{202f}000 USDC to a payee that your operator has entered \
+         needs the approval of ann and ben, and then waits 7 days. The requester does not count. This \
+         applies only if the amount is unusually large.",
+        "A payment to a payee on the list “suppliers” is approved automatically, unless a check finds a \
+         problem. Its last day is 2027-06-30 (UTC).",
+        "Any request needs one approval, which may be the requester's own. This applies only if the \
+         contract is USDC, and if the function is f(address to, uint8 n), and if “n” is at least 1 and at \
+         most 9, and if “to” is acme or vault. A call that also sends ether is declined.",
+        "Everything else is declined.",
+        "Payments in USDC to any known payee may add up to 1\u{202f}234\u{202f}567.1250 USDC in any 49 hours.",
+        "This list has acme and vault.",
+        "One of ann and ben proposes a payee, and another of them confirms it. It is added 90 minutes \
+         after its announcement, unless somebody stops it.",
+    ];
+    assert_eq!(Vec::from_iter(all.iter().map(|it| &it.text)), expected);
 }

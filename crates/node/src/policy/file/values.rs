@@ -123,8 +123,8 @@ impl Reader<'_> {
     pub(super) fn payees(&mut self, list: &List) -> Read<Vec<Payees>> {
         let (mut sets, mut single) = (Vec::new(), Vec::new());
         for entry in entries(list)? {
-            match self.lists.get(entry.as_ref()) {
-                Some(list) => sets.push(list.clone()),
+            match self.list(entry.as_ref()) {
+                Some(list) => sets.push(list),
                 None => single.push(entry),
             }
         }
@@ -192,8 +192,8 @@ impl Reader<'_> {
                 .as_str()
                 .filter(|_| of.kind == ParameterKind::Address)
                 .unwrap_or_default();
-            let Payees { current, former } = match self.lists.get(name) {
-                Some(list) => list.clone(),
+            let Payees { current, former } = match self.list(name) {
+                Some(list) => list,
                 None => {
                     words.insert(self.word(of, &Spanned::new(value.span(), each.clone()))?);
                     Payees {

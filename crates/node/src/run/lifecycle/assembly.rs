@@ -38,6 +38,7 @@ use crate::record::claims::{Claims, Sources};
 use crate::record::feed::Feed;
 use crate::record::journal::{Journal, SharedJournal, VetoReader};
 use crate::record::replica::Replica;
+use crate::record::runs::Runs;
 use crate::record::seen::SeenAudit;
 use crate::run::parts::{Parts, StartError};
 use crate::run::stores::create_local_dir;
@@ -118,6 +119,7 @@ pub(super) async fn assemble(
         alerts: alerts.clone(),
         record: Arc::default(),
         notices: Default::default(),
+        has_channel: parts.webhook.is_some(),
         state: Default::default(),
     });
     let feed = Arc::new(Feed::new(rules.cluster_id(), kept.clone()));
@@ -160,13 +162,20 @@ pub(super) async fn assemble(
             journal.run(|it| it.payees()).await?,
         )),
         claims: claims.clone(),
+        runs: Runs::new(accounts.map_or(&parts.data_dir, |it| &it.claims_dir)),
         journal: journal.clone(),
         feed: storage.feed.clone(),
         kept: storage.replica.clone(),
         payments: payments.clone(),
         recent: Default::default(),
+        index: Default::default(),
     });
+    assessor
+        .book
+        .follow(journal.run(|it| it.proposals()).await?);
     let common = Common {
+        webhook: parts.webhook.map(Arc::new),
+        account: accounts.map(|it| it.name.clone()),
         destinations: Destinations {
             assessor: assessor.clone(),
             provider: parts.provider,
@@ -202,7 +211,7 @@ pub(super) async fn assemble(
         pace: Default::default(),
         faults: parts.faults,
     };
-    if let Some(webhook) = parts.webhook {
+    if let Some(webhook) = common.webhook.clone() {
         let notifier = Notifier {
             webhook,
             pages: parts

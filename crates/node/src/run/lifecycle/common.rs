@@ -21,6 +21,7 @@ use super::storage::Storage;
 use crate::monitoring::alerts::Alerts;
 use crate::monitoring::health::{HealthLimits, Readiness};
 use crate::monitoring::metrics::{Meter, stalls};
+use crate::monitoring::notify::Webhook;
 use crate::monitoring::payments::Payments;
 use crate::monitoring::traces::Traces;
 use crate::monitoring::unexpected;
@@ -30,6 +31,7 @@ use crate::payments::destinations::Destinations;
 use crate::peers::certificates::{self, Certificates};
 use crate::peers::exchange::Sessions;
 use crate::policy::oversight::Oversight;
+use crate::policy::payees::Payees;
 use crate::policy::program::Desk;
 use crate::record::claims::Claims;
 use crate::record::compaction::serve::History;
@@ -68,6 +70,9 @@ pub(super) struct Common {
     pub(super) assessor: Arc<Assessor>,
     /// Whether this node shares the TLS certificates of its trustee's first account.
     pub(super) is_added: bool,
+    pub(super) webhook: Option<Arc<Webhook>>,
+    /// The account's name, if the trustee runs several.
+    pub(super) account: Option<String>,
     pub(super) notify_trouble: watch::Sender<Option<String>>,
     pub(super) oversight: Arc<Oversight>,
     pub(super) rules: InForce,
@@ -198,6 +203,7 @@ impl Common {
             self.alerts.clone(),
         );
         tokio::spawn(wanted.run());
+        tokio::spawn(self.assessor.clone().keep_indexing());
         tokio::spawn(self.assessor.clone().keep_screening(self.pulse.clone()));
         if self.rules.get().settlement().attempts().is_some() {
             tokio::spawn(self.destinations.clone().run(self.pulse.clone()));
@@ -311,7 +317,19 @@ impl Common {
         readiness: &watch::Receiver<Readiness>,
         certificates: Arc<Certificates>,
     ) -> CancellationToken {
+        let payees = Arc::new(Payees {
+            desk: self.desk(),
+            people: self.people.clone(),
+            webhook: self.webhook.clone(),
+            account: self.account.clone(),
+            changed: Default::default(),
+            signing: Default::default(),
+        });
+        // Delays run only while the server accepts a stop.
+        let duties = payees.clone().run(self.storage.audit.clone());
+        tokio::spawn(self.shutdown.stopping().run_until_cancelled_owned(duties));
         let api = Arc::new(Api {
+            payees,
             destinations: self.destinations.clone(),
             statements: tokio::sync::Semaphore::new(crate::serve::service::MOST_STATEMENTS).into(),
             certificates,
@@ -319,6 +337,8 @@ impl Common {
             people: self.people.clone(),
             history: History::new(SegmentReader::in_dir(&self.data_dir), self.rules.clone()).into(),
             streams: Arc::default(),
+            searches: Arc::default(),
+            inbox: Arc::default(),
             oversight: self.oversight.clone(),
             audit: self.storage.audit.clone(),
             meter: self.meter.clone(),

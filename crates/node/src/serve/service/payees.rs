@@ -1,0 +1,92 @@
+//! The methods of `PeopleService` with which people add payees.
+
+use quorate_protocol::statement::check_memo;
+use quorate_protocol::wire::{
+    CreatePayeeChallengeRequest, CreatePayeeChallengeResponse, ListPayeeProposalsRequest,
+    ListPayeeProposalsResponse, PayeeProposal, SignPayeeRequest, SignPayeeResponse,
+    StopPayeeRequest, StopPayeeResponse,
+};
+use quorate_tls::PeerInfo;
+use tonic::Request;
+
+use super::sessions::signed_in;
+use super::{Api, name_of};
+use crate::people::challenges::{Action, SignedPayee, Subject};
+use crate::policy::payees::Payees;
+use crate::shared::status::{ApiError, invalid};
+
+fn proposal(SignedPayee { id, name, address }: SignedPayee) -> PayeeProposal {
+    PayeeProposal {
+        id,
+        name,
+        address,
+        ..PayeeProposal::default()
+    }
+}
+
+pub(super) async fn list(
+    api: &Api,
+    _: Request<ListPayeeProposalsRequest>,
+) -> Result<ListPayeeProposalsResponse, ApiError> {
+    api.payees.with(Payees::list).await
+}
+
+pub(super) async fn challenge(
+    api: &Api,
+    request: Request<CreatePayeeChallengeRequest>,
+) -> Result<CreatePayeeChallengeResponse, ApiError> {
+    let person = signed_in(&request)?.name.clone();
+    let CreatePayeeChallengeRequest { name, address, id } = request.into_inner();
+    let (wanted, own) = (proposal(SignedPayee { id, name, address }), person.clone());
+    let view = api
+        .payees
+        .with(move |it| it.admit(&own, wanted))
+        .await?
+        .view;
+    let PayeeProposal {
+        id, name, address, ..
+    } = view.clone();
+    let subject = match id.is_empty() {
+        true => Subject::Propose(SignedPayee { id, name, address }),
+        false => Subject::Confirm(SignedPayee { id, name, address }),
+    };
+    Ok(CreatePayeeChallengeResponse {
+        challenge: Some(
+            api.people
+                .challenge(&person, subject, api.clock.wall_ms())?,
+        ),
+        proposal: Some(view),
+    })
+}
+
+pub(super) async fn sign(
+    api: &Api,
+    request: Request<SignPayeeRequest>,
+) -> Result<SignPayeeResponse, ApiError> {
+    let assertion = request.get_ref().assertion.clone().unwrap_or_default();
+    let (own, now_ms) = (Some(signed_in(&request)?), api.clock.wall_ms());
+    let actions = [Action::ProposePayee, Action::ConfirmPayee];
+    let (signer, challenge) = api.people.verify(&actions, own, &assertion, now_ms)?;
+    let signed = challenge.payee.map(proposal).unwrap_or_default();
+    let stored = api.payees.with(|it| it.sign(signer, signed, assertion));
+    let proposal = Some(stored.await?);
+    Ok(SignPayeeResponse { proposal })
+}
+
+pub(super) async fn stop(
+    api: &Api,
+    request: Request<StopPayeeRequest>,
+) -> Result<StopPayeeResponse, ApiError> {
+    let peer = request.extensions().get::<PeerInfo>();
+    let caller = (
+        name_of(peer),
+        peer.ok_or(ApiError::NoIdentity)?.identity.role,
+    );
+    let StopPayeeRequest { id, reason } = request.into_inner();
+    check_memo(&reason).map_err(|why| invalid("reason", why))?;
+    let stopped = api
+        .payees
+        .with(move |it| it.stop(caller, id.trim(), &reason));
+    let proposal = Some(stopped.await?);
+    Ok(StopPayeeResponse { proposal })
+}
