@@ -18,15 +18,16 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 
 FROM debian:bookworm-slim
 # The base image trusts no public CA, so a node could reach no provider, key service or webhook.
-# age encrypts and decrypts backups.
+# age encrypts and decrypts backups. compose.yaml uses curl for its health checks, and openssl for
+# its secrets.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates age \
+    && apt-get install -y --no-install-recommends ca-certificates age curl openssl \
     && rm -rf /var/lib/apt/lists/*
 RUN groupadd --gid 10001 quorate \
     && useradd --uid 10001 --gid quorate --no-create-home --home-dir /var/lib/quorate quorate \
     && install -d -o quorate -g quorate -m 0700 /cluster /shared /var/lib/quorate
 COPY --from=build /out/ /usr/local/bin/
-COPY certs/generate-certs.sh docker/setup.sh /usr/local/lib/quorate/
+COPY certs/generate-certs.sh docker/setup.sh docker/stack.sh /usr/local/lib/quorate/
 USER quorate
 WORKDIR /var/lib/quorate
 EXPOSE 9000

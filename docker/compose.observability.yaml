@@ -1,4 +1,4 @@
-# Adds Jaeger, Prometheus, Alertmanager and Grafana to the five nodes of compose.yaml:
+# Adds Jaeger, Prometheus, Alertmanager and Grafana to the services of compose.yaml:
 #
 #   docker compose -f docker/compose.yaml -f docker/compose.observability.yaml up --build
 #
@@ -14,6 +14,10 @@ services:
   node3: *node
   node4: *node
   node5: *node
+
+  gateway:
+    environment:
+      QUORATE_JAEGER_URL: http://localhost:16686
 
   jaeger:
     image: jaegertracing/all-in-one:1.76.0

@@ -59,7 +59,7 @@ for number in $(seq 1 "$nodes"); do
         [ "$other" = "$number" ] && continue
         peers="$peers${peers:+, }\"node$other@$(filled "${HOST_PATTERN:-node%d:9000}" "$other")\""
     done
-    cat >"$dir/$id.toml" <<END
+    cat >"$dir/$id.toml.new" <<END
 [node]
 node_id = "$id"
 listen_addr = "$(filled "${LISTEN_PATTERN:-0.0.0.0:9000}" "$number")"
@@ -91,5 +91,6 @@ rules_path = "$dir/genesis.rules"
 [chain]
 $ledger_key
 END
+    mv "$dir/$id.toml.new" "$dir/$id.toml"
 done
 echo "cluster id: $cluster_id"

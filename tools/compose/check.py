@@ -1,0 +1,116 @@
+"""Tests docker/compose.yaml and the commands of docker/README.md without a container engine.
+
+PYTHONPATH=tools python3 tools/compose/check.py QUORATE TOOLS
+"""
+
+import os
+import re
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from stack import PATIENCE, Stack, resolve, run
+
+ROOT = Path(__file__).resolve().parents[2]
+# The Compose project of this release has only embedded stores.
+RELEASE = "e47e296"
+VOTE, STATUS = re.findall(r"```sh\n(.*?)```", (ROOT / "docker/README.md").read_text(), re.DOTALL)
+
+
+def confirmed(stack: Stack, tx_id: str) -> None:
+    stack.wait(f"{tx_id} to be confirmed", lambda: "CONFIRMED" in stack.on_host(STATUS.replace("tx_001", tx_id)))
+
+
+def decide(stack: Stack, tx_id: str) -> None:
+    stack.on_host(VOTE.replace("tx_001", tx_id))
+    confirmed(stack, tx_id)
+
+
+def etcd(stack: Stack) -> str:
+    endpoint = stack.translate("etcd3", "--endpoints=etcd3:2379")
+    return run("etcdctl", endpoint, "get", "--prefix", "/quorate/", errors="replace")
+
+
+def sql(stack: Stack, query: str) -> str:
+    url = (stack.mounts["node1"]["/cluster"] / "quorate_node.url").read_text().strip()
+    return run("psql", "-XAt", "-c", query, url).strip()
+
+
+def new_volumes_use_etcd_and_postgres(stack: Stack) -> None:
+    stack.up(ROOT)
+    decide(stack, "tx_001")
+    cluster = stack.home / "volumes/cluster"
+    files = {it: it.read_bytes() for it in cluster.iterdir()}
+    stack.down()
+    checks = {name: stack.check(name) for name, it in stack.services.items() if "restart" in it}
+    for name, check in checks.items():
+        assert check.wait(PATIENCE) != 0, f"the health check of {name} passes while it is down"
+
+    stack.up(ROOT)
+    assert files == {it: it.read_bytes() for it in cluster.iterdir()}, "the second start changed a file"
+    confirmed(stack, "tx_001")
+    assert "tx_001" in etcd(stack)
+    stack.wait("the audit row", lambda: sql(stack, "SELECT tx_id, value FROM decisions") == "tx_001|42")
+    assert sql(stack, "SELECT has_table_privilege('byzantine_violations', 'DELETE')") == "f"
+
+
+def old_volumes_keep_their_stores(stack: Stack) -> None:
+    run("git", "-C", ROOT, "archive", "-o", stack.home / "old.tar", RELEASE, "docker", "certs")
+    run("tar", "-xf", "old.tar", cwd=stack.home)
+    stack.up(stack.home)
+    # That release has neither health checks nor a gateway.
+    ready = "".join(f"curl -fs 127.0.0.1:{stack.ports[f'node{n}', 8080]}/ready || exit 0; " for n in range(1, 6))
+    stack.wait("the nodes to be ready", lambda: run("sh", "-c", f"{ready} echo all").endswith("all\n"))
+    vote = STATUS.replace("status tx_001", "vote before --value 7")
+    for number in range(1, 5):
+        stack.on_host(vote.replace("node1", f"node{number}").replace("9001", f"900{number}"))
+    confirmed(stack, "before")
+    files = {it: it.read_bytes() for it in (stack.home / "volumes/cluster").iterdir()}
+    stack.down()
+
+    stack.up(ROOT)
+    assert files == {it: it.read_bytes() for it in files}, "the upgrade changed a key or a configuration"
+    confirmed(stack, "before")
+    decide(stack, "after")
+    assert not etcd(stack)
+    assert sql(stack, "SELECT count(*) FROM decisions") == "0"
+
+
+def check_overlay() -> None:
+    services = resolve(ROOT / "docker/compose.yaml", ROOT / "docker/compose.observability.yaml")
+    assert {"jaeger", "prometheus", "grafana"} <= services.keys()
+    for name, service in services.items():
+        assert all(it.get("host_ip") == "127.0.0.1" for it in service.get("ports", [])), f"{name} is public"
+    version = services["etcd1"]["image"].partition(":")[2]
+    assert f"etcd/server/v3 {version}\n" in (ROOT / "tools/etcd/go.mod").read_text(), "the tests use another etcd"
+
+
+def main() -> None:
+    quorate, tools = (Path(it).resolve() for it in sys.argv[1:])
+    postgres = run(ROOT / "tools/find-postgres").strip()
+    # A container inherits no settings from the user's shell.
+    kept = {name: os.environ[name] for name in ("HOME", "TMPDIR") if name in os.environ}
+    path = f"{quorate.parent}:{tools}/bin:{postgres}:{os.environ['PATH']}"
+    os.environ.clear()
+    os.environ.update(kept, PATH=path)
+    # PostgreSQL refuses to run as root, and its user must reach its volume.
+    os.umask(0o022)
+    check_overlay()
+    for test in (new_volumes_use_etcd_and_postgres, old_volumes_keep_their_stores):
+        with tempfile.TemporaryDirectory(prefix="quorate-compose-") as home:
+            os.chmod(home, 0o711)
+            os.environ["QUORATE_CONFIG"] = f"{home}/contexts.toml"
+            stack, began = Stack(Path(home)), time.monotonic()
+            try:
+                test(stack)
+            except Exception:
+                print(run("tail", "-v", "-n8", os.devnull, *sorted(stack.home.glob("logs/*"))), file=sys.stderr)
+                raise
+            finally:
+                stack.down()
+            print(f"compose: {test.__name__.replace('_', ' ')} ({time.monotonic() - began:.0f} s)")
+
+
+if __name__ == "__main__":
+    main()
