@@ -15,6 +15,19 @@ pub(crate) fn word(text: impl AsRef<Path>) -> String {
     }
 }
 
+/// Starts the nodes of these configurations, with systemd if they are where the package keeps them.
+pub(crate) fn start<'a>(configs: impl Iterator<Item = &'a Path>) -> String {
+    let command = |it: &Path| match it == Path::new("/etc/quorate/config.toml")
+        || it.starts_with("/etc/quorate/accounts")
+    {
+        true => "`systemctl enable --now quorate.target`".to_owned(),
+        false => format!("`quorate run --config {}`", word(it)),
+    };
+    let mut all = Vec::from_iter(configs.map(command));
+    all.dedup();
+    all.join(" and ")
+}
+
 /// Backs up a whole trustee to a new file. The line creates a key only if there is none.
 pub(crate) fn backup(config: &Path) -> String {
     // The manual's daily backup reads this file too.

@@ -127,22 +127,17 @@ pub(crate) fn run(args: &RestoreArgs, out: Out) -> Outcome {
 
 fn next_steps(chosen: &[Staged], is_whole: bool) -> String {
     let config = &chosen[0].manifest.config;
-    let run = |it: &Staged| format!("`quorate run --config {}`", it.manifest.config.display());
-    let start = match config == Path::new("/etc/quorate/config.toml")
-        || config.starts_with("/etc/quorate/accounts")
-    {
-        true => "`systemctl enable --now quorate.target`".to_owned(),
-        false => Vec::from_iter(chosen.iter().map(run)).join(" and "),
-    };
+    let start = crate::shell::start(chosen.iter().map(|it| &*it.manifest.config));
     format!(
         "The {} is restored, and paused. Next, as docs/recover/data.md describes:\n  \
          1. Repeat every revocation, and every change of the rules file, the policy, the \
          address book and the gateway's tokens, since the backup.\n  \
          2. Add any secret that is listed as missing, and start with {start}. A restored node is \
          in quarantine, for 7 minutes by default. Do not restart it, because the wait would begin again.\n  \
-         3. Confirm: quorate resume --config {}{} --revocations-checked --policy-checked",
+         3. Check `quorate addresses --proposed`, because payees that were removed since the backup \
+         are back. Confirm: quorate resume --config {}{} --revocations-checked --policy-checked",
         if is_whole { "trustee" } else { "account" },
-        config.display(),
+        crate::shell::word(config),
         if chosen.len() > 1 {
             " --all-accounts"
         } else {

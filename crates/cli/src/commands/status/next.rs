@@ -128,13 +128,7 @@ shell::backup(first.as_ref().filter(|it| it.exists()).unwrap_or(config)));
 
 /// Says how to start the nodes of a trustee that `quorate setup` has made.
 pub(super) fn start(config: &Path) -> String {
-    let each = configs::all(config)
-        .into_iter()
-        .map(|it| format!("`quorate run --config {}`", word(it.1)));
-    let how = match config.starts_with("/etc/quorate") {
-        true => "`systemctl enable --now quorate.target`".into(),
-        false => Vec::from_iter(each).join(" and "),
-    };
+    let how = crate::shell::start(configs::all(config).iter().map(|it| &*it.1));
     format!("if your nodes belong on this machine and do not run yet, start them with {how}")
 }
 
