@@ -96,6 +96,17 @@ fn a_dev_cluster_pays_its_sample_invoices_and_refuses_a_thief() {
 }
 
 #[test]
+fn a_dev_cluster_can_begin_with_paid_invoices_and_an_open_run() {
+    let home = &Home::new();
+    let _dev = Dev::start(home, &["--payments", "--history", "--nodes", "1"]);
+    for (id, status) in [("bill-415", "CONFIRMED"), ("bill-425", "OPEN")] {
+        until_status(home, "node1", id, |it| {
+            it["requests"][0]["status"] == status
+        });
+    }
+}
+
+#[test]
 fn payments_need_a_new_cluster_on_the_ledger() {
     let home = Home::new();
     home.run(&["dev", "--payments", "--chain", "anvil"])

@@ -1,6 +1,7 @@
 //! Makes and answers requests on a local cluster, for the demo and for the examples with which
 //! `quorate dev` starts.
 
+use futures_util::future::try_join_all;
 use quorate_client::Client;
 use quorate_console::waiting::until_some;
 use quorate_protocol::{NodeId, Value};
@@ -24,6 +25,21 @@ const EXAMPLES: [(&str, &str, &str, &str, u64); 3] = [
     (EXAMPLE, "March hosting", "acme", "1.25", 1250),
     ("inv-102", "Security audit", "globex", "12", 12_000),
     ("inv-103", "Conference tickets", STRANGER, "0.4", 400),
+];
+
+/// The payee, the memo and the asset of monthly invoices, with a paid amount and an open one.
+const MONTHLY: [(&str, &str, &str, [&str; 2]); 6] = [
+    ("acme", "Backup storage", "USD", ["1184.20", "1206.75"]),
+    ("globex", "Support contract", "USD", ["8400", "8650"]),
+    ("initech", "Office supplies", "USD", ["312.48", "96.10"]),
+    (
+        "Harbour Legal",
+        "Contract review",
+        "USD",
+        ["5275", "3920.50"],
+    ),
+    ("Lindqvist Design", "Annual report", "EUR", ["2890", "4150"]),
+    ("Okafor Freight", "Shipping", "EUR", ["1037.64", "764.32"]),
 ];
 
 /// Stands for the last of a chain's example payees.
@@ -122,15 +138,50 @@ pub(super) fn number_item(tx_id: &str, number: u64, memo: &str) -> RequestItem {
     }
 }
 
+fn order(payee: &str, amount: &str, asset: &str) -> Option<What> {
+    Some(What::Order(PaymentOrder {
+        payee: payee.to_owned(),
+        amount: amount.to_owned(),
+        asset: asset.to_owned(),
+        chain_memo: String::new(),
+    }))
+}
+
+/// Pays one run of the monthly invoices, and leaves the next one waiting for the first trustee.
+async fn make_history(trustees: &[Requester], threshold: usize) -> Outcome {
+    for month in 0..2 {
+        let item = |(at, (payee, memo, asset, amounts)): (usize, (&str, &str, &str, [&str; 2]))| {
+            RequestItem {
+                tx_id: format!("bill-{}{at}", 41 + month),
+                what: order(payee, amounts[month], asset),
+                memo: memo.to_owned(),
+            }
+        };
+        let items = Vec::from_iter(MONTHLY.into_iter().enumerate().map(item));
+        trustees[trustees.len() - 1].create(items.clone()).await?;
+        let approvers = trustees.iter().take(threshold).skip(month);
+        let approvals = approvers.flat_map(|by| {
+            items
+                .iter()
+                .map(|it| by.answer(&it.tx_id, RequestAct::Approve, ""))
+        });
+        try_join_all(approvals).await?;
+    }
+    Ok(())
+}
+
 /// Fills the inbox of a new cluster. No example gets enough approvals to open a ballot.
 ///
 /// # Errors
 /// When a node refuses a request or does not answer.
-pub(crate) async fn make_examples(cluster: &Cluster) -> Outcome {
+pub(crate) async fn make_examples(cluster: &Cluster, with_history: bool) -> Outcome {
     let trustees = Requester::all(cluster)?;
     let Some(requester) = trustees.get(1).or(trustees.first()) else {
         return Ok(());
     };
+    if with_history {
+        make_history(&trustees, cluster.rules().threshold()).await?;
+    }
     // An id must not be requested on two accounts.
     let prefix = cluster
         .layout()
@@ -142,25 +193,18 @@ pub(crate) async fn make_examples(cluster: &Cluster) -> Outcome {
         if let Some(software) = Software::of(cluster.rules()) {
             let [.., stranger] = software.payees();
             let payee = if payee == STRANGER { stranger } else { payee };
-            item.what = Some(What::Order(PaymentOrder {
-                payee: payee.to_owned(),
-                amount: coins.to_owned(),
-                asset: software.chain().1.to_owned(),
-                chain_memo: String::new(),
-            }));
+            item.what = order(payee, coins, software.chain().1);
         } else if cluster.has_ledger_assets() {
             // The sample policy would decline a stranger, and the examples should stay open.
             let payee = if payee == STRANGER { "initech" } else { payee };
-            item.what = Some(What::Order(PaymentOrder {
-                payee: payee.to_owned(),
-                amount: number.to_string(),
-                asset: "USD".to_owned(),
-                chain_memo: String::new(),
-            }));
+            item.what = order(payee, &number.to_string(), "USD");
         }
         item
     });
-    requester.create(items.into()).await?;
+    // One call for all would make them one payment run.
+    for item in items {
+        requester.create(vec![item]).await?;
+    }
     if cluster.rules().threshold() > 2 && prefix.is_empty() {
         requester.answer(EXAMPLE, RequestAct::Approve, "").await?;
     }

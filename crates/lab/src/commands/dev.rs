@@ -116,6 +116,10 @@ struct StartArgs {
     #[arg(long, conflicts_with = "chain")]
     payments: bool,
 
+    /// Also give it paid invoices and an open payment run, to show the web pages
+    #[arg(long, requires = "payments")]
+    history: bool,
+
     /// Hard fork of a new geth chain [default: amsterdam]
     #[arg(long, value_enum, value_name = "FORK", requires = "chain")]
     fork: Option<Fork>,
@@ -300,7 +304,14 @@ async fn start(args: StartArgs, dir: PathBuf, out: Out) -> Outcome {
     let mut accounts = Accounts::default();
     let run = async {
         accounts.start(plan, (&args.chain, args.fork), mode).await?;
-        serve(args.ready_file.as_deref(), args.jaeger, &mut accounts, out).await
+        serve(
+            args.history,
+            args.ready_file.as_deref(),
+            args.jaeger,
+            &mut accounts,
+            out,
+        )
+        .await
     };
     let served = tokio::select! {
         served = Box::pin(run) => served,
@@ -334,6 +345,7 @@ pub(crate) fn standing_ready_file(dir: &Path) -> PathBuf {
 }
 
 async fn serve(
+    with_history: bool,
     ready_file: Option<&Path>,
     jaeger: JaegerArg,
     accounts: &mut Accounts,
@@ -348,7 +360,7 @@ async fn serve(
         return Err(Failure::failed("the cluster has no node"));
     };
     for cluster in clusters.iter().filter(|it| !it.continued()) {
-        if let Err(failure) = make_examples(cluster).await {
+        if let Err(failure) = make_examples(cluster, with_history).await {
             out.note(format!("the example requests were not made: {failure}"));
         }
     }
