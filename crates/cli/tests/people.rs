@@ -86,8 +86,14 @@ fn people_are_managed_and_only_its_maker_cancels_a_request() {
     assert_eq!(run(home, &removal)["person"]["passkeys"][0]["code"], spare);
     has(&says(home, 0, "people sign-out ann"), &["0 sessions"]);
     run(home, "people remove ann");
-    has(&says(home, 0, "addresses --proposed"), &["nobody has proposed"]);
-    has(&says(home, 1, "addresses --stop 1 --reason wrong"), &["no proposed payee"]);
+    has(
+        &says(home, 0, "addresses --proposed"),
+        &["nobody has proposed"],
+    );
+    has(
+        &says(home, 1, "addresses --stop 1 --reason wrong"),
+        &["no proposed payee"],
+    );
     has(&says(home, 1, "people remove ann"), &["people list"]);
 
     install(

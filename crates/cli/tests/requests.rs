@@ -147,6 +147,23 @@ fn competing_requests_need_a_digest_and_direct_ballots_are_in_the_inbox() {
         listed.contains("quorate vote --tx-id direct --value 7"),
         "{listed}"
     );
+    let ui = crate::common::ui::Ui::start(home);
+    crate::common::search::agrees_with_the_lists(&ui);
+    // The request aborts the direct ballot, and is paid in a second try.
+    home.vote(&["request", "direct", "--value", "8", "--yes"]);
+    until_status(home, "node2", "direct", |it| {
+        it["requests"][0]["status"] == "OPEN"
+    });
+    for node in ["node1", "node2"] {
+        home.vote(&["approve", "direct", "--yes", "--node", node]);
+    }
+    until_status(home, "node1", "direct", |it| {
+        it["requests"][0]["status"] == "CONFIRMED"
+    });
+    assert_eq!(
+        crate::common::search::agrees_with_the_lists(&ui)["total"],
+        2
+    );
 }
 
 #[test]

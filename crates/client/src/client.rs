@@ -213,6 +213,8 @@ methods! {
     match_rows: MatchRowsRequest -> MatchRowsResponse;
     /// Brings requests into the replicated log.
     create_requests: CreateRequestsRequest -> CreateRequestsResponse;
+    /// Adds requests to a payment run of the caller.
+    extend_run: ExtendRunRequest -> ExtendRunResponse;
     /// Approves, declines or withdraws.
     answer_requests: AnswerRequestsRequest -> AnswerRequestsResponse;
     /// Approves the requests that this trustee has not declined.
@@ -221,6 +223,10 @@ methods! {
     cancel_requests: CancelRequestsRequest -> CancelRequestsResponse;
     /// One page of the inbox, the open requests or the history.
     list_payments: ListPaymentsRequest -> ListPaymentsResponse;
+    /// One page of the payments that match, with the sums of all.
+    search_payments: SearchPaymentsRequest -> SearchPaymentsResponse;
+    /// One page of the inbox or the open requests, by payment run.
+    list_runs: ListRunsRequest -> ListRunsResponse;
     /// The requests and the ballots of a transaction id.
     get_payment: GetPaymentRequest -> GetPaymentResponse;
     /// The trustee's address book.
@@ -231,6 +237,8 @@ methods! {
     PolicyServiceClient:
     /// The state of the trustee's policy.
     get_policy: GetPolicyRequest -> GetPolicyResponse;
+    /// The trustee's policy as sentences.
+    describe_policy: DescribePolicyRequest -> DescribePolicyResponse;
     /// Says which rule decides a value.
     explain_policy: ExplainPolicyRequest -> ExplainPolicyResponse;
     /// Pauses the trustee.
@@ -265,6 +273,22 @@ methods! {
     get_caller: GetCallerRequest -> GetCallerResponse;
     /// Approves the requests in an assertion's challenge.
     approve_with_passkey: ApproveWithPasskeyRequest -> ApproveWithPasskeyResponse;
+    /// Returns a link with which an active person registers a further passkey.
+    add_passkey: AddPasskeyRequest -> AddPasskeyResponse;
+    /// Removes one of a person's passkeys.
+    remove_passkey: RemovePasskeyRequest -> RemovePasskeyResponse;
+    /// The trustee's active people.
+    list_colleagues: ListColleaguesRequest -> ListColleaguesResponse;
+    /// Stores the public key in an attestation object.
+    register_attestation: RegisterAttestationRequest -> RegisterAttestationResponse;
+    /// The payees that people have proposed.
+    list_payee_proposals: ListPayeeProposalsRequest -> ListPayeeProposalsResponse;
+    /// Returns what a passkey must sign for a new payee.
+    create_payee_challenge: CreatePayeeChallengeRequest -> CreatePayeeChallengeResponse;
+    /// Proposes or confirms the payee in an assertion's challenge.
+    sign_payee: SignPayeeRequest -> SignPayeeResponse;
+    /// Stops a proposed payee.
+    stop_payee: StopPayeeRequest -> StopPayeeResponse;
 }
 
 methods! {

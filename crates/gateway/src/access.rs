@@ -19,7 +19,6 @@ use rustls::pki_types::pem::PemObject as _;
 
 use crate::error::Problem;
 use crate::node::Caller;
-use crate::pages::Frame;
 use crate::sessions::{OF_PERSON, Sessions};
 
 /// The message for a request that has no credentials. A person who has yet to sign in is not shown it.
@@ -238,7 +237,6 @@ pub(crate) async fn admit(
 ) -> Result<Response, Problem> {
     let (mut parts, body) = request.into_parts();
     let caller = caller(&site, &mut parts).await?;
-    let frame = Frame::new(caller.clone(), &parts);
     let mut request = Request::from_parts(parts, body);
     let named = request.extensions().get::<Named>();
     let node = caller
@@ -252,10 +250,7 @@ pub(crate) async fn admit(
         .then(|| named.map_or(request.uri(), |it| &it.uri).clone());
     request.extensions_mut().insert(node);
     request.extensions_mut().insert(caller.clone());
-    request.extensions_mut().insert(frame.clone());
-    let mut response = next.run(request).await;
-    // An error page has the navigation too.
-    response.extensions_mut().insert(frame);
+    let response = next.run(request).await;
     if let Some(uri) = acts {
         // Several callers may stand for one certificate: the node cannot tell them apart.
         // Manual: A caller sent a POST request to `quorate gateway`. The event gives the caller,
@@ -271,7 +266,6 @@ pub(crate) struct Site {
     pub(crate) is_tls: bool,
     pub(crate) jaeger_url: Option<String>,
     pub(crate) sessions: Sessions,
-    pub(crate) drafts: crate::pages::drafts::Drafts,
 }
 
 impl Site {

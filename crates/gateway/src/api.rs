@@ -24,10 +24,10 @@ use serde_json::{Map, Value};
 
 use crate::access::Site;
 use crate::error::Problem;
-use crate::node::Node;
+use crate::node::{Caller, Node};
 
 /// HTTP method, path, and the node's method.
-pub(crate) const ROUTES: [(&str, &str, &str); 26] = [
+pub(crate) const ROUTES: [(&str, &str, &str); 29] = [
     ("get", "/v1/ballots", "VoteService/List"),
     ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
     ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
@@ -75,6 +75,9 @@ pub(crate) const ROUTES: [(&str, &str, &str); 26] = [
         "/v1/requests/cancellations",
         "RequestService/CancelRequests",
     ),
+    ("get", "/v1/runs", "RequestService/ListRuns"),
+    ("post", "/v1/requests/rows", "RequestService/ExtendRun"),
+    ("post", "/v1/search", "RequestService/SearchPayments"),
     ("get", "/v1/payments", "RequestService/ListPayments"),
     ("get", "/v1/payments/{tx_id}", "RequestService/GetPayment"),
     ("get", "/v1/address-book", "RequestService/GetAddressBook"),
@@ -85,6 +88,7 @@ pub(crate) const ROUTES: [(&str, &str, &str); 26] = [
 ];
 
 pub(crate) const PROOF: &str = "/v1/ballots/{tx_id}/proof";
+pub(crate) const ACCOUNTS: &str = "/v1/accounts";
 pub(crate) const EVENTS: &str = "/v1/events";
 pub(crate) const EXPORT: &str = "/v1/export";
 pub(crate) const STATEMENT: &str = "/v1/statement";
@@ -104,12 +108,18 @@ pub(crate) fn describe(name: &str) -> Result<MethodDescriptor, Problem> {
     found.ok_or_else(|| Problem::internal(format!("the protos have no {name}")))
 }
 
+/// Asks no node, so that a program can pause the other accounts while one is down.
+async fn accounts(Extension(caller): Extension<Arc<Caller>>) -> Json<Value> {
+    Json(serde_json::json!({ "accounts": caller.accounts() }))
+}
+
 pub(crate) fn routes() -> Router<Arc<Site>> {
     let own = Router::new()
         .route(
             "/v1/openapi.json",
             get(async || openapi::document().map(Json)),
         )
+        .route(ACCOUNTS, get(accounts))
         .route(EVENTS, get(events::serve))
         .route(EXPORT, get(export::serve))
         .route(STATEMENT, get(statement::serve))

@@ -164,7 +164,10 @@ impl IntoResponse for Problem {
                 .map(|secs| (header::RETRY_AFTER, HeaderValue::from(secs))),
         );
         if self.status == StatusCode::UNAUTHORIZED {
-            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+            headers.insert(
+                header::WWW_AUTHENTICATE,
+                HeaderValue::from_static("Bearer realm=\"quorate\""),
+            );
         }
         // The server renders it as a page outside `/v1`.
         response.extensions_mut().insert(self);

@@ -29,6 +29,7 @@ use tower::Layer as _;
 use self::stall::Impatient;
 use crate::access::{self, Access, Named, Shown, Site};
 use crate::error::Problem;
+use crate::node::Caller;
 use crate::sessions::Sessions;
 use crate::{api, pages};
 
@@ -133,7 +134,6 @@ impl Gateway {
             access: self.access,
             is_tls: self.tls.is_some(),
             jaeger_url: self.jaeger_url,
-            drafts: Default::default(),
             sessions: Sessions::new(
                 listener.local_addr().map_or(0, |addr| addr.port()),
                 self.tls.is_some(),
@@ -150,6 +150,7 @@ impl Gateway {
             })
             .layer(DefaultBodyLimit::max(MAX_BULK_LEN))
             .layer(from_fn(bulk))
+            .layer(from_fn(navigable))
             .layer(from_fn_with_state(site.clone(), access::admit))
             .merge(pages::assets())
             .merge(pages::sign_in::routes())
@@ -237,6 +238,16 @@ async fn bulk(request: Request, next: Next) -> Response {
         true => whole(request, next, MAX_BULK_LEN, SLOWEST_BULK).await,
         false => next.run(request).await,
     }
+}
+
+/// Gives a request its navigation, and the response too, which may become an error page.
+async fn navigable(caller: Extension<Arc<Caller>>, request: Request, next: Next) -> Response {
+    let (mut parts, body) = request.into_parts();
+    let frame = pages::Frame::new(caller.0, &parts);
+    parts.extensions.insert(frame.clone());
+    let mut response = next.run(Request::from_parts(parts, body)).await;
+    response.extensions_mut().insert(frame);
+    response
 }
 
 /// Gives a page an `ETag`, and leaves its body out if the browser has that version.

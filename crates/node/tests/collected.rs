@@ -143,6 +143,8 @@ async fn answered_for(cluster: &Cluster) {
         ("good", BallotState::Confirmed),
         ("bad", BallotState::AbortedByzantine),
     ] {
+        let found = crate::search::search(cluster, |it| it.text = tx_id.into()).await;
+        assert_eq!((found.total, found.payments[0].ballot_state()), (1, state));
         let again = client.submit(number(tx_id, 1)).await;
         let closed = refused(again, Code::FailedPrecondition, "BALLOT_CLOSED");
         let ended = format!("it ended as {}", state_name(state));

@@ -32,6 +32,8 @@ mod postgres;
 mod reconcile;
 mod restart;
 mod roles;
+mod runs;
+mod search;
 mod snapshots;
 mod streams;
 mod submit_stream;

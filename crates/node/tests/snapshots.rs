@@ -5,7 +5,8 @@ use futures_util::StreamExt as _;
 use quorate_node::offline::audit::check_record;
 use quorate_node::offline::backup::back_up;
 use quorate_protocol::wire::{
-    Ballot, BallotState, GetCertificateRequest, ListRequest, SubmitRequest, WaitFor, WatchRequest,
+    Ballot, BallotState, GetCertificateRequest, ListRequest, PaymentStage, SubmitRequest, WaitFor,
+    WatchRequest,
 };
 use tonic::Code;
 
@@ -66,6 +67,8 @@ async fn a_node_answers_the_same_from_its_snapshot() {
     let node = cluster.start(0).await;
     connected(&node, 0).await;
     assert!(listed(&cluster).await == before);
+    let paid = crate::search::search(&cluster, |it| it.set_stage(PaymentStage::Paid)).await;
+    assert_eq!((paid.total as usize, paid.payments.len()), (BALLOTS, 100));
     let confirmed = Samples::of(&node)
         .await
         .value("ballots{state=\"CONFIRMED\"}");

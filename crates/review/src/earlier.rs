@@ -63,7 +63,7 @@ async fn review_as(
 }
 
 /// Has the node find the earlier requests under a file's id prefix.
-async fn under_prefix(
+pub(crate) async fn under_prefix(
     session: Session<'_>,
     sheet: &Sheet,
     notices: &mut Vec<Notice>,
@@ -126,20 +126,19 @@ async fn under_prefix(
     Ok(all)
 }
 
-/// Replaces the reviews of the rows that have an earlier id. Returns a notice for each such row.
+/// Takes the reviews of the rows under their matched ids, and replaces those that have yet another
+/// earlier id. Returns a notice for each row whose id has changed.
 pub(crate) async fn adopt(
     session: Session<'_>,
     sheet: &Sheet,
+    matches: &[RowMatch],
     protocol: u32,
     reviews: &mut [ItemReview],
 ) -> Result<Vec<Notice>, Error> {
     let (rows, mut reasons, mut notices) = (&sheet.rows, HashMap::new(), Vec::new());
-    let matches = under_prefix(session, sheet, &mut notices).await?;
-    let changed =
-        |(row, it): (&Row, &RowMatch)| (it.tx_id != row.item.tx_id).then(|| it.tx_id.clone());
-    let changed = rows.iter().zip(&matches).map(changed).collect();
-    for (at, _, review) in review_as(session, rows, changed).await? {
-        reviews[at] = review;
+    for at in
+        (0..matches.len().min(rows.len())).filter(|at| matches[*at].tx_id != rows[*at].item.tx_id)
+    {
         let why = match matches[at].requested {
             true => {
                 "that id begins with the same prefix, and pays the same payee in the same asset. Only if \

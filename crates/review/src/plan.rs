@@ -62,23 +62,34 @@ impl Plan {
         act: RequestAct,
         source: Source<'_>,
     ) -> Result<Self, Error> {
+        let (mut plan, mut matches) = (Self::default(), Vec::new());
         let (mut file, items) = match source {
             Source::File(sheet) => {
                 let (mut sheet, payer) = (sheet.clone(), accounts::payer(session).await?);
                 sheet.round(&payer);
-                let items = sheet.rows.iter().map(|it| it.item.clone()).collect();
+                matches = earlier::under_prefix(session, &sheet, &mut plan.notices).await?;
+                let mut items = Vec::from_iter(sheet.rows.iter().map(|it| it.item.clone()));
+                for (item, found) in items.iter_mut().zip(&matches) {
+                    item.tx_id.clone_from(&found.tx_id);
+                }
                 (Some((sheet, payer)), items)
             }
             Source::Named(items) => (None, items.to_vec()),
         };
-        let (mut plan, mut reviewed) = (Self::default(), session.review(&items).await?);
+        let mut reviewed = session.review(&items).await?;
         let sheet = file.as_mut().map(|(sheet, payer)| {
             sheet.compare(payer, &mut reviewed.reviews);
             &*sheet
         });
         if let Some(sheet) = sheet {
-            plan.notices =
-                earlier::adopt(session, sheet, reviewed.protocol, &mut reviewed.reviews).await?;
+            let adopted = earlier::adopt(
+                session,
+                sheet,
+                &matches,
+                reviewed.protocol,
+                &mut reviewed.reviews,
+            );
+            plan.notices.extend(adopted.await?);
         }
         for (at, (item, review)) in items
             .into_iter()
@@ -96,7 +107,7 @@ impl Plan {
             };
             match obstacle {
                 Some(error) => plan.skipped.push(Skipped {
-                    tx_id: item.tx_id,
+                    tx_id: sheet.map_or(item.tx_id, |it| it.rows[at].item.tx_id.clone()),
                     row,
                     error,
                 }),

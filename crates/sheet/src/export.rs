@@ -20,11 +20,22 @@ pub const EXPORT_COLUMNS: [&str; 13] = [
     "people",
 ];
 
+/// The heading of the very last column. Programs rely on the positions of all others.
+pub const MAKER_COLUMN: &str = "requested_by";
+
+/// The person who made the request if the node knows them, and otherwise the trustee.
+pub fn export_maker(payment: &Payment) -> &str {
+    match (&*payment.requested_by_person, &payment.request) {
+        ("", Some(request)) => &request.requested_by,
+        (person, _) => person,
+    }
+}
+
 /// The first line of the export. It starts with a byte-order mark, without which Excel does not
 /// read the file as UTF-8. An export of several accounts has the further column `account`.
 pub fn export_header(has_accounts: bool) -> Vec<u8> {
-    let last = if has_accounts { ",account" } else { "" };
-    format!("\u{feff}{}{last}\r\n", EXPORT_COLUMNS.join(",")).into()
+    let first = EXPORT_COLUMNS.join(",") + if has_accounts { ",account" } else { "" };
+    format!("\u{feff}{first},{MAKER_COLUMN}\r\n").into()
 }
 
 /// The payments of a page, and then a note for each payment that the chain has undone. A note has
@@ -74,7 +85,8 @@ pub fn export_row(payment: &Payment, account: Option<&str>) -> Vec<u8> {
     let cells = export_cells(payment)
         .map(|it| cell(&it))
         .into_iter()
-        .chain(account.map(cell));
+        .chain(account.map(cell))
+        .chain([cell(export_maker(payment))]);
     (Vec::from_iter(cells).join(",") + "\r\n").into_bytes()
 }
 

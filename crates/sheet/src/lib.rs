@@ -32,7 +32,10 @@ mod workbook;
 
 pub use agreement::Payer;
 pub use contacts::{Contact, read_contacts};
-pub use export::{EXPORT_COLUMNS, export_cells, export_entries, export_header, export_row};
+pub use export::{
+    EXPORT_COLUMNS, MAKER_COLUMN, export_cells, export_entries, export_header, export_maker,
+    export_row,
+};
 pub use file::{Sheet, read};
 pub use grid::{MAX_FILE_LEN, MAX_ROWS, MAX_UNPACKED_LEN};
 pub use header::{COLUMNS, Options};

@@ -91,14 +91,15 @@ fn no_exported_cell_is_a_formula() {
         }),
         approved_by: vec!["a".into(), "b".into()],
         approved_by_people: vec!["ann".into(), "ben".into()],
+        requested_by_person: "-cleo".into(),
         block_time_ms: 1_700_000_000_000,
         ..Payment::default()
     };
     assert_eq!(
         String::from_utf8(export_row(&payment, None)).unwrap(),
-        "'-1,, '@x,,,,\"'=A(\"\"b\"\",1);'+2\",a b,,,2023-11-14T22:13:20Z,,ann ben\r\n"
+        "'-1,, '@x,,,,\"'=A(\"\"b\"\",1);'+2\",a b,,,2023-11-14T22:13:20Z,,ann ben,'-cleo\r\n"
     );
-    assert_eq!(export_header(false).split(|byte| *byte == b',').count(), 13);
+    assert_eq!(export_header(false).split(|byte| *byte == b',').count(), 14);
 }
 
 #[track_caller]

@@ -206,10 +206,10 @@ fn a_batch_is_reviewed_call_by_call_and_runs_whole_or_not_at_all() {
     has(
         &upload("b-1", &file, "approve"),
         &[
-            "Approve 1 request?",
+            "Approve 1 payment?",
             "names from your file</span> deposit(a0 = ",
             "&lt;b&gt;May",
-            "the account loses 100 TOK",
+            "Leaves the account: 100 TOK",
         ],
     );
     has(&ui.page("/payment?tx_id=b-1"), &["The requester claims"]);

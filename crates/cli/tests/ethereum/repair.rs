@@ -95,6 +95,7 @@ fn an_undone_handover_is_sent_again_or_repaired_if_its_nonce_is_taken() {
         });
     }
     until_state(&home, "first", "CONFIRMED");
+    crate::common::search::agrees_with_the_lists(&Ui::start_with(&home, &["--node", "dave"]));
     change_rules(&home, &SHRINK, "dave,erin,alice");
 
     drop(nodes);
@@ -184,6 +185,7 @@ fn shows_what_was_undone(home: &Home) {
 
     let said = |words: &[&str]| home.run(&[words, &["--node", "dave"]].concat()).stdout;
     let ui = Ui::start_with(home, &["--node", "dave"]);
+    crate::common::search::agrees_with_the_lists(&ui);
     let note = format!("\nUNDONE first,{PAYEE},,ETH,,,");
     for (text, expected) in [
         (said(&["status", "first"]), "vote --again first"),

@@ -282,7 +282,7 @@ pub(super) fn the_command_line_the_pages_and_the_api_say_and_sign_the_same(stage
     assert_eq!(
         signed_by(stage, || assert!(
             ui.confirm(&page, "")
-                .contains("f-1: your own trustee node1 has declined")
+                .contains("your own trustee node1 has declined")
         )),
         ""
     );

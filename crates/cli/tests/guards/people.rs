@@ -42,8 +42,8 @@ fn a_page_returns_only_the_rows_with_a_new_warning(it: &Stage) {
     has(
         &page,
         &[
-            "You have not approved 1 request",
-            "Approve 1 request?",
+            "Not approved, because something has changed",
+            "Approved 1 of 2 payments",
             "also appears as copy",
         ],
     );

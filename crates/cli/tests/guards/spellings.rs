@@ -46,7 +46,10 @@ pub(super) fn another_spelling_pays_nothing_twice(stage: &Stage) {
     let page = stage
         .ui
         .upload("/upload", &fields, file("@,0.61,ETH").as_bytes());
-    assert!(page.contains("it was paid on 20"), "{page}");
+    assert!(
+        page.contains("Already requested (1)") && page.contains(">Paid<"),
+        "{page}"
+    );
 
     // A request under the row's own id does not hide that the row is paid.
     stage.run(&spelt(

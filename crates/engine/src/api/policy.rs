@@ -134,6 +134,12 @@ pub struct Consents {
 }
 
 impl Consents {
+    /// The digest, the expiry and the maker of each request that was made through this node.
+    pub fn makers(&self) -> impl Iterator<Item = (&[u8], u64, &str)> {
+        let each = self.each.iter();
+        each.filter_map(|it| Some((&*it.digest, it.expires_ms, it.maker.as_deref()?)))
+    }
+
     /// The digest and the expiry of each request, and the names of the clients that approve it. A
     /// request is left out if the absence of approvers says nothing, as after a pause.
     pub fn approvers(&self) -> impl Iterator<Item = (&[u8], u64, Vec<&str>)> {

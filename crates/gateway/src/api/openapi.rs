@@ -3,7 +3,7 @@
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
-use crate::api::{EVENTS, EXPORT, PROOF, ROUTES, STATEMENT, describe, export, statement};
+use crate::api::{ACCOUNTS, EVENTS, EXPORT, PROOF, ROUTES, STATEMENT, describe, export, statement};
 use crate::error::Problem;
 
 pub(crate) fn document() -> Result<Value, Problem> {
@@ -52,6 +52,14 @@ pub(crate) fn document() -> Result<Value, Problem> {
     statement["responses"]["200"] = csv["responses"]["200"].clone();
     paths[STATEMENT]["get"] = statement;
     paths[EXPORT]["get"] = csv;
+    let names = json!({ "type": "object", "properties": { "accounts": { "type": "array", "items": text } } });
+    paths[ACCOUNTS]["get"] = json!({
+        "operationId": "ListAccounts",
+        "responses": { "200": {
+            "description": "The caller's accounts, whose routes are under `/accounts/NAME`. The list is empty if it has only one.",
+            "content": { "application/json": { "schema": names } },
+        }},
+    });
 
     let error = json!({ "type": "object", "properties": {
         "status": { "type": "integer" },

@@ -43,7 +43,7 @@ struct Draft {
 
 /// All drafts, oldest first.
 #[derive(Default)]
-pub(crate) struct Drafts(Mutex<Vec<Draft>>);
+pub(super) struct Drafts(Mutex<Vec<Draft>>);
 
 impl Drafts {
     /// The caller who uses the most memory makes room, so that nobody pushes out a colleague's work.
@@ -76,7 +76,7 @@ impl Drafts {
 
 /// What a request has posted, or what its address stands for.
 pub(super) struct Visit {
-    site: Arc<Site>,
+    drafts: Arc<Drafts>,
     owner: String,
     /// The address, relative to the pages of all accounts.
     url: String,
@@ -96,6 +96,7 @@ impl FromRequest<Arc<Site>> for Visit {
                 .unwrap_or_default()
         };
         let caller = known.get::<Arc<Caller>>().ok_or_else(gone)?;
+        let drafts = known.get::<Arc<Drafts>>().cloned().ok_or_else(gone)?;
         // A person and a token can have the same name.
         let is_person = caller.nodes.iter().any(|it| it.person.is_some());
         let owner = format!("{is_person} {}", caller.name);
@@ -113,12 +114,12 @@ impl FromRequest<Arc<Site>> for Visit {
             // The copy releases the connection's larger buffer.
             Some(Content::Form(kind, Bytes::copy_from_slice(&body)))
         } else if url.contains("?draft=") {
-            Some(site.drafts.find(&owner, &url).ok_or_else(gone)?)
+            Some(drafts.find(&owner, &url).ok_or_else(gone)?)
         } else {
             None
         };
         Ok(Self {
-            site: site.clone(),
+            drafts,
             owner,
             url,
             is_browser,
@@ -139,7 +140,7 @@ impl Visit {
         let url = format!("{path}?draft={}", new_token().map_err(Problem::internal)?);
         let way = Redirect::to(&format!("./{}", url.rsplit('/').next().unwrap_or_default()));
         let (owner, made) = (self.owner.clone(), Instant::now());
-        self.site.drafts.add(Draft {
+        self.drafts.add(Draft {
             owner,
             url,
             made,

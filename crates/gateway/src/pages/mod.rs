@@ -13,7 +13,7 @@ mod balances;
 mod ballot;
 mod calls;
 mod confirm;
-pub(crate) mod drafts;
+mod drafts;
 mod findings;
 mod give_up;
 mod health;
@@ -99,6 +99,7 @@ pub(crate) fn routes() -> Router<Arc<Site>> {
         .route("/health", get(health::page))
         .route("/vote", get(act::form))
         .route("/act", get(act::confirm).post(act::carry_out))
+        .layer(axum::Extension(Arc::<drafts::Drafts>::default()))
 }
 
 /// The files that can be loaded without signing in.

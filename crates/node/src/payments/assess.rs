@@ -7,8 +7,10 @@ use quorate_engine::policy::Signal;
 use quorate_invoice::warning::{compare, decisive, dissent, is_decisive, item_error, rank};
 use quorate_invoice::{Finding, Origin, Status, quoted};
 use quorate_protocol::TxId;
+use quorate_protocol::payment::Address;
 use quorate_protocol::wire::{ItemError, Payment, RequestAct, Total, Warning};
 
+use super::book::Book;
 use super::examine::{Depth, examine};
 use super::facts::Viewer;
 use super::item::Item;
@@ -232,9 +234,16 @@ async fn add_obstacles(
     Ok(())
 }
 
-/// An anomaly signal of the engine as a warning.
-pub(crate) fn signal(signal: Signal) -> Warning {
-    let (reason, message) = (signal.reason.to_owned(), signal.message);
+/// An anomaly signal of the engine as a warning, with the book's name after each address.
+pub(crate) fn signal(book: &Book, signal: Signal) -> Warning {
+    let words = signal.message.split(' ').map(|word| {
+        let address = word.trim_end_matches(',');
+        match book.name(&Address::canonical(address)) {
+            Some(name) => format!("{address} ({name}){}", &word[address.len()..]),
+            None => word.to_owned(),
+        }
+    });
+    let (reason, message) = (signal.reason.to_owned(), Vec::from_iter(words).join(" "));
     Warning { reason, message }
 }
 
@@ -260,9 +269,8 @@ async fn add_history(
             _ => it.reason != Finding::SameCall,
         };
         let payment = &mut row.payment;
-        payment
-            .signals
-            .extend(signals.into_iter().map(signal).filter(is_wanted));
+        let signals = signals.into_iter().map(|it| signal(&viewer.book, it));
+        payment.signals.extend(signals.filter(is_wanted));
         payment.policy = payment.policy.take().or(ruling);
         if payment.own_answer() == RequestAct::Unspecified
             && let Some(ruling) = &mut payment.policy

@@ -3,6 +3,7 @@
 
 mod viewer;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_engine::{Engine, Funding, Holding, Staff};
@@ -14,6 +15,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{NodeId, TxId, Value};
 
 use super::view::ballot_of;
+use crate::monitoring::payments::waits::Waits;
 use crate::payments::outcome::Tries;
 use crate::record::replica::history::stands_for;
 use crate::shared::clock::wall_ms;
@@ -158,6 +160,11 @@ impl Facts {
         }
     }
 
+    /// Whether it has an open request.
+    pub(crate) fn is_requested(&self) -> bool {
+        self.request.as_ref().is_some_and(|it| !it.closed)
+    }
+
     /// Whether it is paid, or can be paid whatever any trustee answers now.
     pub(crate) fn is_decided(&self) -> bool {
         let state = self.ballot.as_ref().map(wire::Ballot::state);
@@ -175,5 +182,60 @@ impl Facts {
         };
         let requested = self.request.as_ref().and_then(|it| it.value.as_ref());
         Value::try_from(requested.or_else(of_ballot)?).ok()
+    }
+}
+
+/// What the state has under one transaction id.
+pub(crate) struct UnderId {
+    tx_id: TxId,
+    open: Vec<Facts>,
+    pub(crate) ballots: Vec<wire::Ballot>,
+    /// By the id of the ballot.
+    attachments: BTreeMap<String, Arc<wire::Attachment>>,
+    failure: FailureEvidence,
+}
+
+impl UnderId {
+    pub(crate) fn of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) -> Self {
+        let (state, ids) = (engine.state(), engine.state().ballots_of(tx_id));
+        let open = state.requested(tx_id).into_iter().flat_map(|it| &it.all);
+        let attached =
+            |it: &TxId| Some((it.to_string(), state.observable(it)?.attachment.clone()?));
+        Self {
+            tx_id: tx_id.clone(),
+            open: Vec::from_iter(open.map(|it| Facts::of_request(engine, tx_id, it))),
+            ballots: Vec::from_iter(ids.iter().filter_map(|it| ballot_of(engine, it, waits))),
+            attachments: ids.iter().filter_map(attached).collect(),
+            failure: Tries::of(state, tx_id).failure(),
+        }
+    }
+
+    /// The open requests, the ended ones, and then a ballot that has no request. The viewer must have
+    /// caught up since the engine was asked.
+    pub(crate) fn payments(&self, viewer: &Viewer<'_>) -> Vec<Facts> {
+        let mut all = self.open.clone();
+        for request in viewer.closed(&self.tx_id) {
+            // It may have ended since the engine was asked.
+            let mut open = self.open.iter().flat_map(|it| &it.request);
+            if !open.any(|it| (&it.digest, it.opened_ms) == (&request.digest, request.opened_ms)) {
+                all.push(Facts::of_closed(request));
+            }
+        }
+        let mut requests = all.iter().flat_map(|it| &it.request);
+        if let Some(first) = self.ballots.first()
+            && !requests.any(|it| stands_for(first, it))
+        {
+            all.push(Facts {
+                ballot: Some(first.clone()),
+                ..Facts::default()
+            });
+        }
+        for facts in &mut all {
+            facts.choose_ballot(&self.ballots);
+            let kept = || self.attachments.get(&facts.ballot.as_ref()?.tx_id).cloned();
+            (facts.attachment, facts.failure) =
+                (facts.attachment.take().or_else(kept), self.failure);
+        }
+        all
     }
 }

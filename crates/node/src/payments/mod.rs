@@ -4,7 +4,7 @@
 //! replicated log says. [`assess::assess`] then runs the checks: `examine` asks the chain, and
 //! `duplicates`, `totals` and `limits` compare the payment with those from `known`. `review`, `screen`
 //! and the services only choose a purpose, and look the response up in [`quorate_invoice::Finding`].
-//! `destinations` verifies the account of proposed rules.
+//! `destinations` verifies the account of proposed rules. `index` and `sums` serve searches.
 
 pub(crate) mod assess;
 pub(crate) mod book;
@@ -13,6 +13,7 @@ pub(crate) mod destinations;
 mod duplicates;
 mod examine;
 pub(crate) mod facts;
+pub(crate) mod index;
 pub(crate) mod item;
 mod known;
 pub(crate) mod limits;
@@ -22,6 +23,7 @@ pub(crate) mod prefix;
 mod recent;
 pub(crate) mod review;
 mod screen;
+pub(crate) mod sums;
 mod totals;
 mod uses;
 pub(crate) mod view;
@@ -56,11 +58,13 @@ pub(crate) struct Assessor {
     pub(crate) mailbox: Mailbox,
     pub(crate) book: Arc<AddressBook>,
     pub(crate) claims: Option<Arc<Claims>>,
+    pub(crate) runs: crate::record::runs::Runs,
     pub(crate) journal: SharedJournal,
     pub(crate) feed: Arc<Feed>,
     pub(crate) kept: Arc<Replica>,
     pub(crate) payments: Arc<Payments>,
     pub(crate) recent: recent::Recent,
+    pub(crate) index: index::Index,
 }
 
 impl Assessor {

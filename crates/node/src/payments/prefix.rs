@@ -2,7 +2,7 @@
 //! and assets. [`quorate_invoice::rows`] then matches them to a file's rows.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use quorate_engine::Engine;
 use quorate_invoice::id::{self, Prefix};
@@ -116,11 +116,16 @@ async fn under(
     rows: &[Resolved],
 ) -> Result<Vec<(Progress, Resolved)>, ApiError> {
     let (start, book) = (id::batch_start(prefix), viewer.book.clone());
-    let by_id = HashMap::<_, _>::from_iter(rows.iter().map(|it| (&*it.id, &it.group)));
-    let groups = BTreeSet::from_iter(rows.iter().flat_map(|it| &it.group));
-    let mut names = HashMap::<_, Vec<_>>::new();
-    book.all_names()
-        .for_each(|(name, it)| names.entry(it).or_default().push(&**name));
+    // Most spellings of a prefix have no requests, and then need none of these maps.
+    let by_id =
+        LazyLock::new(|| HashMap::<_, _>::from_iter(rows.iter().map(|it| (&*it.id, &it.group))));
+    let groups = LazyLock::new(|| BTreeSet::from_iter(rows.iter().flat_map(|it| &it.group)));
+    let names = LazyLock::new(|| {
+        let mut names = HashMap::<_, Vec<_>>::new();
+        book.all_names()
+            .for_each(|(name, it)| names.entry(it).or_default().push(&**name));
+        names
+    });
     let prefix_of = |it: &Resolved, is_own| {
         let ((_, token), (payee, ..)) = (
             it.group.as_ref().filter(|it| groups.contains(it))?,
@@ -170,16 +175,17 @@ async fn under(
             add_ended(viewer, tx_id, &mut found);
             for it in found {
                 let mut line = resolve(viewer, tx_id.to_string(), Some(it.value));
-                let progress = match (by_id.get(tx_id.as_str()), prefix_of(&line, it.is_own)) {
-                    (Some(group), _) => {
-                        // If a row's own id pays somebody else, the row's review must say so.
-                        line.group.clone_from(group);
-                        it.progress
+                let progress = if let Some(group) = by_id.get(tx_id.as_str()) {
+                    // If a row's own id pays somebody else, the row's review must say so.
+                    line.group.clone_from(group);
+                    it.progress
+                } else {
+                    match prefix_of(&line, it.is_own) {
+                        Some(Prefix::Same) => it.progress,
+                        prefix if prefix.is_none() || it.progress == Progress::Ended => continue,
+                        _ if it.is_approved => Progress::DoubtfulApproved,
+                        _ => Progress::Doubtful,
                     }
-                    (_, Some(Prefix::Same)) => it.progress,
-                    (_, prefix) if prefix.is_none() || it.progress == Progress::Ended => continue,
-                    _ if it.is_approved => Progress::DoubtfulApproved,
-                    _ => Progress::Doubtful,
                 };
                 all.push((it.opened_ms, (progress, line)));
             }

@@ -8,13 +8,16 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use quorate_protocol::TxId;
 use quorate_protocol::payment::Token;
+use quorate_protocol::wire::PaymentSum;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Assessor;
 use super::assess::{SIMULATING, SIMULATING_MANY};
+use super::book::Book;
 use super::examine::{Depth, Examined, examine};
 use super::facts::Viewer;
-use super::known::{Decoded, Known};
+use super::item::Item;
+use super::known::{Decoded, Known, Stage};
 
 /// How long an answer waits for a balance, and after how long a list has it read again.
 const BALANCE: Duration = Duration::from_secs(3);
@@ -118,6 +121,23 @@ impl Assessor {
         balance
     }
 
+    /// Whether a sum is more than the account had when its balance was read recently.
+    pub(crate) fn exceeds_balance(&self, book: &Book, sum: &PaymentSum) -> bool {
+        let asset = book.asset_of(&book.format.token(&sum.token).ok());
+        let balance = self.recent.balance(&asset.token, 4 * BALANCE_AGE);
+        let units = quorate_invoice::amount::read(&sum.amount, "", asset.decimals);
+        matches!((units, balance), (Ok(units), Some(Ok(balance))) if units > balance)
+    }
+
+    /// Fetches all answers that a list of these items lacks, while other lists keep their turn.
+    pub(crate) async fn check_for_list(self: &Arc<Self>, items: Vec<Item>) {
+        let (viewer, stage) = (Viewer::lenient(self).0, Stage::Open(0));
+        let known =
+            |it: Item| Known::new(&viewer.rules, it.tx_id, (it.value, it.attachment), stage);
+        let (tokens, items) = lacking(&viewer, &Vec::from_iter(items.into_iter().map(known)));
+        self.check_slowly(tokens, items).await;
+    }
+
     async fn check_slowly(self: &Arc<Self>, tokens: BTreeSet<Token>, items: Vec<Known>) {
         let viewer = Viewer::lenient(self).0;
         let sent = || {
@@ -142,6 +162,10 @@ impl Assessor {
             if at > 0 {
                 pause().await;
             }
+            // Another list may have asked meanwhile.
+            if self.recent.examined(&item[0]).is_some() {
+                continue;
+            }
             for found in examine(&viewer, item, Depth::Outcome, SIMULATING).await {
                 self.recent.remember(&item[0], &found);
             }
@@ -163,29 +187,28 @@ pub(super) async fn for_callback(viewer: &Viewer<'_>, items: &[Known]) -> Vec<Ex
         .collect()
 }
 
+fn answer(viewer: &Viewer<'_>, item: &Known) -> Option<Examined> {
+    match viewer.rules.settlement().words(&item.value) {
+        Some(_) => viewer.node.recent.examined(item),
+        None => Some(Examined::nothing()),
+    }
+}
+
+/// The balances and the items that have no recent answer.
+fn lacking(viewer: &Viewer<'_>, items: &[Known]) -> (BTreeSet<Token>, Vec<Known>) {
+    let movements = items.iter().flat_map(|it| &it.movements);
+    let mut tokens = BTreeSet::from_iter(movements.map(|it| it.transfer.token.clone()));
+    tokens.retain(|it| it.iter().all(|it| viewer.book.has_token(it)));
+    tokens.retain(|it| viewer.node.recent.balance(it, BALANCE_AGE).is_none());
+    let items = items.iter().filter(|it| answer(viewer, it).is_none());
+    (tokens, items.cloned().collect())
+}
+
 /// Returns the answers that are there, and has the others fetched in the background.
 pub(super) async fn for_list(viewer: &Viewer<'_>, items: &[Known]) -> Vec<Examined> {
-    let recent = &viewer.node.recent;
-    let known = |it: &Known| match viewer.rules.settlement().words(&it.value) {
-        Some(_) => recent.examined(it),
-        None => Some(Examined::nothing()),
-    };
+    let (recent, (tokens, mut lacking)) = (&viewer.node.recent, lacking(viewer, items));
     // A short turn keeps the balances fresh while a long list is checked.
-    let lacking = Vec::from_iter(
-        items
-            .iter()
-            .filter(|it| known(it).is_none())
-            .take(50)
-            .cloned(),
-    );
-    let mut tokens = BTreeSet::from_iter(
-        items
-            .iter()
-            .flat_map(|it| &it.movements)
-            .map(|it| it.transfer.token.clone()),
-    );
-    tokens.retain(|it| it.iter().all(|it| viewer.book.has_token(it)));
-    tokens.retain(|it| recent.balance(it, BALANCE_AGE).is_none());
+    lacking.truncate(50);
     if !(lacking.is_empty() && tokens.is_empty())
         && let Ok(turn) = recent.checking.clone().try_lock_owned()
     {
@@ -198,6 +221,6 @@ pub(super) async fn for_list(viewer: &Viewer<'_>, items: &[Known]) -> Vec<Examin
     }
     items
         .iter()
-        .map(|it| known(it).unwrap_or_default())
+        .map(|it| answer(viewer, it).unwrap_or_default())
         .collect()
 }

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use quorate_engine::Engine;
+use quorate_engine::{Caller, Engine, Now};
+use quorate_invoice::finding::Response;
 use quorate_invoice::warning::item_error;
 use quorate_invoice::{Finding, Origin, Status};
 use quorate_protocol::request::RequestError;
@@ -138,9 +139,27 @@ fn conclude(viewer: &Viewer<'_>, row: Row, standing: Standing) -> ItemReview {
     }
 }
 
+/// Whether a finding would refuse an approval, or would hold the vote back after it.
+fn is_hindered(row: &Row) -> bool {
+    let mut findings = (row.payment.warnings.iter()).filter_map(|it| Finding::of(&it.reason));
+    findings.any(|it| match it.response(Origin::Approval) {
+        Response::Skip | Response::Warn => false,
+        Response::DelayBatch | Response::RefuseBatch => row.payment.gas > 0,
+        Response::Delay | Response::Hold | Response::Refuse => true,
+    })
+}
+
+fn would_release(engine: &Engine, (now, by, item): &(Now, Caller, Item)) -> bool {
+    let requested = engine.state().requested(&item.tx_id);
+    let request = requested.and_then(|it| it.of_value(&item.value));
+    request.is_some_and(|it| engine.would_release(*now, by, &item.tx_id, it))
+}
+
+/// `approver` is the caller, if it may approve.
 pub(crate) async fn review(
     node: &Arc<Assessor>,
     request: ReviewRequest,
+    approver: Option<Caller>,
 ) -> Result<ReviewResponse, ApiError> {
     let purpose = if request.for_vote {
         Purpose::Vote
@@ -174,6 +193,15 @@ pub(crate) async fn review(
         row.memo.clone_from(&request.items[*at].memo);
     }
     let (totals, warnings) = assess(&viewer, &mut rows, purpose, &request.earlier).await?;
+    // Any row may be the one that waits if the balance does not cover the totals.
+    if let Some(by) = approver.filter(|_| warnings.is_empty() && !request.for_vote) {
+        let now = node.clock.now();
+        let asked = Vec::from_iter(rows.iter().map(|it| (now, by.clone(), it.item.clone())));
+        let released = viewer.look_up(&asked, would_release).await?;
+        for (row, releases) in rows.iter_mut().zip(released) {
+            row.payment.approval_sends = releases && !is_hindered(row);
+        }
+    }
     for ((row, standing), at) in rows.into_iter().zip(standings).zip(places) {
         reviews[at] = conclude(&viewer, row, standing);
     }

@@ -13,5 +13,6 @@ pub(crate) mod projector;
 pub(crate) mod put_back;
 pub(crate) mod replica;
 pub(crate) mod requests;
+pub(crate) mod runs;
 pub(crate) mod seen;
 pub(crate) mod shown;

@@ -11,6 +11,7 @@ mod copy;
 pub(crate) mod history;
 mod keeper;
 mod pages;
+pub(crate) mod search;
 mod snapshots;
 
 use std::collections::BTreeSet;
@@ -33,7 +34,7 @@ pub(crate) use copy::ReplicaCopy;
 pub(crate) use keeper::keep;
 
 /// The version of the tables.
-const SCHEMA: i64 = 7;
+const SCHEMA: i64 = 8;
 
 /// Revisions that share a row of `mentions`: a ballot has about three rows, not one an entry.
 const BLOCK: u64 = 1024;
@@ -49,7 +50,7 @@ const CHUNK: usize = 1024;
 /// `begins` says after which entry the segments go on, and `entries` holds the operations up to
 /// there, which no segment gives. `mentions` says in which blocks of revisions a transaction has
 /// events.
-const STEPS: [&str; 7] = [
+const STEPS: [&str; 8] = [
     "CREATE TABLE entries (revision INTEGER PRIMARY KEY, time_ms INTEGER NOT NULL, op BLOB NOT NULL);
      CREATE TABLE given_up (at_ms INTEGER NOT NULL, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL, op BLOB NOT NULL);",
     "ALTER TABLE entries ADD COLUMN events BLOB;
@@ -78,6 +79,7 @@ const STEPS: [&str; 7] = [
     "DROP TABLE calls;
      CREATE TABLE decided (key BLOB, revision INTEGER, tx_id TEXT NOT NULL, PRIMARY KEY (key, revision)) WITHOUT ROWID;
      DELETE FROM snapshot;",
+    search::TABLES,
 ];
 
 /// An entry, and the digest of the log up to it.
@@ -315,6 +317,7 @@ impl Replica {
         // Their mentions may stay, because an extra one only causes a needless read of a block.
         transaction.execute("DELETE FROM entries WHERE revision > ?1", [after])?;
         transaction.execute("DELETE FROM closed WHERE revision > ?1", [after])?;
+        transaction.execute("DELETE FROM searchable WHERE seen > ?1", [after])?;
         transaction.commit()?;
         self.whole
             .send_modify(|whole| *whole = revision.min(*whole));

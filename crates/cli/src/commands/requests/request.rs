@@ -9,7 +9,9 @@ use quorate_protocol::request::MAX_LIFETIME_MS;
 use quorate_review::{Entry, Plan, has_threshold, is_unconfirmed};
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::request_item::What;
-use quorate_wire::v1::{CallOrder, CallsOrder, Choice, PaymentOrder, RequestAct, RequestItem};
+use quorate_wire::v1::{
+    CallOrder, CallsOrder, Choice, PaymentOrder, RequestAct, RequestItem, RunId,
+};
 use serde_json::{Value, json};
 
 use super::file::{self, ReadArgs};
@@ -283,20 +285,30 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
     let yes = args.yes || !is_file && !needs_confirmation(&parts[0].plan, out);
     review::confirm(out, &parts, "Create", yes).await?;
     let mut results = Part::results(&parts, &args.remote);
+    let mut run = None;
     for part in &parts {
-        results.add(part.client.account(), create(part, &args, out).await);
+        results.add(
+            part.client.account(),
+            create(part, &args, &mut run, out).await,
+        );
     }
     results.end(out)
 }
 
-async fn create(part: &Part, args: &RequestArgs, out: Out) -> Outcome<Value> {
+async fn create(
+    part: &Part,
+    args: &RequestArgs,
+    run: &mut Option<RunId>,
+    out: Out,
+) -> Outcome<Value> {
     let Part { client, plan, .. } = part;
     let new: Vec<_> = plan.entries.iter().map(Entry::item).collect();
     let answer = client
         .session(&progress(out, "requesting"))
-        .create(&new, args.expires)
+        .create_in(run.clone(), &new, args.expires)
         .await;
     let answer = answer.or_else(|it| client.interrupted(it))?;
+    run.clone_from(&answer.run);
 
     let (created, known) = (
         answer.created as usize,

@@ -1,18 +1,53 @@
 //! Says what this trustee's own people have answered, and whose approval a hold still needs.
 
 use quorate_protocol::TxId;
-use quorate_protocol::request::Request;
+use quorate_protocol::request::{Request, Requested};
 use quorate_protocol::wire::RequestAct;
 
-use crate::api::Staff;
+use super::consent::Grant;
+use crate::api::{Approver, Caller, Now, Staff};
 use crate::engine::Engine;
 use crate::policy::Verdict;
 
 impl Engine {
+    /// A number that grows whenever the answers of this trustee's clients change.
+    pub fn changed_consents(&self) -> u64 {
+        self.gate.changed_consents
+    }
+
     /// Whether the journal has a client's approval of a request.
     pub fn has_approved(&self, client: &str, tx_id: &TxId, request: &Request) -> bool {
         self.gate.kept.consents.contains_key(tx_id)
             && (self.consent(tx_id, request).approvers.iter()).any(|it| it.name == client)
+    }
+
+    /// Whether a client's approval would release a request at once, and enough nodes could vote for
+    /// it. The rolling limits and the balance are not considered.
+    pub fn would_release(&self, now: Now, by: &Caller, tx_id: &TxId, request: &Request) -> bool {
+        let (state, own) = (&self.state, &self.config.node_id);
+        let mut consent = self.consent(tx_id, request);
+        let all = &mut consent.approvers;
+        all.retain(|it| it.name != by.name || it.passkey != 0 || by.passkey == 0);
+        if all.iter().all(|it| it.name != by.name) {
+            all.push(Approver {
+                name: by.name.clone(),
+                time_ms: now.wall_ms,
+                passkey: by.passkey,
+                ..Approver::default()
+            });
+        }
+        let grant = self.grant(now.wall_ms, (tx_id, &request.value), &consent);
+        let is_first = request.answers.get(own).is_none_or(|it| !it.has_approved);
+        let is_free = |it: &Requested| it.release.is_none() && it.approved_by(own).is_none();
+        state.approvers(request).count() + 1 == state.rules().threshold()
+            && state.approvers(request).all(|it| self.reaches(it))
+            && state.requested(tx_id).is_some_and(|it| is_free(it))
+            && (is_first || request.retry_ms <= now.wall_ms)
+            && grant.is_none_or(|(grant, ruling)| grant == Grant::Yes || !ruling.enforced)
+            && !(self.is_shut() || state.is_banned(own) || state.is_used(tx_id))
+            && state.changing().is_none()
+            && self.signs_votes()
+            && self.not_signing(now).is_none()
     }
 
     /// What this trustee's people have said about an open request.

@@ -40,6 +40,7 @@ pub(crate) struct Gate {
     /// The numbers of the active passkeys.
     pub(crate) passkeys: BTreeSet<u64>,
     pub(crate) kept: PolicyRecords,
+    pub(crate) changed_consents: u64,
     /// The use of the limits. It is `None` until the count of the payments has begun.
     pub(crate) counted: Option<Counted>,
     pub(crate) habits: Habits,

@@ -10,11 +10,9 @@ use quorate_protocol::wire::{self, BallotState, Payment, RequestAct, RequestStat
 use quorate_protocol::words::{duration, request_word};
 use quorate_protocol::{NodeId, Rules, TxId};
 
-use super::Facts;
+use super::{Facts, UnderId};
 use crate::payments::Assessor;
 use crate::payments::book::Book;
-use crate::payments::outcome::Tries;
-use crate::payments::view::ballot_of;
 use crate::record::replica::history::{closed_by, stands_for};
 use crate::shared::status::{ApiError, in_time, shutting_down};
 
@@ -108,23 +106,10 @@ impl<'a> Viewer<'a> {
         tx_id: &TxId,
         digest: &[u8],
     ) -> Result<Option<Facts>, ApiError> {
-        let Some(request) = self
-            .closed(tx_id)
-            .into_iter()
-            .find(|it| it.digest == digest)
-        else {
-            return Ok(None);
-        };
-        let (tx_id, mut facts) = (tx_id.clone(), Facts::of_closed(request));
-        let look = move |engine: &Engine| {
-            let ids = engine.state().ballots_of(&tx_id).into_iter();
-            facts.choose_ballot(&Vec::from_iter(
-                ids.filter_map(|it| ballot_of(engine, &it, None)),
-            ));
-            facts.failure = Tries::of(engine.state(), &tx_id).failure();
-            Some(facts.attached(engine))
-        };
-        self.node.look(look).await
+        let tx_id = tx_id.clone();
+        let found = self.node.look(move |it| UnderId::of(it, &tx_id, None));
+        let is_it = |it: &Facts| it.request.iter().any(|it| it.closed && it.digest == digest);
+        Ok(found.await?.payments(self).into_iter().find(is_it))
     }
 
     /// Adds the ended request that a ballot was for, if there is one.
@@ -273,33 +258,30 @@ impl<'a> Viewer<'a> {
         payment
     }
 
-    /// Adds the people who had approved requests that have ended. Only the journal remembers them.
+    /// Adds the people who had made or approved requests that have ended. Only the journal has them.
     pub(crate) async fn add_people(&self, payments: &mut [Payment]) -> Result<(), ApiError> {
-        let own = self.node.own.as_str();
-        let lacks = |it: &&mut Payment| {
-            it.approved_by_people.is_empty() && it.approved_by.iter().any(|it| it == own)
-        };
-        let lacking = Vec::from_iter(payments.iter_mut().filter(lacks));
-        if lacking.is_empty() {
+        let keys = Vec::from_iter(
+            payments
+                .iter()
+                .flat_map(|it| &it.request)
+                .map(|it| (it.digest.clone(), it.expires_ms)),
+        );
+        if keys.is_empty() {
             return Ok(());
         }
-        let key = |it: &Payment| {
-            (
-                it.digest.clone(),
-                it.request.as_ref().map_or(0, |it| it.expires_ms),
-            )
-        };
-        let keys = Vec::from_iter(lacking.iter().map(|it| key(it)));
-        let read = self.node.journal.run(move |journal| {
-            keys.iter()
-                .map(|it| journal.approvers(&it.0, it.1))
-                .collect()
-        });
+        let (own, journal) = (self.node.own.as_str(), &self.node.journal);
+        let read = journal.run(move |all| keys.iter().map(|it| all.people(&it.0, it.1)).collect());
         let names: Vec<_> = read
             .await
             .map_err(|it| ApiError::Internal(it.to_string()))?;
-        for (payment, names) in lacking.into_iter().zip(names) {
-            payment.approved_by_people = names;
+        let requested = payments.iter_mut().filter(|it| it.request.is_some());
+        for (it, (maker, approvers)) in requested.zip(names) {
+            if it.approved_by_people.is_empty() && it.approved_by.iter().any(|it| it == own) {
+                it.approved_by_people = approvers.lines().map(str::to_owned).collect();
+            }
+            if it.request.iter().any(|it| it.requested_by == own) {
+                it.requested_by_person = maker;
+            }
         }
         Ok(())
     }

@@ -7,6 +7,7 @@
 //! contradictory statements.
 
 mod directory;
+mod payees;
 mod policy;
 mod schema;
 mod segments;
@@ -26,11 +27,12 @@ use quorate_sqlite::{BUSY_WAIT, Durability};
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Transaction, params};
 
 use directory::{Lock, lock};
+pub(crate) use payees::Proposal;
 pub(crate) use policy::{Duty, Seen, VetoReader};
 pub(crate) use segments::{Retention, SegmentReader};
 
 /// The version of the tables.
-const SCHEMA: i64 = 12;
+const SCHEMA: i64 = 14;
 
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -193,12 +195,15 @@ impl Journal {
             (10, schema::V10),
             (11, policy::V11),
             (12, policy::V12),
+            (13, payees::V13),
+            (14, policy::V14),
         ] {
             if version < since {
                 transaction.execute_batch(tables)?;
             }
         }
         if version < SCHEMA {
+            policy::rewrite_consents(&transaction)?;
             transaction.pragma_update(None, "user_version", SCHEMA)?;
         }
         let (found, cluster): (String, Vec<u8>) =
@@ -469,13 +474,23 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
             policy::set_consents(transaction, tx_id, consents.as_ref())
         }
         Record::Veto { digest, veto } => policy::set_veto(transaction, digest, veto.as_ref()),
-        Record::Outdated(ms) => policy::set(transaction, "outdated", 1, Some(column(*ms))),
-        Record::Pause(paused) => policy::set(
-            transaction,
-            "pause",
-            1,
-            paused.as_ref().map(|it| it.encode_to_vec()),
-        ),
+        Record::Outdated(ms) => {
+            payees::stop_all(
+                transaction,
+                "",
+                "A restore from a backup has stopped it.",
+                *ms,
+            )?;
+            policy::set(transaction, "outdated", 1, Some(column(*ms)))
+        }
+        Record::Pause(paused) => {
+            if let Some(it) = paused {
+                let why = format!("A pause by {} has stopped it.", it.client);
+                payees::stop_all(transaction, &it.client, &why, it.since_ms)?;
+            }
+            let value = paused.as_ref().map(|it| it.encode_to_vec());
+            policy::set(transaction, "pause", 1, value)
+        }
         Record::Learned { nonce, time_ms } => policy::set(
             transaction,
             "learned",

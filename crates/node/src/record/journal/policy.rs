@@ -15,7 +15,8 @@ use rusqlite::{Connection, OptionalExtension as _, Row, ToSql, Transaction, para
 
 use super::{Journal, JournalError};
 
-/// Every name of a payee with every address that it has had.
+/// Every name of a payee with every address that it has had. Tokens and contracts are here too, with
+/// a space before their names.
 pub(crate) type Seen = BTreeSet<(String, Address)>;
 
 /// What version 8 adds. Each table maps a key to one value.
@@ -43,6 +44,11 @@ pub(super) const V12: &str = "
 CREATE TABLE veto (key BLOB PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
 CREATE TABLE outdated (key INTEGER PRIMARY KEY CHECK (key = 1), value INTEGER NOT NULL);
 CREATE TABLE duty (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
+";
+
+/// What version 14 adds: who made each request, with the same keys as `approvers`.
+pub(super) const V14: &str = "
+CREATE TABLE maker (key BLOB PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
 ";
 
 /// A deposit that a watcher has seen, and whose payment is not decided yet.
@@ -98,11 +104,22 @@ fn request_key(digest: &[u8], expires_ms: u64) -> Vec<u8> {
     [digest, &expires_ms.to_be_bytes()].concat()
 }
 
+/// Fills the tables that follow from `consent` for the requests that are open during an upgrade.
+pub(super) fn rewrite_consents(transaction: &Transaction<'_>) -> Result<(), JournalError> {
+    let mut select = transaction.prepare("SELECT * FROM consent")?;
+    let all: Vec<_> = select.query_map([], by_id)?.collect::<Result<_, _>>()?;
+    (all.iter()).try_for_each(|(tx_id, it)| set_consents(transaction, tx_id, Some(it)))
+}
+
 pub(super) fn set_consents(
     transaction: &Transaction<'_>,
     tx_id: &TxId,
     consents: Option<&Consents>,
 ) -> Result<(), JournalError> {
+    for (digest, expires_ms, name) in consents.into_iter().flat_map(Consents::makers) {
+        let mut put = transaction.prepare_cached("INSERT OR IGNORE INTO maker VALUES (?1, ?2)")?;
+        put.execute((request_key(digest, expires_ms), name))?;
+    }
     for (digest, expires_ms, names) in consents.into_iter().flat_map(Consents::approvers) {
         set(
             transaction,
@@ -135,7 +152,7 @@ pub(super) fn set(
     Ok(())
 }
 
-fn message<M: Message + Default>(row: &Row<'_>) -> rusqlite::Result<M> {
+pub(super) fn message<M: Message + Default>(row: &Row<'_>) -> rusqlite::Result<M> {
     Ok(M::decode(row.get_ref(1)?.as_blob()?).map_err(FromSqlError::other)?)
 }
 
@@ -145,7 +162,7 @@ fn by_id<M: Message + Default>(row: &Row<'_>) -> rusqlite::Result<(TxId, M)> {
 }
 
 impl Journal {
-    fn rows<T, C: FromIterator<T>>(
+    pub(super) fn rows<T, C: FromIterator<T>>(
         &self,
         table: &str,
         read: fn(&Row<'_>) -> rusqlite::Result<T>,
@@ -172,22 +189,17 @@ impl Journal {
         })
     }
 
-    pub(crate) fn approvers(
+    /// The maker of a request, and its approvers on one line each. Unknown names are empty.
+    pub(crate) fn people(
         &self,
         digest: &[u8],
         expires_ms: u64,
-    ) -> Result<Vec<String>, JournalError> {
-        let mut select = self
-            .connection
-            .prepare_cached("SELECT value FROM approvers WHERE key = ?1")?;
-        let names: Option<String> = select
-            .query_row([request_key(digest, expires_ms)], |row| row.get(0))
-            .optional()?;
-        Ok(names
-            .unwrap_or_default()
-            .lines()
-            .map(str::to_owned)
-            .collect())
+    ) -> Result<(String, String), JournalError> {
+        let mut select = self.connection.prepare_cached(
+            "SELECT ifnull((SELECT value FROM maker WHERE key = ?1), ''),
+                    ifnull((SELECT value FROM approvers WHERE key = ?1), '')",
+        )?;
+        Ok(select.query_row([request_key(digest, expires_ms)], |row| row.try_into())?)
     }
 
     pub(crate) fn duties(&self) -> Result<BTreeMap<TxId, Duty>, JournalError> {

@@ -150,11 +150,11 @@ fn a_newer_journal_and_a_bad_directory_are_refused() {
     let journal = open(dir.path());
     journal
         .connection
-        .pragma_update(None, "user_version", 13)
+        .pragma_update(None, "user_version", 15)
         .unwrap();
     drop(journal);
     let newer = Journal::open(dir.path(), &node(), &CLUSTER);
-    assert!(matches!(newer, Err(JournalError::NewerSchema(13))));
+    assert!(matches!(newer, Err(JournalError::NewerSchema(15))));
     let file = dir.path().join("file");
     std::fs::write(&file, b"").unwrap();
     let bad = Journal::open(&file, &node(), &CLUSTER);
@@ -196,7 +196,8 @@ fn a_journal_of_version_1_is_brought_to_the_newest() {
             "DROP TABLE audit_seen; DROP TABLE address; DROP TABLE segment; DROP TABLE floor;
              DROP TABLE approval; DROP TABLE consent; DROP TABLE learned; DROP TABLE pause;
              DROP TABLE had_policy; DROP TABLE payee; DROP TABLE last_nonce; DROP TABLE approvers;
-             DROP TABLE veto; DROP TABLE outdated; DROP TABLE duty;
+             DROP TABLE veto; DROP TABLE outdated; DROP TABLE duty; DROP TABLE maker;
+             DROP TABLE proposal; DROP TABLE payee_step;
              CREATE TABLE seen (id INTEGER PRIMARY KEY, revision INTEGER NOT NULL);
              PRAGMA user_version = 1",
         )

@@ -27,7 +27,7 @@ impl ReplicaCopy {
         Self(data_dir.join("log.db"))
     }
 
-    async fn read<T: Default + Send + 'static>(
+    pub(crate) async fn read<T: Default + Send + 'static>(
         &self,
         read: impl FnOnce(&Connection) -> Result<T, JournalError> + Send + 'static,
     ) -> Result<T, StoreError> {

@@ -91,19 +91,21 @@ fn allowed(path: &str) -> Allowed {
         },
         Some(("RequestService", method)) => match method {
             "Review" | "ListPayments" | "GetPayment" | "GetAddressBook" => Rights::Read,
-            "GetAccountStatement" | "MatchRows" => Rights::Read,
-            "CreateRequests" | "CancelRequests" => Rights::Request,
+            "GetAccountStatement" | "MatchRows" | "SearchPayments" | "ListRuns" => Rights::Read,
+            "CreateRequests" | "ExtendRun" | "CancelRequests" => Rights::Request,
             "AnswerRequests" | "ApproveUnlessDeclined" => Rights::Approve,
             _ => Rights::Vote,
         },
         Some(("PolicyService", method)) => match method {
-            "GetPolicy" | "ExplainPolicy" => Rights::Read,
+            "GetPolicy" | "DescribePolicy" | "ExplainPolicy" => Rights::Read,
             "Pause" => Rights::Approve,
             _ => Rights::Operate,
         },
         Some(("PeopleService", method)) => match method {
             "GetInvitation" | "RegisterPasskey" | "CreateChallenge" | "SignIn" | "SignOut"
             | "GetCaller" => Rights::Read,
+            "RegisterAttestation" | "ListColleagues" | "ListPayeeProposals" => Rights::Read,
+            "CreatePayeeChallenge" | "SignPayee" | "StopPayee" => Rights::Request,
             "ApproveWithPasskey" => Rights::Approve,
             _ => Rights::Operate,
         },
@@ -458,6 +460,18 @@ const METHODS: &[&str] = &[
     "ApproveWithPasskey",
     "CancelRequests",
     "MatchRows",
+    "ExtendRun",
+    "SearchPayments",
+    "ListRuns",
+    "DescribePolicy",
+    "AddPasskey",
+    "RemovePasskey",
+    "ListColleagues",
+    "RegisterAttestation",
+    "ListPayeeProposals",
+    "CreatePayeeChallenge",
+    "SignPayee",
+    "StopPayee",
 ];
 
 /// A method's name as a label: callers may ask for any path.

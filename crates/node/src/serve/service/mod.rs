@@ -3,6 +3,7 @@
 
 mod gate;
 mod patience;
+mod payees;
 mod people;
 mod policy;
 mod requests;
@@ -51,6 +52,7 @@ pub(crate) struct Api {
     pub(crate) assessor: Arc<Assessor>,
     pub(crate) destinations: Destinations,
     pub(crate) people: Arc<crate::people::People>,
+    pub(crate) payees: Arc<crate::policy::payees::Payees>,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) oversight: Arc<Oversight>,
     pub(crate) history: Arc<serve::History>,
@@ -69,6 +71,8 @@ pub(crate) struct Api {
     pub(crate) messages: broadcast::Sender<MessageReceived>,
     pub(crate) requests: Arc<VoteRequests>,
     pub(crate) streams: Arc<votes::stream::OpenStreams>,
+    pub(crate) searches: Arc<requests::search::Searches>,
+    pub(crate) inbox: Arc<requests::inbox::Inbox>,
     /// A permit for each account statement that may be made at once.
     pub(crate) statements: Arc<tokio::sync::Semaphore>,
 }

@@ -4,8 +4,8 @@ use std::fs::File;
 use std::path::Path;
 
 use quorate_sheet::{
-    EXPORT_COLUMNS, STATEMENT_COLUMNS, SUMMARY_COLUMNS, export_cells, export_entries,
-    statement_cells, summary_cells,
+    EXPORT_COLUMNS, MAKER_COLUMN, STATEMENT_COLUMNS, SUMMARY_COLUMNS, export_cells, export_entries,
+    export_maker, statement_cells, summary_cells,
 };
 use quorate_wire::v1::{AccountSummary, ListPaymentsRequest};
 use rust_xlsxwriter::{Color, Format, Workbook, Worksheet, XlsxError};
@@ -20,7 +20,7 @@ const WIDTHS: [u8; 13] = [24, 46, 20, 8, 46, 22, 32, 24, 70, 14, 22, 80, 24];
 /// The same for a statement.
 const STATEMENT_WIDTHS: [u8; 14] = [12, 22, 8, 22, 24, 46, 20, 32, 24, 24, 46, 70, 14, 80];
 
-/// The last columns of a workbook repeat the amount and the time in the spreadsheet's own types.
+/// These columns of a workbook repeat the amount and the time in the spreadsheet's own types.
 const TYPED_COLUMNS: [&str; 2] = ["for_sums", "date_utc"];
 
 /// The number of 1970-01-01 among a spreadsheet's days.
@@ -45,7 +45,13 @@ pub(super) async fn export(
 ) -> Outcome<Exported> {
     let (mut book, mut row) = (Workbook::new(), 0);
     let account = Vec::from_iter(source.names_accounts.then_some("account"));
-    let headings = [&EXPORT_COLUMNS[..], &account, &TYPED_COLUMNS].concat();
+    let headings = [
+        &EXPORT_COLUMNS[..],
+        &account,
+        &TYPED_COLUMNS,
+        &[MAKER_COLUMN],
+    ]
+    .concat();
     let sheet = begin(&mut book, directory, "Payments", (&headings, &WIDTHS)).map_err(cannot)?;
     let exported = each_page(source, request, |page, account| {
         export_entries(page)
@@ -56,9 +62,11 @@ pub(super) async fn export(
                     .chain(account.map(str::to_owned));
                 let style = Format::new();
                 write_row(sheet, row, cells, &style, |it| headings[it] == "amount")?;
+                let last = headings.len() - 1;
+                sheet.write_string(row, last as u16, export_maker(&payment))?;
                 write_typed(
                     sheet,
-                    (row, headings.len()),
+                    (row, last),
                     &payment.amount,
                     payment.block_time_ms,
                     style,
@@ -159,7 +167,7 @@ fn write_row(
     Ok(())
 }
 
-/// Writes the [`TYPED_COLUMNS`] of a row that has so many columns in all.
+/// Writes the [`TYPED_COLUMNS`] of a row, which end before the given column.
 fn write_typed(
     sheet: &mut Worksheet,
     (row, columns): (u32, usize),

@@ -107,7 +107,24 @@ async fn each_role_may_call_what_the_role_before_it_may_and_no_other_nodes_peopl
             "Review MatchRows ListPayments GetPayment GetAddressBook GetAccountStatement",
             Reader,
         ),
-        ("Request", "CreateRequests CancelRequests", Requester),
+        ("Request", "SearchPayments ListRuns", Reader),
+        ("Policy", "GetPolicy DescribePolicy", Reader),
+        (
+            "Request",
+            "CreateRequests ExtendRun CancelRequests",
+            Requester,
+        ),
+        (
+            "People",
+            "RegisterAttestation ListColleagues ListPayeeProposals",
+            Reader,
+        ),
+        (
+            "People",
+            "CreatePayeeChallenge SignPayee StopPayee",
+            Requester,
+        ),
+        ("People", "AddPasskey RemovePasskey", Operator),
         (
             "People",
             "GetInvitation RegisterPasskey CreateChallenge SignIn SignOut GetCaller",

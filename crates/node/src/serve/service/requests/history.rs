@@ -20,11 +20,9 @@ use quorate_protocol::{TxId, Value};
 use super::AT_ONCE;
 use super::list::Filter;
 use crate::payments::assess::{Purpose, Row, assess};
-use crate::payments::facts::{Facts, Viewer};
+use crate::payments::facts::{Facts, UnderId, Viewer};
 use crate::payments::item::Item;
-use crate::payments::outcome::Tries;
-use crate::payments::view::ballot_of;
-use crate::record::replica::history::{is_untried, stands_for};
+use crate::record::replica::history::is_untried;
 use crate::serve::service::Api;
 use crate::shared::status::ApiError;
 
@@ -53,61 +51,23 @@ pub(super) async fn get(
 ) -> Result<GetPaymentResponse, ApiError> {
     let (mut viewer, broken) = Viewer::lenient(&api.assessor);
     let (id, waits) = (tx_id.clone(), api.payments.waits());
-    let look = move |engine: &Engine| {
-        let open = engine
-            .state()
-            .requested(&id)
-            .into_iter()
-            .flat_map(|it| &it.all);
-        let open: Vec<_> = open.map(|it| Facts::of_request(engine, &id, it)).collect();
-        let ballots = engine.state().ballots_of(&id).into_iter();
-        let ballots = ballots.filter_map(|it| ballot_of(engine, &it, waits.as_ref()));
-        let failure = Tries::of(engine.state(), &id).failure();
-        (open, ballots.collect::<Vec<_>>(), failure)
-    };
-    let (mut all, mut ballots, failure) = api.look(look).await?;
-    // Only an open request can be declined. A record of a payment needs the book's units.
-    if broken.is_some() && all.is_empty() {
-        api.assessor.address_book()?;
-    }
+    let look = move |engine: &Engine| UnderId::of(engine, &id, waits.as_ref());
+    let mut under = api.look(look).await?;
     viewer.catch_up().await?;
-    for ballot in &mut ballots {
+    for ballot in &mut under.ballots {
         api.payments.add_transaction(ballot).await;
     }
-    for request in viewer.closed(&tx_id) {
-        // It may have ended since the engine was asked.
-        let is_same = |it: &Facts| {
-            it.request.as_ref().is_some_and(|it| {
-                (&it.digest, it.opened_ms) == (&request.digest, request.opened_ms)
-            })
-        };
-        if !all.iter().any(is_same) {
-            all.push(Facts::of_closed(request));
-        }
-    }
-    for facts in &mut all {
-        facts.choose_ballot(&ballots);
-    }
-    let is_requested = |it| {
-        all.iter()
-            .flat_map(|facts| &facts.request)
-            .any(|request| stands_for(it, request))
-    };
-    if let Some(direct) = ballots.first().filter(|it| !is_requested(it)) {
-        let mut facts = Facts::default();
-        facts.ballot = Some(direct.clone());
-        all.push(facts);
+    let (all, ballots) = (under.payments(&viewer), under.ballots);
+    // Only an open request can be declined. A record of a payment needs the book's units.
+    if broken.is_some() && !all.iter().any(Facts::is_requested) {
+        api.assessor.address_book()?;
     }
     if all.is_empty() {
         return Err(ApiError::UnknownTransaction(tx_id));
     }
     let mut payments = Vec::new();
-    for mut facts in viewer
-        .look_up(&all, |engine, it| it.clone().attached(engine))
-        .await?
-    {
-        facts.failure = failure;
-        let is_open = facts.request.as_ref().is_some_and(|it| !it.closed);
+    for mut facts in all {
+        let is_open = facts.is_requested();
         let item = facts
             .value()
             .map(|it| Item::new(tx_id.clone(), it, facts.attachment.clone()));

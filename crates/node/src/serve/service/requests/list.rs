@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_engine::Engine;
 use quorate_protocol::proof::rules_value;
-use quorate_protocol::request::Requested;
+use quorate_protocol::request::{Request, Requested};
 use quorate_protocol::wire::{
     self, BallotState, ListPaymentsRequest, ListPaymentsResponse, Payment, PaymentScope,
     PaymentSort, RequestAct, RequestState,
@@ -23,6 +23,8 @@ use crate::shared::status::unavailable;
 use crate::shared::status::{ApiError, invalid};
 
 const DEFAULT_PAGE: usize = 100;
+
+pub(super) const UNKNOWN: &str = "is not a value that this node knows";
 
 /// A request whose texts are in lower case, and whether its payee is a whole name of the book.
 pub(super) struct Filter(pub(super) ListPaymentsRequest, bool);
@@ -166,7 +168,7 @@ impl Filter {
 
 /// An entry of the inbox or of the open requests.
 #[derive(Clone)]
-enum Entry {
+pub(super) enum Entry {
     Request(Arc<Requested>, usize),
     /// A ballot that others have opened with a direct vote.
     Ballot(u64, Value),
@@ -174,25 +176,52 @@ enum Entry {
     Proposal(u64, Value, String),
 }
 
+impl Entry {
+    pub(super) fn request(&self) -> Option<&Request> {
+        match self {
+            Self::Request(all, at) => all.all.get(*at),
+            Self::Ballot(..) | Self::Proposal(..) => None,
+        }
+    }
+
+    pub(super) fn opened_ms(&self) -> u64 {
+        match self {
+            Self::Request(all, at) => all.all[*at].opened_ms,
+            Self::Ballot(at_ms, _) | Self::Proposal(at_ms, ..) => *at_ms,
+        }
+    }
+
+    pub(super) fn item(&self, tx_id: &TxId) -> Item {
+        match self {
+            Self::Request(all, at) => Item::of_request(tx_id, &all.all[*at]),
+            Self::Ballot(_, it) | Self::Proposal(_, it, _) => {
+                Item::new(tx_id.clone(), it.clone(), None)
+            }
+        }
+    }
+}
+
+pub(super) fn page_size(wanted: u32) -> Result<usize, ApiError> {
+    match wanted as usize {
+        0 => Ok(DEFAULT_PAGE),
+        size @ ..=MOST_ITEMS => Ok(size),
+        _ => Err(invalid("page_size", "must be 0 to 1000")),
+    }
+}
+
+pub(super) fn bad_token() -> ApiError {
+    let why = "is not a token of this list: start again without it";
+    invalid("page_token", why)
+}
+
 pub(super) async fn list(
     api: &Api,
     caller: String,
     request: ListPaymentsRequest,
 ) -> Result<ListPaymentsResponse, ApiError> {
-    let size = match request.page_size as usize {
-        0 => DEFAULT_PAGE,
-        size @ ..=MOST_ITEMS => size,
-        _ => return Err(invalid("page_size", "must be 0 to 1000")),
-    };
-    let unknown = "is not a value that this node knows";
-    let scope = PaymentScope::try_from(request.scope).map_err(|_| invalid("scope", unknown))?;
-    PaymentSort::try_from(request.sort).map_err(|_| invalid("sort", unknown))?;
-    let bad_token = || {
-        invalid(
-            "page_token",
-            "is not a token of this list: start again without it",
-        )
-    };
+    let size = page_size(request.page_size)?;
+    let scope = PaymentScope::try_from(request.scope).map_err(|_| invalid("scope", UNKNOWN))?;
+    PaymentSort::try_from(request.sort).map_err(|_| invalid("sort", UNKNOWN))?;
     let mut viewer = Viewer::new(&api.assessor)?;
     let filter = Filter::new(&viewer, request)?;
     let given = Some(&*filter.0.page_token).filter(|token| !token.is_empty());
@@ -220,7 +249,7 @@ pub(super) async fn list(
 }
 
 /// The inbox of a client, or else all open requests.
-fn rows(engine: &Engine, inbox_of: Option<&str>) -> Vec<(TxId, Entry)> {
+pub(super) fn rows(engine: &Engine, inbox_of: Option<&str>) -> Vec<(TxId, Entry)> {
     let is_inbox = inbox_of.is_some();
     let (state, own, mut rows) = (engine.state(), engine.node_id(), Vec::new());
     for (tx_id, requested) in state.requests() {
@@ -295,27 +324,13 @@ async fn open(
     let decodes = filter.selects_movements()
         || matches!(filter.0.sort(), PaymentSort::Amount | PaymentSort::Payee);
     let outline = |(tx_id, row): (TxId, Entry)| {
-        let (opened_ms, value, memo) = match &row {
-            Entry::Request(all, at) => (
-                all.all[*at].opened_ms,
-                &all.all[*at].value,
-                &*all.all[*at].memo,
-            ),
-            Entry::Ballot(at_ms, value) | Entry::Proposal(at_ms, value, _) => (*at_ms, value, ""),
-        };
-        let attachment = match &row {
-            Entry::Request(all, at) => all.all[*at].attachment.as_deref(),
-            _ => None,
-        };
         let mut payment = match decodes {
-            true => viewer
-                .book
-                .describe(&viewer.rules, &tx_id, value, attachment),
+            true => Row::new(viewer, row.item(&tx_id)).payment,
             false => Payment::default(),
         };
-        (payment.tx_id, payment.opened_ms) = (tx_id.to_string(), opened_ms);
+        (payment.tx_id, payment.opened_ms) = (tx_id.to_string(), row.opened_ms());
         payment.request = Some(wire::Request {
-            memo: memo.to_owned(),
+            memo: row.request().map_or("", |it| &it.memo).to_owned(),
             ..wire::Request::default()
         });
         (filter.matches(viewer, &payment)
@@ -332,7 +347,22 @@ async fn open(
         .take(size)
         .map(|(_, row)| row)
         .collect();
-    let facts = viewer.look_up(&page, |engine, (tx_id, row)| match row {
+    let payments = assessed(viewer, &page).await?.into_iter().flatten();
+    let next = Some(skip.saturating_add(size)).filter(|next| *next < total);
+    Ok(ListPaymentsResponse {
+        payments: payments.collect(),
+        next_page_token: next.map(|it| it.to_string()).unwrap_or_default(),
+        total: total as u32,
+        undone: Vec::new(),
+    })
+}
+
+/// Describes and checks each entry, unless it has ended meanwhile.
+pub(super) async fn assessed(
+    viewer: &Viewer<'_>,
+    page: &[(TxId, Entry)],
+) -> Result<Vec<Option<Payment>>, ApiError> {
+    let facts = viewer.look_up(page, |engine, (tx_id, row)| match row {
         Entry::Request(all, at) => {
             let request = engine
                 .state()
@@ -343,32 +373,26 @@ async fn open(
         Entry::Ballot(..) | Entry::Proposal(..) => Some(Facts::of_ballot(engine, tx_id)),
     });
     let facts = facts.await?;
-    let row = |((tx_id, entry), facts): ((TxId, Entry), Option<Facts>)| {
-        let mut payment = viewer.payment(&tx_id, facts?);
-        let item = match entry {
-            Entry::Request(all, at) => Item::of_request(&tx_id, &all.all[at]),
-            Entry::Ballot(_, value) => Item::new(tx_id, value, None),
-            Entry::Proposal(at_ms, value, changes) => {
-                (payment.opened_ms, payment.value) = (at_ms, Some((&value).into()));
-                payment.description = format!("a change of the rules: {changes}");
-                Item::new(tx_id, value, None)
-            }
-        };
-        Some(Row::of(payment, item))
-    };
-    let mut rows = Vec::from_iter(page.into_iter().zip(facts).filter_map(row));
+    let (mut places, mut rows) = (Vec::new(), Vec::new());
+    for (at, ((tx_id, entry), facts)) in page.iter().zip(facts).enumerate() {
+        let Some(facts) = facts else { continue };
+        let mut payment = viewer.payment(tx_id, facts);
+        if let Entry::Proposal(at_ms, value, changes) = entry {
+            (payment.opened_ms, payment.value) = (*at_ms, Some(value.into()));
+            payment.description = format!("a change of the rules: {changes}");
+        }
+        rows.push(Row::of(payment, entry.item(tx_id)));
+        places.push(at);
+    }
     assess(viewer, &mut rows, Purpose::List, &[]).await?;
-    let payments = rows.into_iter().map(|it| Payment {
-        calls: Vec::new(),
-        movements: Vec::new(),
-        attachment: None,
-        ..it.payment
-    });
-    let next = Some(skip.saturating_add(size)).filter(|next| *next < total);
-    Ok(ListPaymentsResponse {
-        payments: payments.collect(),
-        next_page_token: next.map(|it| it.to_string()).unwrap_or_default(),
-        total: total as u32,
-        undone: Vec::new(),
-    })
+    let mut payments = vec![None; page.len()];
+    for (at, row) in places.into_iter().zip(rows) {
+        payments[at] = Some(Payment {
+            calls: Vec::new(),
+            movements: Vec::new(),
+            attachment: None,
+            ..row.payment
+        });
+    }
+    Ok(payments)
 }

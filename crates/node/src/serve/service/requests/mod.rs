@@ -1,14 +1,16 @@
 //! Implements `RequestService`, with which people request, review and approve payments.
 //!
-//! `say` has the engine sign requests and answers, `cancel` ends requests, and `list` and `history`
-//! list payments. `statement` makes account statements. All checks of a payment are in
-//! [`crate::payments`].
+//! `say` has the engine sign requests and answers, `cancel` ends requests, and `list`, `inbox`,
+//! `history` and `search` find payments. `statement` makes account statements. All checks of a
+//! payment are in [`crate::payments`].
 
 mod cancel;
 mod history;
+pub(super) mod inbox;
 mod list;
 mod moved;
 pub(super) mod say;
+pub(super) mod search;
 mod statement;
 
 use futures_util::{StreamExt as _, stream};
@@ -21,8 +23,10 @@ use quorate_protocol::wire::{
     GetPaymentRequest, GetPaymentResponse, ListPaymentsRequest, ListPaymentsResponse,
     ReviewRequest, ReviewResponse,
 };
+use quorate_tls::{PeerInfo, Role};
 use tonic::{Request, Response, Status};
 
+use super::sessions::SignedIn;
 use super::{Api, tx_id};
 use crate::payments::item::read_id;
 use crate::payments::{AT_ONCE, MOST_ITEMS, prefix, review};
@@ -54,8 +58,16 @@ impl RequestService for Api {
         request: Request<ReviewRequest>,
     ) -> Result<Response<ReviewResponse>, Status> {
         check_count("items", request.get_ref().items.len())?;
+        let peer = request.extensions().get::<PeerInfo>();
+        let role = peer.map(|it| it.identity.role);
+        let approves = matches!(role, Some(Role::Approver | Role::Client | Role::Operator));
+        let approver = (approves && self.not_now().is_none()).then(|| quorate_engine::Caller {
+            name: super::name_of(peer),
+            passkey: (request.extensions().get()).map_or(0, |it: &SignedIn| it.person.id),
+            ..Default::default()
+        });
         Ok(Response::new(
-            review::review(&self.assessor, request.into_inner()).await?,
+            review::review(&self.assessor, request.into_inner(), approver).await?,
         ))
     }
 
@@ -76,7 +88,23 @@ impl RequestService for Api {
         request: Request<CreateRequestsRequest>,
     ) -> Result<Response<CreateRequestsResponse>, Status> {
         let call = say::Call::new(self, &request);
-        Ok(Response::new(call.create(request.into_inner()).await?))
+        Ok(Response::new(
+            call.create(request.into_inner(), None).await?,
+        ))
+    }
+
+    async fn extend_run(
+        &self,
+        request: Request<wire::ExtendRunRequest>,
+    ) -> Result<Response<wire::ExtendRunResponse>, Status> {
+        let call = say::Call::new(self, &request);
+        let wire::ExtendRunRequest { items, expires_ms } = request.into_inner();
+        let rows = CreateRequestsRequest {
+            items,
+            lifetime_ms: 0,
+        };
+        let requests = Some(call.create(rows, Some(expires_ms)).await?);
+        Ok(Response::new(wire::ExtendRunResponse { requests }))
     }
 
     async fn answer_requests(
@@ -120,6 +148,23 @@ impl RequestService for Api {
         Ok(Response::new(
             list::list(self, caller, request.into_inner()).await?,
         ))
+    }
+
+    async fn search_payments(
+        &self,
+        request: Request<wire::SearchPaymentsRequest>,
+    ) -> Result<Response<wire::SearchPaymentsResponse>, Status> {
+        let page = search::search(self, request.into_inner()).await?;
+        Ok(Response::new(page))
+    }
+
+    async fn list_runs(
+        &self,
+        request: Request<wire::ListRunsRequest>,
+    ) -> Result<Response<wire::ListRunsResponse>, Status> {
+        let caller = super::name_of(request.extensions().get());
+        let page = inbox::list(self, caller, request.into_inner()).await?;
+        Ok(Response::new(page))
     }
 
     async fn get_payment(
@@ -174,6 +219,7 @@ impl RequestService for Api {
             .map(|(name, address)| wire::Payee {
                 name: name.to_owned(),
                 address: address.to_string(),
+                added: book.is_added(&address),
                 former_addresses: book.former(name).iter().map(ToString::to_string).collect(),
             });
         Ok(Response::new(GetAddressBookResponse {

@@ -13,7 +13,7 @@ use quorate_protocol::request::{
 use quorate_protocol::statement::{RequestBody, check_memo};
 use quorate_protocol::wire::{
     AnswerRequestsRequest, AnswerRequestsResponse, AnswerResult, CreateChallengeRequest,
-    CreateRequestsRequest, CreateRequestsResponse, ItemError, RequestAct, RequestName,
+    CreateRequestsRequest, CreateRequestsResponse, ItemError, RequestAct, RequestName, RunId,
     ShownWarnings,
 };
 use quorate_protocol::{Choice, TxId};
@@ -247,9 +247,11 @@ impl<'a> Call<'a> {
             .map_err(|_| repeat())??)
     }
 
+    /// Makes requests, as a new payment run or in the caller's run with this expiry.
     pub(super) async fn create(
         self,
         request: CreateRequestsRequest,
+        run: Option<u64>,
     ) -> Result<CreateRequestsResponse, ApiError> {
         check_count("items", request.items.len())?;
         let lifetime_ms = match request.lifetime_ms {
@@ -270,7 +272,9 @@ impl<'a> Call<'a> {
             items.push(read.map_err(|error| refused(at, &error.message))?);
         }
         check_distinct("items", items.iter().map(|it| &it.tx_id))?;
-        let expires_ms = self.api.clock.wall_ms() + lifetime_ms;
+        let (maker, now_ms) = (name_of(self.client.as_ref()), self.api.clock.wall_ms());
+        run.map_or(Ok(()), |it| self.api.runs.check(&maker, it))?;
+        let mut expires_ms = run.unwrap_or(now_ms + lifetime_ms);
         let mut new = Vec::new();
         let (mut checked, standings) = rows(&mut viewer, items.clone()).await?;
         assess(&viewer, &mut checked, Purpose::Request, &[]).await?;
@@ -297,11 +301,22 @@ impl<'a> Call<'a> {
                 ..row.item.request(expires_ms)
             }));
         }
-        let open = self
-            .api
-            .look(|engine| engine.state().requests_of(engine.node_id()));
-        if open.await? + new.len() > MAX_OPEN_REQUESTS {
+        let own = self.api.look(move |engine| {
+            let (state, own) = (engine.state(), engine.node_id());
+            let all = state.requests().flat_map(|it| &it.1.all);
+            let later = all.filter(|it| it.expires_ms >= expires_ms && it.by == *own);
+            (
+                state.requests_of(own),
+                later.map(|it| it.expires_ms).collect(),
+            )
+        });
+        let (open, expiries): (_, BTreeSet<_>) = own.await?;
+        if open + new.len() > MAX_OPEN_REQUESTS {
             return Err(Reject::Request(RequestError::TooMany).into());
+        }
+        if run.is_none() && !new.is_empty() {
+            expires_ms = self.api.runs.begin(&maker, expires_ms, &expiries, now_ms)?;
+            new.iter_mut().for_each(|it| it.expires_ms = expires_ms);
         }
         let (created, wanted) = (new.len() as u32, Arc::new(new.clone()));
         let ids = new.iter().map(|it| it.tx_id.clone()).collect();
@@ -324,7 +339,15 @@ impl<'a> Call<'a> {
             }
             payments.push(row.payment);
         }
-        Ok(CreateRequestsResponse { payments, created })
+        let run = (created > 0).then(|| RunId {
+            requested_by: self.api.own.to_string(),
+            expires_ms,
+        });
+        Ok(CreateRequestsResponse {
+            payments,
+            created,
+            run,
+        })
     }
 
     pub(super) async fn answer(
@@ -340,7 +363,10 @@ impl<'a> Call<'a> {
         };
         check_memo(&request.reason).map_err(|why| invalid("reason", why))?;
         if act != RequestAct::Approve {
-            self.api.people.challenges.cancel_approvals();
+            self.api
+                .people
+                .challenges
+                .cancel(names.iter().map(|it| &it.0));
         } else if self.is_session && self.signed.is_none() {
             return Err(ApiError::NotPossible {
                 reason: "PASSKEY_REQUIRED",

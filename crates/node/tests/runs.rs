@@ -1,0 +1,56 @@
+//! Tests that a payment run belongs to the caller that has begun it.
+
+use quorate_grpc::v1::request_service_client::RequestServiceClient;
+use quorate_protocol::{Value, wire};
+
+use crate::common::{Cluster, reason};
+use crate::notify::create;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_its_maker_adds_to_a_run() {
+    let mut cluster = Cluster::new(1, 1);
+    let _nodes = cluster.start_all().await;
+    let at = |name| RequestServiceClient::new(cluster.channel(0, &cluster.person(0, name)));
+    let items = |id: &str| {
+        vec![wire::RequestItem {
+            tx_id: id.into(),
+            what: Some(wire::request_item::What::Value((&Value::Number(1)).into())),
+            memo: String::new(),
+        }]
+    };
+    create(at("client"), &["ready"], "").await.unwrap();
+    let begin = async |id: String| {
+        let request = wire::CreateRequestsRequest {
+            items: items(&id),
+            lifetime_ms: 0,
+        };
+        at("client")
+            .create_requests(request)
+            .await
+            .unwrap()
+            .into_inner()
+            .run
+    };
+    let runs = futures_util::future::join_all((0..8).map(|it| begin(format!("row-{it}")))).await;
+    let mut expiries =
+        std::collections::BTreeSet::from_iter(runs.iter().flatten().map(|it| it.expires_ms));
+    assert_eq!(expiries.len(), 8, "each call makes a run of its own");
+    assert_eq!(begin("row-0".into()).await, None);
+
+    let expires_ms = expiries.pop_last().unwrap();
+    let more = |expires_ms| wire::ExtendRunRequest {
+        items: items("more"),
+        expires_ms,
+    };
+    for (name, expires_ms) in [("operator", expires_ms), ("client", expires_ms + 1)] {
+        let refused = at(name).extend_run(more(expires_ms)).await.unwrap_err();
+        assert_eq!(reason(&refused), "NOT_YOUR_RUN");
+    }
+    let added = at("client").extend_run(more(expires_ms)).await.unwrap();
+    let added = added.into_inner().requests.unwrap();
+    assert_eq!(added.created, 1);
+    assert_eq!(
+        added.payments[0].request.as_ref().unwrap().expires_ms,
+        expires_ms
+    );
+}
