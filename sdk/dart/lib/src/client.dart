@@ -45,16 +45,9 @@ final class Client {
   void close() => _transport.close();
 
   /// Returns the names of the caller's accounts. The list is empty if there is only one account.
-  Future<List<String>> accounts() async {
+  Future<List<String>> accounts() {
     final first = Client._(_transport, _root, null, _timeout);
-    try {
-      return await first._get('accounts', null, (it) => it.list('accounts'));
-    } on GatewayException catch (error) {
-      if (error.reason != 'NO_SUCH_ROUTE') rethrow;
-      // The node knows only the accounts on its own machine.
-      final names = await _get('address-book', null, (it) => it.list<String>('accountNames'));
-      return names.length > 1 ? names : [];
-    }
+    return first._get('accounts', null, (it) => it.list('accounts'));
   }
 
   /// Casts a vote. Check the ballot's state, because an aborted ballot is not an error.
