@@ -1,0 +1,1 @@
+../../../c/include/quorate.h

@@ -1,0 +1,119 @@
+import Foundation
+
+extension Client {
+  /// Asks the trustees to approve up to 1,000 items, by default within 7 days. If one item is
+  /// refused, nothing is requested. A request is not an approval.
+  @discardableResult
+  public func request(_ items: [RequestItem], lifetime: Duration? = nil) async throws -> [Payment] {
+    let seconds = lifetime?.components.seconds
+    guard seconds ?? 1 > 0 else {
+      throw QuorateError.invalidInput("a request's lifetime must be at least 1 s")
+    }
+    let query = ["lifetime_ms": seconds.map { "\($0)000" }]
+    return try await (call("requests", query, body: ["items": items]) as Page).payments
+  }
+
+  /// Returns everything that waits for this trustee on this account.
+  public func inbox() async throws -> [Payment] {
+    var payments: [Payment] = []
+    var token = ""
+    repeat {
+      let query = ["scope": "inbox", "page_size": "1000", "page_token": token]
+      let page: Page = try await call("payments", query)
+      payments += page.payments
+      token = page.nextPageToken ?? ""
+    } while !token.isEmpty
+    return payments
+  }
+
+  /// Returns the requests of a transaction id, of any age, with the open ones first.
+  public func payments(_ txId: String) async throws -> [Payment] {
+    try await (call("payment", ["tx_id": txId]) as Page).payments
+  }
+
+  /// Says what an item would do, and what speaks against it. Nothing is signed.
+  public func review(_ item: RequestItem) async throws -> Review {
+    struct Answer: Decodable {
+      let reviews: [ItemResult]
+      let warnings: [Warning]
+    }
+    let answer: Answer = try await call("requests/review", body: ["items": [item]])
+    guard let result = answer.reviews.first, let payment = result.payment else {
+      throw failure(of: answer.reviews)
+    }
+    return Review(
+      payment: payment, warnings: payment.warnings + answer.warnings + payment.signals,
+      others: result.others ?? [], refusal: result.error)
+  }
+
+  /// Reviews exactly the value of a payment, such as one from the inbox.
+  public func review(_ payment: Payment) async throws -> Review {
+    guard let value = payment.value else {
+      throw QuorateError.invalidInput("\(payment.txId) has no value to review")
+    }
+    let review = try await review(.value(payment.txId, value, memo: payment.request?.memo ?? ""))
+    guard review.payment.digest == payment.digest else {
+      throw QuorateError.badResponse(
+        "the review of \(payment.txId) is for another request. Use the client of its account")
+    }
+    return review
+  }
+
+  /// Approves exactly what was reviewed. The node refuses with `REVIEW_OUTDATED` if it has found a
+  /// further decisive warning, and with `DECLINED` if somebody has declined for this trustee.
+  public func approve(_ review: Review) async throws -> Approval {
+    let shown = ["reasons": review.warnings.map(\.reason)]
+    let name = RequestName(txId: review.payment.txId, digest: review.payment.digest, shown: shown)
+    let (payment, held) = try await answer("requests/approvals", Answers(requests: [name]))
+    if held.isEmpty { return .approved(payment) }
+    return payment.needsPasskeys
+      ? .needsPasskey(try page(payment.txId)) : .held(payment, waitsFor: held)
+  }
+
+  /// Declines a request. The other trustees see the reason, which is one line of up to 256 bytes.
+  @discardableResult
+  public func decline(_ payment: Payment, reason: String) async throws -> Payment {
+    let name = RequestName(txId: payment.txId, digest: payment.digest)
+    let body = Answers(requests: [name], act: "REQUEST_ACT_DECLINE", reason: reason)
+    return try await answer("requests/answers", body).0
+  }
+
+  /// Returns the link to a payment's page on the gateway. The link contains no token.
+  public func page(_ txId: String) throws -> URL { try link("payment", ["tx_id": txId]) }
+
+  private func answer(_ route: String, _ body: Answers) async throws -> (Payment, held: String) {
+    struct Answer: Decodable { let results: [ItemResult] }
+    let results = try await (call(route, body: body) as Answer).results
+    guard let result = results.first, result.error == nil, let payment = result.payment,
+      let held = result.held
+    else { throw failure(of: results) }
+    return (payment, held)
+  }
+
+  private func failure(of results: [ItemResult]) -> QuorateError {
+    results.first?.error.map(QuorateError.refused) ?? .badResponse("the answer has no result")
+  }
+}
+
+private struct Page: Decodable {
+  let payments: [Payment]
+  let nextPageToken: String?
+}
+
+private struct RequestName: Encodable {
+  let txId: String
+  let digest: Data
+  var shown: [String: [String]]?
+}
+
+private struct Answers: Encodable {
+  let requests: [RequestName]
+  var act, reason: String?
+}
+
+private struct ItemResult: Decodable {
+  let payment: Payment?
+  let error: Problem?
+  let others: [Payment]?
+  let held: String?
+}
