@@ -5,6 +5,7 @@ PYTHONPATH=tools python3 tools/compose/check.py QUORATE TOOLS
 
 import os
 import re
+import shutil
 import sys
 import tempfile
 import time
@@ -86,6 +87,14 @@ def check_overlay() -> None:
     assert f"etcd/server/v3 {version}\n" in (ROOT / "tools/etcd/go.mod").read_text(), "the tests use another etcd"
 
 
+def scratch() -> str | None:
+    """Prefers memory to a disk, on which the servers would spend most of the test waiting."""
+    memory = "/dev/shm"
+    if "TMPDIR" in os.environ or not os.path.isdir(memory) or os.statvfs(memory).f_flag & os.ST_NOEXEC:
+        return None
+    return memory if shutil.disk_usage(memory).free > 2 << 30 else None
+
+
 def main() -> None:
     quorate, tools = (Path(it).resolve() for it in sys.argv[1:])
     postgres = run(ROOT / "tools/find-postgres").strip()
@@ -98,7 +107,7 @@ def main() -> None:
     os.umask(0o022)
     check_overlay()
     for test in (new_volumes_use_etcd_and_postgres, old_volumes_keep_their_stores):
-        with tempfile.TemporaryDirectory(prefix="quorate-compose-") as home:
+        with tempfile.TemporaryDirectory(prefix="quorate-compose-", dir=scratch()) as home:
             os.chmod(home, 0o711)
             os.environ["QUORATE_CONFIG"] = f"{home}/contexts.toml"
             stack, began = Stack(Path(home)), time.monotonic()
