@@ -311,7 +311,7 @@ boot-test: build ## Run the Debian package under real systemd in QEMU, with two 
 .PHONY: compose-test
 compose-test: build ## Run the services of docker/compose.yaml as plain processes, and decide a ballot
 	@tools/setup compose
-	PYTHONPATH=tools python3 -B tools/compose/run.py $(QUORATE) $(TOOLS)
+	PYTHONPATH=tools python3 -B tools/compose/check.py $(QUORATE) $(TOOLS)
 
 SYSTEMS ?= macos arm64
 

@@ -112,10 +112,11 @@ final class Client {
     try {
       final (payment, held) = await _answer('approvals', review.payment, shown: shown);
       if (held.isEmpty) return Approved(payment);
-      return payment.needsPasskeys ? NeedsPasskey(payment, page(payment)) : Held(payment, held);
+      if (payment.needsPasskeys) return NeedsPasskey(payment, page(payment), held);
+      return Held(payment, held);
     } on GatewayException catch (error) {
       if (error.reason != 'PASSKEY_REQUIRED') rethrow;
-      return NeedsPasskey(review.payment, page(review.payment));
+      return NeedsPasskey(review.payment, page(review.payment), error.message);
     }
   }
 

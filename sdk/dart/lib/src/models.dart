@@ -199,8 +199,11 @@ final class Held extends Approval {
 
 /// The approval does not count. Open [link] in a browser, where the person can use a passkey.
 final class NeedsPasskey extends Approval {
-  const NeedsPasskey(super.payment, this.link);
+  const NeedsPasskey(super.payment, this.link, this.waitsFor);
   final Uri link;
+
+  /// Says whose passkeys count.
+  final String waitsFor;
 }
 
 /// An event of the replicated log.

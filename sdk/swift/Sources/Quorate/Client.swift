@@ -47,6 +47,11 @@ public struct Client: Sendable {
   /// Stops this trustee's approvals on **all** accounts, until an operator resumes them. Throws
   /// ``QuorateError/notPaused(failures:)`` unless every account has confirmed that.
   public func pause(reason: String = "") async throws {
+    // A task of its own goes on when the caller is cancelled, for example by a closing screen.
+    try await Task { try await pauseAll(reason) }.value
+  }
+
+  private func pauseAll(_ reason: String) async throws {
     // A reason that the node would refuse must not delay an emergency stop.
     let controls: [ClosedRange<UInt32>] = [0...0x1f, 0x7f...0x9f, 0x2028...0x202e, 0x2066...0x2069]
     var line = ""
@@ -66,14 +71,15 @@ public struct Client: Sendable {
       }
     }
     let failures = await withTaskGroup(of: [String: any Error].self) { group in
-      // The first account needs no name, so it does not wait for the list.
-      group.addTask { await stop("") }
+      // This client's account does not wait for the list.
+      group.addTask { await stop(accountName) }
       var names: [String] = []
       var failures: [String: any Error] = [:]
       do { names = try await accounts() } catch { failures["*"] = error }
-      for name in names.dropFirst() { group.addTask { await stop(name) } }
+      let own = accountName.isEmpty ? names.first ?? "" : accountName
+      for name in names where name != own { group.addTask { await stop(name) } }
       for await failure in group { failures.merge(failure) { $1 } }
-      if let first = names.first { failures[first] = failures.removeValue(forKey: "") }
+      if let failure = failures.removeValue(forKey: accountName) { failures[own] = failure }
       return failures
     }
     if !failures.isEmpty { throw QuorateError.notPaused(failures: failures) }

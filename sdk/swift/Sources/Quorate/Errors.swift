@@ -4,7 +4,8 @@ import Foundation
 public enum QuorateError: Error, Sendable {
   /// An argument is not valid. Nothing was sent.
   case invalidInput(String)
-  /// The call was refused, and repeating it at once will not help.
+  /// The call was refused, and repeating it at once will not help. An earlier attempt may have
+  /// taken effect, so look the id up before you use a new one.
   case refused(Problem)
   /// There was no result in time. The call may have taken effect, and repeating it is safe.
   case unavailable(Problem)

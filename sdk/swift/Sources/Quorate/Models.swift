@@ -164,5 +164,5 @@ public enum Approval: Sendable {
   /// This trustee does not approve yet, because its policy waits for other people or for a delay.
   case held(Payment, waitsFor: String)
   /// A token's approval is not enough. Open this page in the browser to approve with a passkey.
-  case needsPasskey(URL)
+  case needsPasskey(URL, waitsFor: String)
 }

@@ -67,7 +67,7 @@ extension Client {
     let (payment, held) = try await answer("requests/approvals", Answers(requests: [name]))
     if held.isEmpty { return .approved(payment) }
     return payment.needsPasskeys
-      ? .needsPasskey(try page(payment.txId)) : .held(payment, waitsFor: held)
+      ? .needsPasskey(try page(payment.txId), waitsFor: held) : .held(payment, waitsFor: held)
   }
 
   /// Declines a request. The other trustees see the reason, which is one line of up to 256 bytes.

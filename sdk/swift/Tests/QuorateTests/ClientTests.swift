@@ -79,7 +79,7 @@ final class GatewayTests: XCTestCase {
 
   func testAHeldApprovalIsNoSuccess() async throws {
     let (ann, review) = try await (client("QUORATE_APPROVER_TOKEN"), requested("roof", "1500"))
-    guard case .needsPasskey(let link) = try await ann.approve(review) else {
+    guard case .needsPasskey(let link, _) = try await ann.approve(review) else {
       return XCTFail("no passkey is asked for")
     }
     expect(link.absoluteString, try setting("QUORATE_GATEWAY") + "/payment?tx_id=roof")
@@ -208,11 +208,11 @@ final class FaultTests: XCTestCase {
     let (paused, down) = (Reply(body: #"{"paused":{}}"#), Reply.error(500, "INTERNAL"))
     let script = try await Script([
       "/v1/accounts": [Reply(body: #"{"accounts":["a","b","c"]}"#), down],
-      "/v1/pause": [down, paused], "/accounts/b/v1/pause": [paused],
+      "/v1/pause": [down], "/accounts/b/v1/pause": [paused, paused],
       "/accounts/c/v1/pause": [Reply(body: "{}")],
     ])
-    expect(await failure { try await script.client.account("b").pause() }, #"notPaused ["a", "c"]"#)
-    expect(await failure { try await script.client.pause() }, #"notPaused ["*"]"#)
+    expect(await failure { try await script.client.pause() }, #"notPaused ["a", "c"]"#)
+    expect(await failure { try await script.client.account("b").pause() }, #"notPaused ["*"]"#)
     expect(try await script.calls().filter { $0.contains("/pause") }.count, 4)
   }
 
