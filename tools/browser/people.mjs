@@ -175,7 +175,7 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
   });
 
   await t.test("a spare passkey needs another device, and the settings show it with the rules", async () => {
-    const { link } = (await home.run("people add-passkey ann")).invitation;
+    const { link } = await home.run("people add-passkey ann");
     for (const device of [ann, spare]) {
       await device.page.goto(link);
       await device.tap("Create a passkey");

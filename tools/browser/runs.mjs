@@ -117,6 +117,9 @@ test("payment runs", { timeout: 600_000 }, async (t) => {
     await ben.page.getByLabel("Include m-4").uncheck();
     await ben.tap("Approve the 1 ticked");
     await ben.sees("h1", "0.05 BTC to acme");
+    await ben.page.goto(run);
+    await ben.page.getByText("You have left out this payment.").waitFor();
+    assert.equal(await ben.page.getByLabel("Include m-4").isChecked(), false);
     await dana.tap("Cancel 4 payments");
     await dana.sees("h1", "Cancelled 3 of 4 payments");
     await dana.sees(".outcome.bad", /Too late.*m-3 from bitcoin/);
@@ -148,6 +151,14 @@ test("payment runs", { timeout: 600_000 }, async (t) => {
     await ben.sees("h1", "Approved 1000 payments");
     await follow(ben.page, "Continue with 2 more payments");
     await ben.sees(".decide", "Approve 2 payments");
+  });
+
+  await t.test("a cancellation names the account that it could not reach", async () => {
+    const run = await request(dana, ["d-1,anvil,acme,4,ETH,", "d-2,bitcoin,acme,0.02,BTC,"]);
+    await home.run("dev stop node1 --account bitcoin");
+    await dana.page.goto(`${run}&act=cancel`);
+    await dana.tap("Cancel 1 payment");
+    await dana.sees(".missing", /bitcoin did not answer.*can still be paid/);
   });
   assert.deepEqual(troubles, []);
 });

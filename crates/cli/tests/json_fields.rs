@@ -490,7 +490,7 @@ fn with_rules_and_pages(seen: &mut Seen) {
     let code = crate::people::register(home, &invited);
     seen.run(home, "people activate", &["ann", "--code", &code]);
     let added = seen.run(home, "people add-passkey", &["ann"]);
-    let code = crate::people::register(home, &added["invitation"]);
+    let code = crate::people::register(home, &added);
     seen.run(home, "people remove-passkey", &["ann", "--code", &code]);
     seen.run(home, "people list", &[]);
     seen.run(home, "people sign-out", &["ann"]);

@@ -78,7 +78,7 @@ fn people_are_managed_and_only_its_maker_cancels_a_request() {
         &says(home, 1, &format!("people invite ANN --url {URL}")),
         &["people remove"],
     );
-    let spare = register(home, &run(home, "people add-passkey ann")["invitation"]);
+    let spare = register(home, &run(home, "people add-passkey ann"));
     let removal = format!("people remove-passkey ann --code {code}");
     has(&says(home, 1, &removal), &["nothing was removed"]);
     run(home, &format!("people activate ann --code {spare}"));

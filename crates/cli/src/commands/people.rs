@@ -136,8 +136,9 @@ pub(crate) async fn run(args: PeopleArgs, out: Out) -> Outcome {
         Command::AddPasskey(Who { name, remote }) => {
             let request = AddPasskeyRequest { name: name.clone() };
             let added = connect(&remote)?.add_passkey(request).await?;
-            out.json_pretty(&message_json("AddPasskeyResponse", &added));
-            print_link(&name, &added.invitation.unwrap_or_default(), out);
+            let invited = added.invitation.unwrap_or_default();
+            out.json_pretty(&message_json("InvitePersonResponse", &invited));
+            print_link(&name, &invited, out);
         }
         Command::RemovePasskey { who, code } => {
             let Who { name, remote } = who;

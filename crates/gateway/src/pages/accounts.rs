@@ -88,6 +88,11 @@ impl Accounts {
         }
     }
 
+    /// The accounts that have not answered.
+    pub(super) fn missing(&self) -> Vec<&str> {
+        self.failed.iter().map(|it| &*it.0).collect()
+    }
+
     /// Whether every account has answered. Only then may a page say that there is nothing.
     pub(super) fn is_whole(&self) -> bool {
         self.failed.is_empty()

@@ -1,7 +1,7 @@
 //! Says in plain words what the person has answered, what they may do, and who is missing.
 
 use maud::{Markup, html};
-use quorate_invoice::Status;
+use quorate_invoice::{Finding, Status};
 use quorate_protocol::wire::{Payment, RequestAct};
 use quorate_review::{has_threshold, is_open};
 
@@ -52,6 +52,14 @@ pub(super) fn may(view: &View, act: RequestAct, payment: &Payment) -> bool {
             // A colleague's answer is replaced by an answer of one's own, and not by a withdrawal.
             _ => own != RequestAct::Unspecified || trustee != own && is_nobodys,
         }
+}
+
+/// Whether a pause or an unusable policy makes the node refuse every approval.
+pub(super) fn is_stopped(payment: &Payment) -> bool {
+    payment
+        .warnings
+        .iter()
+        .any(|it| it.reason == Finding::NotSigning)
 }
 
 fn is_maker(view: &View, payment: &Payment) -> bool {

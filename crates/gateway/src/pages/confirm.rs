@@ -1,6 +1,6 @@
 //! Carries out what a review has shown, and says what became of each payment.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use axum::response::{IntoResponse as _, Redirect, Response};
@@ -290,7 +290,12 @@ pub(super) async fn submit(
     );
     let next = Some(field(&form, "next")).filter(|it| it.starts_with("./"));
     let rest = field(&form, "rest").parse().unwrap_or(0);
-    if let ([(view, id, _)], 1, 0) = (&done[..], all, rest) {
+    let mut missing =
+        BTreeSet::from_iter(form.iter().filter(|it| it.0 == "missing").map(|it| &*it.1));
+    if next.is_some() && matches!(intent.act, RequestAct::Cancel | RequestAct::Withdraw) {
+        missing.extend(accounts.missing());
+    }
+    if let ([(view, id, _)], 1, 0, true) = (&done[..], all, rest, missing.is_empty()) {
         let done = if visit.is_browser {
             format!("&done={}", intent.name)
         } else {
@@ -307,13 +312,16 @@ pub(super) async fn submit(
     };
     let main = html! {
         @if let Some(problem) = &problem { (problem::notice(problem)) } @else { (forget(intent.name)) }
+        @for name in &missing {
+            p .missing.notice.bad { strong { "The account " (name) " did not answer, so nothing was changed there." } " If this run has payments from it, they can still be paid. Open the run and repeat this step once the account answers." }
+        }
         @for ((tone, text), rows) in &groups {
             div .outcome.notice.(tone) {
                 strong { (text) }
                 details open[*tone == "bad" || rows.len() < 4] {
                     summary { (count(rows.len(), "payment")) }
                     @for (view, id, why) in rows {
-                        p { (run::link(view, id)) @if parts.len() > 1 { " from " (view.node.account) } @if !why.is_empty() { ": " bdi { (why) } } }
+                        p { (run::link(view, id)) @if parts.len() > 1 { " from " (view.node.account) } @if !why.is_empty() { ": " bdi { (findings::after(id, why)) } } }
                     }
                 }
             }

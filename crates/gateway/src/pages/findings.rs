@@ -1,12 +1,21 @@
 //! Shows the findings of a review under short titles, and the node's messages in the pages' words.
 
+use std::collections::BTreeSet;
+
 use maud::{Markup, html};
 use quorate_invoice::warning::{Rank, rank};
 use quorate_invoice::{Finding, Status};
 use quorate_review::{Group, Notice, groups};
 
 /// What the node and the reader of files say to a terminal, and what that means on a page.
-const PHRASES: [(&str, &str); 27] = [
+const PHRASES: [(&str, &str); 31] = [
+    ("valid id: tx_id", "valid reference: it"),
+    (
+        "A-Z a-z 0-9 . _ : -",
+        "the letters A to Z, digits and the signs . _ : - /",
+    ),
+    (", not ' '", ", and no spaces"),
+    ("what this value alone can move", "this payment alone"),
     ("Your node has", "Quorate has"),
     ("your node's vote would wait", "it would wait"),
     ("this node votes once", "it goes ahead once"),
@@ -49,7 +58,9 @@ pub(super) fn plain(text: &str) -> String {
         ("`quorate doctor --account ", "Your operator's check of"),
     ] {
         while let Some((before, rest)) = text.split_once(command) {
-            text = format!("{before}{words} {}", rest.replacen('`', "", 1));
+            let (name, rest) = rest.split_once('`').unwrap_or((rest, ""));
+            let name = name.replace(" --account ", " on the account ");
+            text = format!("{before}{words} {name}{rest}");
         }
     }
     let mut before = "";
@@ -71,6 +82,14 @@ pub(super) fn plain(text: &str) -> String {
         format!("{state}{}", &word[name.len()..])
     });
     Vec::from_iter(words).join(" ")
+}
+
+/// A message that follows its payment's reference, and so does not begin with it again.
+pub(super) fn after(tx_id: &str, message: &str) -> String {
+    let rest = message
+        .strip_prefix(tx_id)
+        .filter(|it| it.starts_with(" is ") || it.starts_with(" has "));
+    rest.map_or_else(|| message.to_owned(), |rest| format!("it{rest}"))
 }
 
 /// The title of a finding, or of a ruling of the policy.
@@ -142,12 +161,25 @@ pub(super) fn tone(reason: &str) -> &'static str {
 
 /// Findings, gravest first. One that could change the decision is never folded away.
 pub(super) fn list(notices: &[Notice], tones: &[&str], names_rows: bool) -> Markup {
+    let refusals = notices
+        .iter()
+        .filter(|it| it.reason == "refuse" && it.kind == "policy");
+    let refusals = BTreeSet::from_iter(refusals.map(|it| format!(": \"{}\"", it.message)));
     let line = |it: &Notice| {
-        let text = if names_rows {
-            it.to_string()
+        let mut text = if names_rows {
+            let message = after(&it.tx_id, &it.message);
+            Notice {
+                message,
+                ..it.clone()
+            }
+            .to_string()
         } else {
             it.message.clone()
         };
+        // The policy declines in the words of its refusal, which has its own notice.
+        for quote in &refusals {
+            text = text.replace(quote, " (see “Refused by your policy”)");
+        }
         // A decline quotes what a person has written.
         html! { p { bdi { @if it.reason.starts_with("DECLINED") { (text) } @else { (plain(&text)) } } } }
     };

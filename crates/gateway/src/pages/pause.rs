@@ -6,7 +6,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use quorate_protocol::statement::check_memo;
-use quorate_protocol::wire::{PauseRequest, PauseResponse};
+use quorate_protocol::wire::{PauseRequest, PauseResponse, PolicyMode};
 
 use super::words::technical;
 use super::{Frame, OLD, View, field};
@@ -37,7 +37,15 @@ pub(super) fn banner(views: &[View]) -> Markup {
                 }
             }
             @for view in views.iter().filter(|it| !it.policy.error.is_empty()) {
-                div .notice.bad { (view.prefix()) "The policy file has a mistake and is not in force. Tell your operator." (technical(&html! { (view.policy.error) })) }
+                div .notice.bad {
+                    (view.prefix()) "The policy file has a mistake and is not in force. "
+                    @match view.policy.mode() {
+                        PolicyMode::Enforce => "The previous rules still apply.",
+                        PolicyMode::Unusable => "Your company can approve nothing until it is corrected.",
+                        _ => "As before, no rules are enforced.",
+                    }
+                    " Tell your operator." (technical(&html! { (view.policy.error) }))
+                }
             }
             @if views.iter().any(|it| it.age >= OLD) { p .notice { "Quorate is busy, so this page is more than " (OLD.as_secs()) " s behind." } }
         }

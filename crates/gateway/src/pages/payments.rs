@@ -140,7 +140,8 @@ async fn results(accounts: &mut Accounts, query: &Pairs) -> Markup {
             })) }
         } @else if accounts.is_whole() && found.iter().all(|it| it.1.caveats.is_empty()) {
             (empty("No payments found", &html! {
-                @if get("q").is_empty() && from_ms + until_ms == 0 { "Payments appear here once they are requested." }
+                @if [get("q"), get("payee"), get("stage")] == [""; 3] && from_ms + until_ms == 0 { "Payments appear here once they are requested." }
+                @else if !get("payee").is_empty() { "No payment to exactly this payee matches." }
                 @else { "Try a shorter text or a longer period." }
             }))
         }

@@ -169,8 +169,18 @@ pub(super) async fn narrow(intent: Intent, parts: &mut [Part<'_>]) -> Result<usi
     Ok(rest)
 }
 
-/// The review with its buttons. The result leads on to `next`, where `rest` further rows wait.
-pub(super) fn body(intent: Intent, parts: &[Part<'_>], (next, rest): (&str, usize)) -> Markup {
+/// The review with its buttons. `onward` says where the result leads, and how many rows wait there.
+pub(super) fn body(intent: Intent, parts: &[Part<'_>], onward: (&str, usize)) -> Markup {
+    body_without(&[], intent, parts, onward)
+}
+
+/// A review that lacks the `missing` accounts, which its result then names.
+pub(super) fn body_without(
+    missing: &[&str],
+    intent: Intent,
+    parts: &[Part<'_>],
+    (next, rest): (&str, usize),
+) -> Markup {
     let approves = intent.act == RequestAct::Approve;
     let all = entries(parts).count() + rest;
     // An approval is given on one account, and any other act on all at once.
@@ -178,10 +188,13 @@ pub(super) fn body(intent: Intent, parts: &[Part<'_>], (next, rest): (&str, usiz
     html! {
         @for own in forms {
             @let rows = entries(own).count();
-            @let has_ticks = approves && rows > 1;
+            // The last row of a run or a file may be one that the person has left out.
+            @let has_ticks = approves && (rows > 1 || !next.is_empty());
+            @let is_stopped = approves && entries(own).any(|it| answers::is_stopped(&it.payment));
             div .review.single[rows == 1 && parts.len() == 1] { (form(intent, own, &html! {
                 input type="hidden" name="next" value=(next);
                 input type="hidden" name="rest" value=(all - rows);
+                @for name in missing { input type="hidden" name="missing" value=(name); }
                 @for (view, plan) in own { (summary(view, intent, plan)) }
                 @if rows > 0 {
                     @let has_doubts = own.iter().any(|it| !it.1.doubts.is_empty());
@@ -197,14 +210,19 @@ pub(super) fn body(intent: Intent, parts: &[Part<'_>], (next, rest): (&str, usiz
                         @for (view, plan) in own.iter().filter(|it| it.1.entries.len() > 1) {
                             (run::table(view, &plan.entries, has_ticks, false))
                         }
-                        div .decide.sticks[rows > 1] {
+                        @for it in entries(own).filter(|_| has_ticks && rows == 1) {
+                            label .accept { input type="checkbox" name="row" value=(pick(&it.payment, "")) checked; "Include " (it.payment.tx_id) }
+                            p .if-some.notice.warn { "You have left out this payment." }
+                        }
+                        @if is_stopped { p .notice.bad { "You cannot approve while your company's approvals are stopped." } }
+                        @else { div .decide.sticks[rows > 1] {
                             (consequence(intent, own))
                             button .danger[matches!(intent.act, RequestAct::Decline | RequestAct::Cancel)] {
                                 span .if-all { (intent.button(rows)) }
                                 @if has_ticks { span .if-some { "Approve the " span data-count {} " ticked" } }
                             }
                             @if signs(own[0].0, intent) { (passkeys::trouble()) }
-                        }
+                        } }
                     }
                     @if has_ticks {
                         @let url = own[0].0.link("./review");
@@ -286,7 +304,7 @@ fn summary(view: &View, intent: Intent, plan: &Plan) -> Markup {
             div .finding.notice.bad.left-out {
                 strong { "Left out (" (plan.skipped.len()) ")" }
                 @for it in &plan.skipped {
-                    p .lines { (it.tx_id) @if let Some(row) = it.row { " (row " (row) ")" } ": " bdi { (findings::plain(&it.error.message)) } }
+                    p .lines { (it.tx_id) @if let Some(row) = it.row { " (row " (row) ")" } ": " bdi { (findings::after(&it.tx_id, &findings::plain(&it.error.message))) } }
                 }
             }
         }
@@ -325,7 +343,7 @@ pub(super) fn inline(view: &View, plan: Plan) -> Result<Markup, Problem> {
         @for it in &plan.skipped { p .notice.bad { "This cannot be approved: " (findings::plain(&it.error.message)) } }
         @for Entry { payment, .. } in &plan.entries {
             (calls::effects(payment))
-            @if answers::may(view, intent.act, payment) {
+            @if answers::may(view, intent.act, payment) && !answers::is_stopped(payment) {
                 (form(intent, &parts, &html! { div .decide {
                     (consequence(intent, &parts))
                     button .quiet[answers::uncounted(view, payment).is_some()] { "Approve" }

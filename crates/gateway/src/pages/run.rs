@@ -150,7 +150,7 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
         others.extend((!done.is_empty()).then_some((view, done)));
     }
     if act.is_some() {
-        let main = html! { (caveats) (review::body(intent, &parts, (&url, 0))) (review::back(&url, "Back to the run")) };
+        let main = html! { (caveats) (review::body_without(&accounts.missing(), intent, &parts, (&url, 0))) (review::back(&url, "Back to the run")) };
         return Ok(accounts
             .show(&intent.question(&parts), &main)
             .into_response());

@@ -120,6 +120,8 @@ struct Reader<'a> {
     widens: bool,
     /// Whether a rule that permits payments names the list of added payees.
     names_added: bool,
+    /// Whether `added-payees` means the built-in list, and not a list or a payee of the operator.
+    has_added: bool,
     /// The directory that relative paths start from.
     dir: &'a Path,
     lists: BTreeMap<String, Payees>,
@@ -212,6 +214,7 @@ fn read(text: &str, whole: &Arc<Book>, dir: &Path) -> Read<Loaded> {
         wide_book: None,
         widens: true,
         names_added: false,
+        has_added: false,
         deleted: BTreeSet::new(),
         warnings: BTreeSet::new(),
         programs: BTreeSet::new(),

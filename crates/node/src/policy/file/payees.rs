@@ -63,6 +63,7 @@ impl Reader<'_> {
         let (current, former) = (current.into(), former.into());
         self.lists
             .insert(ADDED.to_owned(), Payees { current, former });
+        self.has_added = true;
         Ok(())
     }
 

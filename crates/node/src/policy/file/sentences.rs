@@ -107,7 +107,7 @@ impl Reader<'_> {
         match name {
             BOOK if is_wide => "any known payee".into(),
             BOOK => "a payee that your operator has entered".into(),
-            ADDED => "a payee that colleagues have added".into(),
+            ADDED if self.has_added => "a payee that colleagues have added".into(),
             _ if self.lists.contains_key(name) => format!("a payee on the list “{name}”"),
             _ if self.deleted.contains(name) => format!("{name} (deleted)"),
             _ => name.into(),
@@ -212,7 +212,7 @@ impl Reader<'_> {
             text += " A call that also sends ether is declined.";
         }
         if wider.is_some() {
-            text += " If a later rule permits a payee that colleagues have added, this rule applies too.";
+            text += " A payment to a payee that colleagues have added must meet this rule too, and also needs a rule below that permits it.";
         }
         text.extend(until_ms.map(|it| format!(" Its last day is {:.10} (UTC).", utc(it - 1))));
         sentence(name, text)

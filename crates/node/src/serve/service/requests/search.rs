@@ -65,6 +65,49 @@ fn amounts(book: &Book, text: &str) -> Vec<(String, String)> {
     all
 }
 
+/// A word or an amount of the search text. A payment must match every term.
+struct Term<'a> {
+    text: String,
+    amounts: Vec<(String, String)>,
+    /// The addresses whose names contain the text.
+    named: HashSet<&'a str>,
+}
+
+impl Term<'_> {
+    fn is_in(&self, [to, of, units]: [&str; 3]) -> bool {
+        // Many addresses contain a short text or an amount by chance.
+        let may_be_address = self.text.len() >= 6 && self.amounts.is_empty();
+        self.named.contains(to)
+            || self.amounts.iter().any(|it| it.1 == units && it.0 == of)
+            || may_be_address && to.to_ascii_uppercase().contains(&self.text)
+    }
+}
+
+/// Splits a text at its spaces, except within an amount such as "1 250.50 USD".
+fn terms<'a>(book: &'a Book, text: &str) -> Vec<Term<'a>> {
+    let names = Vec::from_iter(book.all_names().map(|it| (fold(it.0), it.1.as_str())));
+    let (mut words, mut all) = (
+        Vec::from_iter(text.split_ascii_whitespace()),
+        Vec::<Term<'a>>::new(),
+    );
+    while !words.is_empty() {
+        let is_amount = |len: &usize| !amounts(book, &words[..*len].join(" ")).is_empty();
+        let len = (2..=words.len().min(8)).rfind(is_amount).unwrap_or(1);
+        let text = Vec::from_iter(words.drain(..len)).join(" ");
+        let (amounts, text) = (amounts(book, &text), fold(&text));
+        if all.iter().all(|it| it.text != text) {
+            let named = names.iter().filter(|it| it.0.contains(&text));
+            let named = named.map(|it| it.1).collect();
+            all.push(Term {
+                text,
+                amounts,
+                named,
+            });
+        }
+    }
+    all
+}
+
 fn find(
     connection: &Connection,
     book: &Book,
@@ -72,9 +115,7 @@ fn find(
     (after, size): (Option<Place>, usize),
 ) -> Result<Found, JournalError> {
     let [text, payee, asset] = [&wanted.text, &wanted.payee, &wanted.asset].map(|it| it.trim());
-    let (amounts, text) = (amounts(book, text), fold(text));
-    let named = book.all_names().filter(|it| fold(it.0).contains(&text));
-    let named: HashSet<_> = named.map(|it| it.1.as_str()).collect();
+    let terms = terms(book, text);
     let payees = Vec::from_iter(book.former(payee).into_iter().chain(book.payee(payee)));
     let token = book.asset(asset).map(|it| token_text(it.token));
     let is_selected = |[to, of, _]: &[&str; 3]| {
@@ -82,21 +123,18 @@ fn find(
         (payee.is_empty() || payees.iter().any(|it| it.as_str() == *to))
             && token.as_ref().map_or_else(is_unlisted, |it| it == of)
     };
-    // Many addresses contain a short text or an amount by chance.
-    let may_be_address = text.len() >= 6 && amounts.is_empty();
-    let has_text = |[to, of, units]: [&str; 3]| {
-        named.contains(to)
-            || amounts.iter().any(|it| it.1 == units && it.0 == of)
-            || may_be_address && to.to_ascii_uppercase().contains(&text)
-    };
     let after = after.as_ref().map(|it| (it.0, it.1.as_str(), it.2));
     let (mut places, mut page) = Found::default();
     let (mut sums, mut is_unsummed) = (Sums::default(), false);
     scan(connection, wanted, |row| {
-        let has_words = row.words.contains(&text);
-        let mut matches = has_words && payee.is_empty() && asset.is_empty();
+        let in_words = |it: &Term<'_>| row.words.contains(&it.text);
+        let unmet = terms.iter().position(|it| !in_words(it));
+        let mut matches = unmet.is_none() && payee.is_empty() && asset.is_empty();
         for movement in sums::read(book, row.movements).filter(is_selected) {
-            if has_words || has_text(movement) {
+            let is_met = |it: &Term<'_>| it.is_in(movement) || in_words(it);
+            if unmet
+                .is_none_or(|at| terms[at].is_in(movement) && terms[at + 1..].iter().all(is_met))
+            {
                 matches = true;
                 is_unsummed |= !sums.add(row.stage, movement);
             }
