@@ -39,6 +39,8 @@ const COMMANDS: &[&[&str]] = &[
     &["cancel"],
     &["people"],
     &["people", "invite"],
+    &["people", "add-passkey"],
+    &["people", "remove-passkey"],
     &["people", "activate"],
     &["people", "list"],
     &["people", "sign-out"],

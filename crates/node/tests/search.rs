@@ -1,5 +1,6 @@
 //! Tests the search and the list of payment runs, and that their stored data survives an upgrade.
 
+use quorate_grpc::v1::request_service_client::RequestServiceClient;
 use quorate_protocol::wire::{
     self, BallotState, ListRunsRequest, PaymentScope, PaymentStage, RequestAct,
     SearchPaymentsRequest as Wanted, SearchPaymentsResponse,
@@ -14,7 +15,8 @@ pub(crate) async fn search(
     cluster: &Cluster,
     change: impl Fn(&mut Wanted),
 ) -> SearchPaymentsResponse {
-    let (mut wanted, mut client) = (Wanted::default(), requests(cluster, 0, "client"));
+    let mut client: RequestServiceClient<_> = requests(cluster, 0, "client");
+    let mut wanted = Wanted::default();
     change(&mut wanted);
     let complete = async {
         loop {

@@ -184,7 +184,7 @@ pub(super) async fn confirm(
     mut parts: Parts,
 ) -> Result<Response, Problem> {
     if wanted.r#do == "pause" {
-        let view = within(PATIENCE, View::from_request_parts(&mut parts, &())).await;
+        let view = Box::pin(within(PATIENCE, View::from_request_parts(&mut parts, &()))).await;
         return Ok(pause::confirm(&frame, view.ok().as_ref()));
     }
     let (mut view, act) = of_one_account(&mut parts).await?;

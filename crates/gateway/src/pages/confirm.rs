@@ -59,10 +59,13 @@ pub(super) fn forget(act: &str) -> Markup {
     html! { @if !act.is_empty() { span hidden data-forget=(if act == "request" { "new" } else { "picks" }) {} } }
 }
 
+/// A payment's account, its id and a further explanation.
+type Line<'a> = (&'a View, String, String);
+
 #[derive(Default)]
 struct Outcome<'a> {
-    /// The account, id and further explanation of the payments, by their tone and what became of them.
-    groups: BTreeMap<(&'static str, String), Vec<(&'a View, String, String)>>,
+    /// The payments, by their tone and what became of them.
+    groups: BTreeMap<(&'static str, String), Vec<Line<'a>>>,
     runs: Vec<RunId>,
     /// The new review of the payments that have a new warning.
     review: Option<Markup>,

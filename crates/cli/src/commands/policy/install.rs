@@ -142,7 +142,7 @@ pub(super) fn init(draft: &Path, account: &AccountArgs, out: Out) -> Outcome {
         out.line(format!("Name your payees in {}.", book.display()));
     }
     out.json_pretty(&json!({ "path": draft }));
-    let draft = crate::shell::word(&draft);
+    let draft = crate::shell::word(draft);
     out.line(match path {
         Some(path) => format!(
             "Wrote {draft}. Edit it, and run `quorate policy apply {draft} --config {}`.",

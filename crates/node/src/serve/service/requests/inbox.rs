@@ -38,11 +38,14 @@ const CHECKED: Duration = Duration::from_secs(6 * 3_600);
 
 type Rows = Vec<(TxId, Entry)>;
 
+/// Counts, after the log's position and the number of changed consents at which they were made.
+type Counts = ([u64; 2], ListRunsResponse);
+
 /// What the calls remember. Rows are named by the digests of their requests.
 #[derive(Default)]
 pub(crate) struct Inbox {
-    /// The counts of each caller, with the log's position and the number of changed consents.
-    counts: Mutex<HashMap<Option<String>, ([u64; 2], ListRunsResponse)>>,
+    /// The counts of each caller.
+    counts: Mutex<HashMap<Option<String>, Counts>>,
     /// The node's own thread never takes this lock.
     movements: Mutex<HashMap<[u8; 32], String>>,
     results: Mutex<HashMap<[u8; 32], Assessed>>,
