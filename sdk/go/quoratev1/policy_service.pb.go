@@ -528,6 +528,162 @@ func (x *GetPolicyResponse) GetWarnings() []string {
 	return nil
 }
 
+// The request has no fields.
+type DescribePolicyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribePolicyRequest) Reset() {
+	*x = DescribePolicyRequest{}
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribePolicyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribePolicyRequest) ProtoMessage() {}
+
+func (x *DescribePolicyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribePolicyRequest.ProtoReflect.Descriptor instead.
+func (*DescribePolicyRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{6}
+}
+
+// A policy for people to read. It is empty if the node has no policy.
+type DescribePolicyResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The rules in the order in which they are tried. The last says what happens if none matches.
+	Rules []*PolicySentence `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
+	// The rolling limits.
+	Limits []*PolicySentence `protobuf:"bytes,2,rep,name=limits,proto3" json:"limits,omitempty"`
+	// Everything else that the policy says, such as who may add payees.
+	Others        []*PolicySentence `protobuf:"bytes,3,rep,name=others,proto3" json:"others,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribePolicyResponse) Reset() {
+	*x = DescribePolicyResponse{}
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribePolicyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribePolicyResponse) ProtoMessage() {}
+
+func (x *DescribePolicyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribePolicyResponse.ProtoReflect.Descriptor instead.
+func (*DescribePolicyResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *DescribePolicyResponse) GetRules() []*PolicySentence {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *DescribePolicyResponse) GetLimits() []*PolicySentence {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+func (x *DescribePolicyResponse) GetOthers() []*PolicySentence {
+	if x != nil {
+		return x.Others
+	}
+	return nil
+}
+
+// One part of a policy.
+type PolicySentence struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its name in the file, if it has one.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// What it does, in human-readable sentences.
+	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PolicySentence) Reset() {
+	*x = PolicySentence{}
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PolicySentence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PolicySentence) ProtoMessage() {}
+
+func (x *PolicySentence) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PolicySentence.ProtoReflect.Descriptor instead.
+func (*PolicySentence) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *PolicySentence) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PolicySentence) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 // A value, and the client that would ask for it.
 type ExplainPolicyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -541,7 +697,7 @@ type ExplainPolicyRequest struct {
 
 func (x *ExplainPolicyRequest) Reset() {
 	*x = ExplainPolicyRequest{}
-	mi := &file_quorate_v1_policy_service_proto_msgTypes[6]
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -553,7 +709,7 @@ func (x *ExplainPolicyRequest) String() string {
 func (*ExplainPolicyRequest) ProtoMessage() {}
 
 func (x *ExplainPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_policy_service_proto_msgTypes[6]
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -566,7 +722,7 @@ func (x *ExplainPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ExplainPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ExplainPolicyRequest) GetItem() *RequestItem {
@@ -600,7 +756,7 @@ type ExplainPolicyResponse struct {
 
 func (x *ExplainPolicyResponse) Reset() {
 	*x = ExplainPolicyResponse{}
-	mi := &file_quorate_v1_policy_service_proto_msgTypes[7]
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +768,7 @@ func (x *ExplainPolicyResponse) String() string {
 func (*ExplainPolicyResponse) ProtoMessage() {}
 
 func (x *ExplainPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_policy_service_proto_msgTypes[7]
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +781,7 @@ func (x *ExplainPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ExplainPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExplainPolicyResponse) GetPayment() *Payment {
@@ -667,7 +823,7 @@ type PauseRequest struct {
 
 func (x *PauseRequest) Reset() {
 	*x = PauseRequest{}
-	mi := &file_quorate_v1_policy_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -679,7 +835,7 @@ func (x *PauseRequest) String() string {
 func (*PauseRequest) ProtoMessage() {}
 
 func (x *PauseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_policy_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -692,7 +848,7 @@ func (x *PauseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRequest.ProtoReflect.Descriptor instead.
 func (*PauseRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PauseRequest) GetReason() string {
@@ -713,7 +869,7 @@ type PauseResponse struct {
 
 func (x *PauseResponse) Reset() {
 	*x = PauseResponse{}
-	mi := &file_quorate_v1_policy_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -725,7 +881,7 @@ func (x *PauseResponse) String() string {
 func (*PauseResponse) ProtoMessage() {}
 
 func (x *PauseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_policy_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -738,7 +894,7 @@ func (x *PauseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseResponse.ProtoReflect.Descriptor instead.
 func (*PauseResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PauseResponse) GetPaused() *Paused {
@@ -757,7 +913,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_quorate_v1_policy_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +925,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_policy_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +938,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{13}
 }
 
 // The result of resuming.
@@ -796,7 +952,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_quorate_v1_policy_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -808,7 +964,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_policy_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -821,7 +977,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ResumeResponse) GetWasPaused() bool {
@@ -867,7 +1023,15 @@ const file_quorate_v1_policy_service_proto_rawDesc = "" +
 	"\x06limits\x18\x06 \x03(\v2\x14.quorate.v1.LimitUseR\x06limits\x124\n" +
 	"\bprograms\x18\a \x03(\v2\x18.quorate.v1.ProgramStateR\bprograms\x123\n" +
 	"\asignals\x18\b \x03(\v2\x19.quorate.v1.TrusteeSignalR\asignals\x12\x1a\n" +
-	"\bwarnings\x18\t \x03(\tR\bwarnings\"[\n" +
+	"\bwarnings\x18\t \x03(\tR\bwarnings\"\x17\n" +
+	"\x15DescribePolicyRequest\"\xb2\x01\n" +
+	"\x16DescribePolicyResponse\x120\n" +
+	"\x05rules\x18\x01 \x03(\v2\x1a.quorate.v1.PolicySentenceR\x05rules\x122\n" +
+	"\x06limits\x18\x02 \x03(\v2\x1a.quorate.v1.PolicySentenceR\x06limits\x122\n" +
+	"\x06others\x18\x03 \x03(\v2\x1a.quorate.v1.PolicySentenceR\x06others\"8\n" +
+	"\x0ePolicySentence\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"[\n" +
 	"\x14ExplainPolicyRequest\x12+\n" +
 	"\x04item\x18\x01 \x01(\v2\x17.quorate.v1.RequestItemR\x04item\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\"\xb3\x01\n" +
@@ -890,9 +1054,10 @@ const file_quorate_v1_policy_service_proto_rawDesc = "" +
 	"\x17POLICY_MODE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13POLICY_MODE_ENFORCE\x10\x01\x12\x16\n" +
 	"\x12POLICY_MODE_REPORT\x10\x02\x12\x18\n" +
-	"\x14POLICY_MODE_UNUSABLE\x10\x032\xae\x02\n" +
+	"\x14POLICY_MODE_UNUSABLE\x10\x032\x87\x03\n" +
 	"\rPolicyService\x12H\n" +
-	"\tGetPolicy\x12\x1c.quorate.v1.GetPolicyRequest\x1a\x1d.quorate.v1.GetPolicyResponse\x12T\n" +
+	"\tGetPolicy\x12\x1c.quorate.v1.GetPolicyRequest\x1a\x1d.quorate.v1.GetPolicyResponse\x12W\n" +
+	"\x0eDescribePolicy\x12!.quorate.v1.DescribePolicyRequest\x1a\".quorate.v1.DescribePolicyResponse\x12T\n" +
 	"\rExplainPolicy\x12 .quorate.v1.ExplainPolicyRequest\x1a!.quorate.v1.ExplainPolicyResponse\x12<\n" +
 	"\x05Pause\x12\x18.quorate.v1.PauseRequest\x1a\x19.quorate.v1.PauseResponse\x12?\n" +
 	"\x06Resume\x12\x19.quorate.v1.ResumeRequest\x1a\x1a.quorate.v1.ResumeResponseB\x9a\x01\n" +
@@ -913,24 +1078,27 @@ func file_quorate_v1_policy_service_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_policy_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_quorate_v1_policy_service_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_quorate_v1_policy_service_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_quorate_v1_policy_service_proto_goTypes = []any{
-	(PolicyMode)(0),               // 0: quorate.v1.PolicyMode
-	(*Paused)(nil),                // 1: quorate.v1.Paused
-	(*LimitUse)(nil),              // 2: quorate.v1.LimitUse
-	(*ProgramState)(nil),          // 3: quorate.v1.ProgramState
-	(*TrusteeSignal)(nil),         // 4: quorate.v1.TrusteeSignal
-	(*GetPolicyRequest)(nil),      // 5: quorate.v1.GetPolicyRequest
-	(*GetPolicyResponse)(nil),     // 6: quorate.v1.GetPolicyResponse
-	(*ExplainPolicyRequest)(nil),  // 7: quorate.v1.ExplainPolicyRequest
-	(*ExplainPolicyResponse)(nil), // 8: quorate.v1.ExplainPolicyResponse
-	(*PauseRequest)(nil),          // 9: quorate.v1.PauseRequest
-	(*PauseResponse)(nil),         // 10: quorate.v1.PauseResponse
-	(*ResumeRequest)(nil),         // 11: quorate.v1.ResumeRequest
-	(*ResumeResponse)(nil),        // 12: quorate.v1.ResumeResponse
-	(*RequestItem)(nil),           // 13: quorate.v1.RequestItem
-	(*Payment)(nil),               // 14: quorate.v1.Payment
-	(*PolicyRuling)(nil),          // 15: quorate.v1.PolicyRuling
+	(PolicyMode)(0),                // 0: quorate.v1.PolicyMode
+	(*Paused)(nil),                 // 1: quorate.v1.Paused
+	(*LimitUse)(nil),               // 2: quorate.v1.LimitUse
+	(*ProgramState)(nil),           // 3: quorate.v1.ProgramState
+	(*TrusteeSignal)(nil),          // 4: quorate.v1.TrusteeSignal
+	(*GetPolicyRequest)(nil),       // 5: quorate.v1.GetPolicyRequest
+	(*GetPolicyResponse)(nil),      // 6: quorate.v1.GetPolicyResponse
+	(*DescribePolicyRequest)(nil),  // 7: quorate.v1.DescribePolicyRequest
+	(*DescribePolicyResponse)(nil), // 8: quorate.v1.DescribePolicyResponse
+	(*PolicySentence)(nil),         // 9: quorate.v1.PolicySentence
+	(*ExplainPolicyRequest)(nil),   // 10: quorate.v1.ExplainPolicyRequest
+	(*ExplainPolicyResponse)(nil),  // 11: quorate.v1.ExplainPolicyResponse
+	(*PauseRequest)(nil),           // 12: quorate.v1.PauseRequest
+	(*PauseResponse)(nil),          // 13: quorate.v1.PauseResponse
+	(*ResumeRequest)(nil),          // 14: quorate.v1.ResumeRequest
+	(*ResumeResponse)(nil),         // 15: quorate.v1.ResumeResponse
+	(*RequestItem)(nil),            // 16: quorate.v1.RequestItem
+	(*Payment)(nil),                // 17: quorate.v1.Payment
+	(*PolicyRuling)(nil),           // 18: quorate.v1.PolicyRuling
 }
 var file_quorate_v1_policy_service_proto_depIdxs = []int32{
 	0,  // 0: quorate.v1.GetPolicyResponse.mode:type_name -> quorate.v1.PolicyMode
@@ -938,23 +1106,28 @@ var file_quorate_v1_policy_service_proto_depIdxs = []int32{
 	2,  // 2: quorate.v1.GetPolicyResponse.limits:type_name -> quorate.v1.LimitUse
 	3,  // 3: quorate.v1.GetPolicyResponse.programs:type_name -> quorate.v1.ProgramState
 	4,  // 4: quorate.v1.GetPolicyResponse.signals:type_name -> quorate.v1.TrusteeSignal
-	13, // 5: quorate.v1.ExplainPolicyRequest.item:type_name -> quorate.v1.RequestItem
-	14, // 6: quorate.v1.ExplainPolicyResponse.payment:type_name -> quorate.v1.Payment
-	15, // 7: quorate.v1.ExplainPolicyResponse.direct_vote:type_name -> quorate.v1.PolicyRuling
-	1,  // 8: quorate.v1.PauseResponse.paused:type_name -> quorate.v1.Paused
-	5,  // 9: quorate.v1.PolicyService.GetPolicy:input_type -> quorate.v1.GetPolicyRequest
-	7,  // 10: quorate.v1.PolicyService.ExplainPolicy:input_type -> quorate.v1.ExplainPolicyRequest
-	9,  // 11: quorate.v1.PolicyService.Pause:input_type -> quorate.v1.PauseRequest
-	11, // 12: quorate.v1.PolicyService.Resume:input_type -> quorate.v1.ResumeRequest
-	6,  // 13: quorate.v1.PolicyService.GetPolicy:output_type -> quorate.v1.GetPolicyResponse
-	8,  // 14: quorate.v1.PolicyService.ExplainPolicy:output_type -> quorate.v1.ExplainPolicyResponse
-	10, // 15: quorate.v1.PolicyService.Pause:output_type -> quorate.v1.PauseResponse
-	12, // 16: quorate.v1.PolicyService.Resume:output_type -> quorate.v1.ResumeResponse
-	13, // [13:17] is the sub-list for method output_type
-	9,  // [9:13] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	9,  // 5: quorate.v1.DescribePolicyResponse.rules:type_name -> quorate.v1.PolicySentence
+	9,  // 6: quorate.v1.DescribePolicyResponse.limits:type_name -> quorate.v1.PolicySentence
+	9,  // 7: quorate.v1.DescribePolicyResponse.others:type_name -> quorate.v1.PolicySentence
+	16, // 8: quorate.v1.ExplainPolicyRequest.item:type_name -> quorate.v1.RequestItem
+	17, // 9: quorate.v1.ExplainPolicyResponse.payment:type_name -> quorate.v1.Payment
+	18, // 10: quorate.v1.ExplainPolicyResponse.direct_vote:type_name -> quorate.v1.PolicyRuling
+	1,  // 11: quorate.v1.PauseResponse.paused:type_name -> quorate.v1.Paused
+	5,  // 12: quorate.v1.PolicyService.GetPolicy:input_type -> quorate.v1.GetPolicyRequest
+	7,  // 13: quorate.v1.PolicyService.DescribePolicy:input_type -> quorate.v1.DescribePolicyRequest
+	10, // 14: quorate.v1.PolicyService.ExplainPolicy:input_type -> quorate.v1.ExplainPolicyRequest
+	12, // 15: quorate.v1.PolicyService.Pause:input_type -> quorate.v1.PauseRequest
+	14, // 16: quorate.v1.PolicyService.Resume:input_type -> quorate.v1.ResumeRequest
+	6,  // 17: quorate.v1.PolicyService.GetPolicy:output_type -> quorate.v1.GetPolicyResponse
+	8,  // 18: quorate.v1.PolicyService.DescribePolicy:output_type -> quorate.v1.DescribePolicyResponse
+	11, // 19: quorate.v1.PolicyService.ExplainPolicy:output_type -> quorate.v1.ExplainPolicyResponse
+	13, // 20: quorate.v1.PolicyService.Pause:output_type -> quorate.v1.PauseResponse
+	15, // 21: quorate.v1.PolicyService.Resume:output_type -> quorate.v1.ResumeResponse
+	17, // [17:22] is the sub-list for method output_type
+	12, // [12:17] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_policy_service_proto_init() }
@@ -969,7 +1142,7 @@ func file_quorate_v1_policy_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_policy_service_proto_rawDesc), len(file_quorate_v1_policy_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

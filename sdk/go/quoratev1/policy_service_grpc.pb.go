@@ -22,10 +22,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	PolicyService_GetPolicy_FullMethodName     = "/quorate.v1.PolicyService/GetPolicy"
-	PolicyService_ExplainPolicy_FullMethodName = "/quorate.v1.PolicyService/ExplainPolicy"
-	PolicyService_Pause_FullMethodName         = "/quorate.v1.PolicyService/Pause"
-	PolicyService_Resume_FullMethodName        = "/quorate.v1.PolicyService/Resume"
+	PolicyService_GetPolicy_FullMethodName      = "/quorate.v1.PolicyService/GetPolicy"
+	PolicyService_DescribePolicy_FullMethodName = "/quorate.v1.PolicyService/DescribePolicy"
+	PolicyService_ExplainPolicy_FullMethodName  = "/quorate.v1.PolicyService/ExplainPolicy"
+	PolicyService_Pause_FullMethodName          = "/quorate.v1.PolicyService/Pause"
+	PolicyService_Resume_FullMethodName         = "/quorate.v1.PolicyService/Resume"
 )
 
 // PolicyServiceClient is the client API for PolicyService service.
@@ -36,6 +37,8 @@ const (
 type PolicyServiceClient interface {
 	// Returns the state of the policy, of its limits and of the pause. Every role may call it.
 	GetPolicy(ctx context.Context, in *GetPolicyRequest, opts ...grpc.CallOption) (*GetPolicyResponse, error)
+	// Returns the policy in force as sentences. Every role may call it.
+	DescribePolicy(ctx context.Context, in *DescribePolicyRequest, opts ...grpc.CallOption) (*DescribePolicyResponse, error)
 	// Says which rule decides a value. Nothing is signed. Every role may call it.
 	ExplainPolicy(ctx context.Context, in *ExplainPolicyRequest, opts ...grpc.CallOption) (*ExplainPolicyResponse, error)
 	// Withdraws the trustee's approvals, and stops its approvals, votes and decisions. The pause is
@@ -57,6 +60,16 @@ func (c *policyServiceClient) GetPolicy(ctx context.Context, in *GetPolicyReques
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetPolicyResponse)
 	err := c.cc.Invoke(ctx, PolicyService_GetPolicy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *policyServiceClient) DescribePolicy(ctx context.Context, in *DescribePolicyRequest, opts ...grpc.CallOption) (*DescribePolicyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribePolicyResponse)
+	err := c.cc.Invoke(ctx, PolicyService_DescribePolicy_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -101,6 +114,8 @@ func (c *policyServiceClient) Resume(ctx context.Context, in *ResumeRequest, opt
 type PolicyServiceServer interface {
 	// Returns the state of the policy, of its limits and of the pause. Every role may call it.
 	GetPolicy(context.Context, *GetPolicyRequest) (*GetPolicyResponse, error)
+	// Returns the policy in force as sentences. Every role may call it.
+	DescribePolicy(context.Context, *DescribePolicyRequest) (*DescribePolicyResponse, error)
 	// Says which rule decides a value. Nothing is signed. Every role may call it.
 	ExplainPolicy(context.Context, *ExplainPolicyRequest) (*ExplainPolicyResponse, error)
 	// Withdraws the trustee's approvals, and stops its approvals, votes and decisions. The pause is
@@ -120,6 +135,9 @@ type UnimplementedPolicyServiceServer struct{}
 
 func (UnimplementedPolicyServiceServer) GetPolicy(context.Context, *GetPolicyRequest) (*GetPolicyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetPolicy not implemented")
+}
+func (UnimplementedPolicyServiceServer) DescribePolicy(context.Context, *DescribePolicyRequest) (*DescribePolicyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribePolicy not implemented")
 }
 func (UnimplementedPolicyServiceServer) ExplainPolicy(context.Context, *ExplainPolicyRequest) (*ExplainPolicyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExplainPolicy not implemented")
@@ -165,6 +183,24 @@ func _PolicyService_GetPolicy_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PolicyServiceServer).GetPolicy(ctx, req.(*GetPolicyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _PolicyService_DescribePolicy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribePolicyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PolicyServiceServer).DescribePolicy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PolicyService_DescribePolicy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PolicyServiceServer).DescribePolicy(ctx, req.(*DescribePolicyRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -233,6 +269,10 @@ var PolicyService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetPolicy",
 			Handler:    _PolicyService_GetPolicy_Handler,
+		},
+		{
+			MethodName: "DescribePolicy",
+			Handler:    _PolicyService_DescribePolicy_Handler,
 		},
 		{
 			MethodName: "ExplainPolicy",

@@ -203,6 +203,63 @@ func (PaymentSort) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{2}
 }
 
+// Where a payment stands, as far as a search distinguishes it.
+type PaymentStage int32
+
+const (
+	// In a search, any stage.
+	PaymentStage_PAYMENT_STAGE_UNSPECIFIED PaymentStage = 0
+	// It has not ended, so it may still be paid.
+	PaymentStage_PAYMENT_STAGE_OPEN PaymentStage = 1
+	// It is CONFIRMED.
+	PaymentStage_PAYMENT_STAGE_PAID PaymentStage = 2
+	// It has ended in any other way. Payment.failure says whether it is certainly unpaid.
+	PaymentStage_PAYMENT_STAGE_ENDED PaymentStage = 3
+)
+
+// Enum value maps for PaymentStage.
+var (
+	PaymentStage_name = map[int32]string{
+		0: "PAYMENT_STAGE_UNSPECIFIED",
+		1: "PAYMENT_STAGE_OPEN",
+		2: "PAYMENT_STAGE_PAID",
+		3: "PAYMENT_STAGE_ENDED",
+	}
+	PaymentStage_value = map[string]int32{
+		"PAYMENT_STAGE_UNSPECIFIED": 0,
+		"PAYMENT_STAGE_OPEN":        1,
+		"PAYMENT_STAGE_PAID":        2,
+		"PAYMENT_STAGE_ENDED":       3,
+	}
+)
+
+func (x PaymentStage) Enum() *PaymentStage {
+	p := new(PaymentStage)
+	*p = x
+	return p
+}
+
+func (x PaymentStage) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PaymentStage) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_v1_request_service_proto_enumTypes[3].Descriptor()
+}
+
+func (PaymentStage) Type() protoreflect.EnumType {
+	return &file_quorate_v1_request_service_proto_enumTypes[3]
+}
+
+func (x PaymentStage) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PaymentStage.Descriptor instead.
+func (PaymentStage) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{3}
+}
+
 // A value that somebody wants to request or to review.
 type RequestItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -739,7 +796,7 @@ type Payment struct {
 	// The people, TLS certificates and programs of this trustee that approve the request, or that had
 	// approved it when it ended. Only this node knows them.
 	ApprovedByPeople []string `protobuf:"bytes,35,rep,name=approved_by_people,json=approvedByPeople,proto3" json:"approved_by_people,omitempty"`
-	// The person who made the request, if it is open and was made through this node.
+	// The person who made the request, if it was made through this node.
 	RequestedByPerson string `protobuf:"bytes,36,opt,name=requested_by_person,json=requestedByPerson,proto3" json:"requested_by_person,omitempty"`
 	// The person who has declined the open request for this trustee, if one has.
 	DeclinedByPerson string `protobuf:"bytes,37,opt,name=declined_by_person,json=declinedByPerson,proto3" json:"declined_by_person,omitempty"`
@@ -761,7 +818,10 @@ type Payment struct {
 	Unchecked bool `protobuf:"varint,43,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
 	// In the review of a Transaction Builder file, a human-readable sentence with the name and the
 	// description that the caller's own file has. Nobody has verified them.
-	OwnFile       string `protobuf:"bytes,44,opt,name=own_file,json=ownFile,proto3" json:"own_file,omitempty"`
+	OwnFile string `protobuf:"bytes,44,opt,name=own_file,json=ownFile,proto3" json:"own_file,omitempty"`
+	// In a review, whether the caller's approval is the last that the request needs, and nothing that
+	// this node knows of would then delay the payment.
+	ApprovalSends bool `protobuf:"varint,45,opt,name=approval_sends,json=approvalSends,proto3" json:"approval_sends,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1104,6 +1164,13 @@ func (x *Payment) GetOwnFile() string {
 	return ""
 }
 
+func (x *Payment) GetApprovalSends() bool {
+	if x != nil {
+		return x.ApprovalSends
+	}
+	return false
+}
+
 // Money that leaves the account. All fields but call are as in Payment.
 type Movement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1118,7 +1185,7 @@ type Movement struct {
 	Asset string `protobuf:"bytes,4,opt,name=asset,proto3" json:"asset,omitempty"`
 	// The token's address.
 	Token string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
-	// The amount.
+	// The amount. It is empty if the chain's log does not show how much of a sum was this payment's.
 	Amount string `protobuf:"bytes,6,opt,name=amount,proto3" json:"amount,omitempty"`
 	// The memo of the chain's transaction.
 	ChainMemo     string `protobuf:"bytes,7,opt,name=chain_memo,json=chainMemo,proto3" json:"chain_memo,omitempty"`
@@ -2408,7 +2475,9 @@ type CreateRequestsResponse struct {
 	// One payment for each item, in the same order.
 	Payments []*Payment `protobuf:"bytes,1,rep,name=payments,proto3" json:"payments,omitempty"`
 	// How many of them are new.
-	Created       uint32 `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
+	Created uint32 `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
+	// The payment run of the new requests. It is absent if none is new.
+	Run           *RunId `protobuf:"bytes,3,opt,name=run,proto3" json:"run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2457,6 +2526,170 @@ func (x *CreateRequestsResponse) GetCreated() uint32 {
 	return 0
 }
 
+func (x *CreateRequestsResponse) GetRun() *RunId {
+	if x != nil {
+		return x.Run
+	}
+	return nil
+}
+
+// Names a payment run: the requests that one trustee has made with exactly the same expiry. A node
+// gives each expiry to one caller only. A run only groups requests, and each is answered by itself.
+type RunId struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The trustee, as in Request.
+	RequestedBy string `protobuf:"bytes,1,opt,name=requested_by,json=requestedBy,proto3" json:"requested_by,omitempty"`
+	// The expiry, as in Request.
+	ExpiresMs     uint64 `protobuf:"varint,2,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunId) Reset() {
+	*x = RunId{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunId) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunId) ProtoMessage() {}
+
+func (x *RunId) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunId.ProtoReflect.Descriptor instead.
+func (*RunId) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *RunId) GetRequestedBy() string {
+	if x != nil {
+		return x.RequestedBy
+	}
+	return ""
+}
+
+func (x *RunId) GetExpiresMs() uint64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+// Further rows of a payment run.
+type ExtendRunRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The items. Each must have a different tx_id.
+	Items []*RequestItem `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	// The expiry of the run that CreateRequests has returned.
+	ExpiresMs     uint64 `protobuf:"varint,2,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExtendRunRequest) Reset() {
+	*x = ExtendRunRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExtendRunRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExtendRunRequest) ProtoMessage() {}
+
+func (x *ExtendRunRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExtendRunRequest.ProtoReflect.Descriptor instead.
+func (*ExtendRunRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ExtendRunRequest) GetItems() []*RequestItem {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *ExtendRunRequest) GetExpiresMs() uint64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+// The result of extending a payment run.
+type ExtendRunResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The requests as the replicated log has them.
+	Requests      *CreateRequestsResponse `protobuf:"bytes,1,opt,name=requests,proto3" json:"requests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExtendRunResponse) Reset() {
+	*x = ExtendRunResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExtendRunResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExtendRunResponse) ProtoMessage() {}
+
+func (x *ExtendRunResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExtendRunResponse.ProtoReflect.Descriptor instead.
+func (*ExtendRunResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ExtendRunResponse) GetRequests() *CreateRequestsResponse {
+	if x != nil {
+		return x.Requests
+	}
+	return nil
+}
+
 // Names one request.
 type RequestName struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2474,7 +2707,7 @@ type RequestName struct {
 
 func (x *RequestName) Reset() {
 	*x = RequestName{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2486,7 +2719,7 @@ func (x *RequestName) String() string {
 func (*RequestName) ProtoMessage() {}
 
 func (x *RequestName) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2499,7 +2732,7 @@ func (x *RequestName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestName.ProtoReflect.Descriptor instead.
 func (*RequestName) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RequestName) GetTxId() string {
@@ -2535,7 +2768,7 @@ type ShownWarnings struct {
 
 func (x *ShownWarnings) Reset() {
 	*x = ShownWarnings{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2547,7 +2780,7 @@ func (x *ShownWarnings) String() string {
 func (*ShownWarnings) ProtoMessage() {}
 
 func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2560,7 +2793,7 @@ func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShownWarnings.ProtoReflect.Descriptor instead.
 func (*ShownWarnings) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ShownWarnings) GetReasons() []string {
@@ -2585,7 +2818,7 @@ type AnswerRequestsRequest struct {
 
 func (x *AnswerRequestsRequest) Reset() {
 	*x = AnswerRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2597,7 +2830,7 @@ func (x *AnswerRequestsRequest) String() string {
 func (*AnswerRequestsRequest) ProtoMessage() {}
 
 func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2610,7 +2843,7 @@ func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsRequest.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AnswerRequestsRequest) GetAct() RequestAct {
@@ -2646,7 +2879,7 @@ type AnswerRequestsResponse struct {
 
 func (x *AnswerRequestsResponse) Reset() {
 	*x = AnswerRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2658,7 +2891,7 @@ func (x *AnswerRequestsResponse) String() string {
 func (*AnswerRequestsResponse) ProtoMessage() {}
 
 func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2671,7 +2904,7 @@ func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsResponse.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AnswerRequestsResponse) GetResults() []*AnswerResult {
@@ -2692,7 +2925,7 @@ type ApproveUnlessDeclinedRequest struct {
 
 func (x *ApproveUnlessDeclinedRequest) Reset() {
 	*x = ApproveUnlessDeclinedRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2704,7 +2937,7 @@ func (x *ApproveUnlessDeclinedRequest) String() string {
 func (*ApproveUnlessDeclinedRequest) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2717,7 +2950,7 @@ func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedRequest.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ApproveUnlessDeclinedRequest) GetRequests() []*RequestName {
@@ -2738,7 +2971,7 @@ type ApproveUnlessDeclinedResponse struct {
 
 func (x *ApproveUnlessDeclinedResponse) Reset() {
 	*x = ApproveUnlessDeclinedResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2750,7 +2983,7 @@ func (x *ApproveUnlessDeclinedResponse) String() string {
 func (*ApproveUnlessDeclinedResponse) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2763,7 +2996,7 @@ func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedResponse.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ApproveUnlessDeclinedResponse) GetResults() []*AnswerResult {
@@ -2784,7 +3017,7 @@ type CancelRequestsRequest struct {
 
 func (x *CancelRequestsRequest) Reset() {
 	*x = CancelRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2796,7 +3029,7 @@ func (x *CancelRequestsRequest) String() string {
 func (*CancelRequestsRequest) ProtoMessage() {}
 
 func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2809,7 +3042,7 @@ func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CancelRequestsRequest) GetRequests() []*RequestName {
@@ -2830,7 +3063,7 @@ type CancelRequestsResponse struct {
 
 func (x *CancelRequestsResponse) Reset() {
 	*x = CancelRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2842,7 +3075,7 @@ func (x *CancelRequestsResponse) String() string {
 func (*CancelRequestsResponse) ProtoMessage() {}
 
 func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2855,7 +3088,7 @@ func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CancelRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CancelRequestsResponse) GetResults() []*AnswerResult {
@@ -2882,7 +3115,7 @@ type AnswerResult struct {
 
 func (x *AnswerResult) Reset() {
 	*x = AnswerResult{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2894,7 +3127,7 @@ func (x *AnswerResult) String() string {
 func (*AnswerResult) ProtoMessage() {}
 
 func (x *AnswerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2907,7 +3140,7 @@ func (x *AnswerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerResult.ProtoReflect.Descriptor instead.
 func (*AnswerResult) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AnswerResult) GetPayment() *Payment {
@@ -2968,7 +3201,7 @@ type ListPaymentsRequest struct {
 
 func (x *ListPaymentsRequest) Reset() {
 	*x = ListPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3213,7 @@ func (x *ListPaymentsRequest) String() string {
 func (*ListPaymentsRequest) ProtoMessage() {}
 
 func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3226,7 @@ func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListPaymentsRequest) GetScope() PaymentScope {
@@ -3100,7 +3333,7 @@ type ListPaymentsResponse struct {
 
 func (x *ListPaymentsResponse) Reset() {
 	*x = ListPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3112,7 +3345,7 @@ func (x *ListPaymentsResponse) String() string {
 func (*ListPaymentsResponse) ProtoMessage() {}
 
 func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3125,7 +3358,7 @@ func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListPaymentsResponse) GetPayments() []*Payment {
@@ -3156,6 +3389,536 @@ func (x *ListPaymentsResponse) GetUndone() []*Payment {
 	return nil
 }
 
+// Selects payments of any age. All filters that are set must match.
+type SearchPaymentsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A part of the tx_id, the memo, or a payee's name or address, in any letter case. A text that is
+	// an amount, such as "1,250.50" or "1250.5 USD", also matches exactly that amount.
+	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	// A payee's whole name, which includes its former addresses, or a whole address.
+	Payee string `protobuf:"bytes,2,opt,name=payee,proto3" json:"payee,omitempty"`
+	// The asset's symbol or address, in any letter case.
+	Asset string `protobuf:"bytes,3,opt,name=asset,proto3" json:"asset,omitempty"`
+	// The earliest time, in milliseconds since the Unix epoch. A payment's time is its ended_ms, or
+	// else its opened_ms.
+	FromMs uint64 `protobuf:"varint,4,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`
+	// The time at which the range ends, which is itself left out. 0 means no end.
+	UntilMs uint64 `protobuf:"varint,5,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	// The stage.
+	Stage PaymentStage `protobuf:"varint,6,opt,name=stage,proto3,enum=quorate.v1.PaymentStage" json:"stage,omitempty"`
+	// The payment run.
+	Run *RunId `protobuf:"bytes,7,opt,name=run,proto3" json:"run,omitempty"`
+	// The maximum number of payments to return, from 1 to 1000. The value 0 means 100.
+	PageSize uint32 `protobuf:"varint,8,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// One of the page_tokens of an earlier response. Leave it empty for the first page.
+	PageToken     string `protobuf:"bytes,9,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SearchPaymentsRequest) Reset() {
+	*x = SearchPaymentsRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchPaymentsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchPaymentsRequest) ProtoMessage() {}
+
+func (x *SearchPaymentsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchPaymentsRequest.ProtoReflect.Descriptor instead.
+func (*SearchPaymentsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *SearchPaymentsRequest) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *SearchPaymentsRequest) GetPayee() string {
+	if x != nil {
+		return x.Payee
+	}
+	return ""
+}
+
+func (x *SearchPaymentsRequest) GetAsset() string {
+	if x != nil {
+		return x.Asset
+	}
+	return ""
+}
+
+func (x *SearchPaymentsRequest) GetFromMs() uint64 {
+	if x != nil {
+		return x.FromMs
+	}
+	return 0
+}
+
+func (x *SearchPaymentsRequest) GetUntilMs() uint64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *SearchPaymentsRequest) GetStage() PaymentStage {
+	if x != nil {
+		return x.Stage
+	}
+	return PaymentStage_PAYMENT_STAGE_UNSPECIFIED
+}
+
+func (x *SearchPaymentsRequest) GetRun() *RunId {
+	if x != nil {
+		return x.Run
+	}
+	return nil
+}
+
+func (x *SearchPaymentsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *SearchPaymentsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+// One page of matches.
+type SearchPaymentsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The payments, newest first. They have movements, but no calls and no chain details.
+	Payments []*Payment `protobuf:"bytes,1,rep,name=payments,proto3" json:"payments,omitempty"`
+	// For each payment, the token that continues after it, so that a client can merge accounts.
+	PageTokens []string `protobuf:"bytes,2,rep,name=page_tokens,json=pageTokens,proto3" json:"page_tokens,omitempty"`
+	// Whether further matches follow.
+	More bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	// The number of matches on all pages.
+	Total uint32 `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
+	// The sums of the matching movements on all pages.
+	Sums []*PaymentSum `protobuf:"bytes,5,rep,name=sums,proto3" json:"sums,omitempty"`
+	// Human-readable sentences that say why the matches or the sums may be incomplete.
+	Caveats       []string `protobuf:"bytes,6,rep,name=caveats,proto3" json:"caveats,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SearchPaymentsResponse) Reset() {
+	*x = SearchPaymentsResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchPaymentsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchPaymentsResponse) ProtoMessage() {}
+
+func (x *SearchPaymentsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchPaymentsResponse.ProtoReflect.Descriptor instead.
+func (*SearchPaymentsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *SearchPaymentsResponse) GetPayments() []*Payment {
+	if x != nil {
+		return x.Payments
+	}
+	return nil
+}
+
+func (x *SearchPaymentsResponse) GetPageTokens() []string {
+	if x != nil {
+		return x.PageTokens
+	}
+	return nil
+}
+
+func (x *SearchPaymentsResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *SearchPaymentsResponse) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+func (x *SearchPaymentsResponse) GetSums() []*PaymentSum {
+	if x != nil {
+		return x.Sums
+	}
+	return nil
+}
+
+func (x *SearchPaymentsResponse) GetCaveats() []string {
+	if x != nil {
+		return x.Caveats
+	}
+	return nil
+}
+
+// What some payments move in one asset. The first three fields are as in Payment.
+type PaymentSum struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The asset.
+	Asset string `protobuf:"bytes,1,opt,name=asset,proto3" json:"asset,omitempty"`
+	// The token's address.
+	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	// The sum.
+	Amount string `protobuf:"bytes,3,opt,name=amount,proto3" json:"amount,omitempty"`
+	// The number of movements.
+	Count uint32 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	// The stage of these payments.
+	Stage         PaymentStage `protobuf:"varint,5,opt,name=stage,proto3,enum=quorate.v1.PaymentStage" json:"stage,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PaymentSum) Reset() {
+	*x = PaymentSum{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PaymentSum) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PaymentSum) ProtoMessage() {}
+
+func (x *PaymentSum) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PaymentSum.ProtoReflect.Descriptor instead.
+func (*PaymentSum) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *PaymentSum) GetAsset() string {
+	if x != nil {
+		return x.Asset
+	}
+	return ""
+}
+
+func (x *PaymentSum) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *PaymentSum) GetAmount() string {
+	if x != nil {
+		return x.Amount
+	}
+	return ""
+}
+
+func (x *PaymentSum) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *PaymentSum) GetStage() PaymentStage {
+	if x != nil {
+		return x.Stage
+	}
+	return PaymentStage_PAYMENT_STAGE_UNSPECIFIED
+}
+
+// Selects the payment runs to list.
+type ListRunsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// PAYMENT_SCOPE_INBOX or PAYMENT_SCOPE_OPEN.
+	Scope PaymentScope `protobuf:"varint,1,opt,name=scope,proto3,enum=quorate.v1.PaymentScope" json:"scope,omitempty"`
+	// The maximum number of runs to return, up to 1000. With 0, the response has only the counts.
+	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// How many runs to leave out at the start.
+	Skip uint32 `protobuf:"varint,3,opt,name=skip,proto3" json:"skip,omitempty"`
+	// If any are given, only these runs are listed, so that a client can merge accounts.
+	Runs          []*RunId `protobuf:"bytes,4,rep,name=runs,proto3" json:"runs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRunsRequest) Reset() {
+	*x = ListRunsRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRunsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRunsRequest) ProtoMessage() {}
+
+func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
+func (*ListRunsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *ListRunsRequest) GetScope() PaymentScope {
+	if x != nil {
+		return x.Scope
+	}
+	return PaymentScope_PAYMENT_SCOPE_UNSPECIFIED
+}
+
+func (x *ListRunsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListRunsRequest) GetSkip() uint32 {
+	if x != nil {
+		return x.Skip
+	}
+	return 0
+}
+
+func (x *ListRunsRequest) GetRuns() []*RunId {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+// One page of payment runs.
+type ListRunsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The runs.
+	Runs []*Run `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
+	// The number of runs on all pages.
+	TotalRuns uint32 `protobuf:"varint,2,opt,name=total_runs,json=totalRuns,proto3" json:"total_runs,omitempty"`
+	// The number of their payments.
+	TotalPayments uint32 `protobuf:"varint,3,opt,name=total_payments,json=totalPayments,proto3" json:"total_payments,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRunsResponse) Reset() {
+	*x = ListRunsResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRunsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRunsResponse) ProtoMessage() {}
+
+func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
+func (*ListRunsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ListRunsResponse) GetRuns() []*Run {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *ListRunsResponse) GetTotalRuns() uint32 {
+	if x != nil {
+		return x.TotalRuns
+	}
+	return 0
+}
+
+func (x *ListRunsResponse) GetTotalPayments() uint32 {
+	if x != nil {
+		return x.TotalPayments
+	}
+	return 0
+}
+
+// The rows of a payment run that are in the wanted scope. A single request is a run of one row.
+type Run struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The run. It is absent for a ballot or a proposal that has no request.
+	Id *RunId `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The number of rows.
+	Count uint32 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	// The first row, as ListPayments returns it.
+	First *Payment `protobuf:"bytes,3,opt,name=first,proto3" json:"first,omitempty"`
+	// The sums of the rows.
+	Sums []*PaymentSum `protobuf:"bytes,4,rep,name=sums,proto3" json:"sums,omitempty"`
+	// How many rows have a decisive warning.
+	Exceptions uint32 `protobuf:"varint,5,opt,name=exceptions,proto3" json:"exceptions,omitempty"`
+	// How many rows the node has not checked yet, so that they may be exceptions too.
+	Unchecked uint32 `protobuf:"varint,6,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
+	// How many rows do something that the sums do not show, such as a contract call.
+	Unsummed      uint32 `protobuf:"varint,7,opt,name=unsummed,proto3" json:"unsummed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Run) Reset() {
+	*x = Run{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Run) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Run) ProtoMessage() {}
+
+func (x *Run) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Run.ProtoReflect.Descriptor instead.
+func (*Run) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *Run) GetId() *RunId {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *Run) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Run) GetFirst() *Payment {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+func (x *Run) GetSums() []*PaymentSum {
+	if x != nil {
+		return x.Sums
+	}
+	return nil
+}
+
+func (x *Run) GetExceptions() uint32 {
+	if x != nil {
+		return x.Exceptions
+	}
+	return 0
+}
+
+func (x *Run) GetUnchecked() uint32 {
+	if x != nil {
+		return x.Unchecked
+	}
+	return 0
+}
+
+func (x *Run) GetUnsummed() uint32 {
+	if x != nil {
+		return x.Unsummed
+	}
+	return 0
+}
+
 // Selects a transaction id.
 type GetPaymentRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3169,7 +3932,7 @@ type GetPaymentRequest struct {
 
 func (x *GetPaymentRequest) Reset() {
 	*x = GetPaymentRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3181,7 +3944,7 @@ func (x *GetPaymentRequest) String() string {
 func (*GetPaymentRequest) ProtoMessage() {}
 
 func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3194,7 +3957,7 @@ func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentRequest.ProtoReflect.Descriptor instead.
 func (*GetPaymentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GetPaymentRequest) GetTxId() string {
@@ -3225,7 +3988,7 @@ type GetPaymentResponse struct {
 
 func (x *GetPaymentResponse) Reset() {
 	*x = GetPaymentResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3237,7 +4000,7 @@ func (x *GetPaymentResponse) String() string {
 func (*GetPaymentResponse) ProtoMessage() {}
 
 func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3250,7 +4013,7 @@ func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentResponse.ProtoReflect.Descriptor instead.
 func (*GetPaymentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GetPaymentResponse) GetPayments() []*Payment {
@@ -3278,7 +4041,7 @@ type GetAddressBookRequest struct {
 
 func (x *GetAddressBookRequest) Reset() {
 	*x = GetAddressBookRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3290,7 +4053,7 @@ func (x *GetAddressBookRequest) String() string {
 func (*GetAddressBookRequest) ProtoMessage() {}
 
 func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3303,7 +4066,7 @@ func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressBookRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{38}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GetAddressBookRequest) GetBalances() bool {
@@ -3332,7 +4095,7 @@ type GetAddressBookResponse struct {
 
 func (x *GetAddressBookResponse) Reset() {
 	*x = GetAddressBookResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3344,7 +4107,7 @@ func (x *GetAddressBookResponse) String() string {
 func (*GetAddressBookResponse) ProtoMessage() {}
 
 func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3357,7 +4120,7 @@ func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookResponse.ProtoReflect.Descriptor instead.
 func (*GetAddressBookResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{39}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GetAddressBookResponse) GetPayees() []*Payee {
@@ -3404,13 +4167,15 @@ type Payee struct {
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	// The other addresses that this node has seen under the name.
 	FormerAddresses []string `protobuf:"bytes,3,rep,name=former_addresses,json=formerAddresses,proto3" json:"former_addresses,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether people have added it, so that it is in the list added-payees and not in the file.
+	Added         bool `protobuf:"varint,4,opt,name=added,proto3" json:"added,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Payee) Reset() {
 	*x = Payee{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3422,7 +4187,7 @@ func (x *Payee) String() string {
 func (*Payee) ProtoMessage() {}
 
 func (x *Payee) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3435,7 +4200,7 @@ func (x *Payee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payee.ProtoReflect.Descriptor instead.
 func (*Payee) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{40}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Payee) GetName() string {
@@ -3459,6 +4224,13 @@ func (x *Payee) GetFormerAddresses() []string {
 	return nil
 }
 
+func (x *Payee) GetAdded() bool {
+	if x != nil {
+		return x.Added
+	}
+	return false
+}
+
 // Ether, or a token in the address book.
 type Asset struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3478,7 +4250,7 @@ type Asset struct {
 
 func (x *Asset) Reset() {
 	*x = Asset{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3490,7 +4262,7 @@ func (x *Asset) String() string {
 func (*Asset) ProtoMessage() {}
 
 func (x *Asset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3503,7 +4275,7 @@ func (x *Asset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asset.ProtoReflect.Descriptor instead.
 func (*Asset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{41}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Asset) GetSymbol() string {
@@ -3577,7 +4349,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x14\n" +
 	"\x05asset\x18\x03 \x01(\tR\x05asset\x12\x1d\n" +
 	"\n" +
-	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xd9\f\n" +
+	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\x80\r\n" +
 	"\aPayment\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12(\n" +
@@ -3629,7 +4401,8 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x10awaited_trustees\x18) \x03(\tR\x0fawaitedTrustees\x122\n" +
 	"\tmovements\x18* \x03(\v2\x14.quorate.v1.MovementR\tmovements\x12\x1c\n" +
 	"\tunchecked\x18+ \x01(\bR\tunchecked\x12\x19\n" +
-	"\bown_file\x18, \x01(\tR\aownFile\"\xb6\x01\n" +
+	"\bown_file\x18, \x01(\tR\aownFile\x12%\n" +
+	"\x0eapproval_sends\x18- \x01(\bR\rapprovalSends\"\xb6\x01\n" +
 	"\bMovement\x12\x12\n" +
 	"\x04call\x18\x01 \x01(\rR\x04call\x12\x14\n" +
 	"\x05payee\x18\x02 \x01(\tR\x05payee\x12\x1d\n" +
@@ -3724,10 +4497,21 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x15CreateRequestsRequest\x12-\n" +
 	"\x05items\x18\x01 \x03(\v2\x17.quorate.v1.RequestItemR\x05items\x12\x1f\n" +
 	"\vlifetime_ms\x18\x02 \x01(\x04R\n" +
-	"lifetimeMs\"c\n" +
+	"lifetimeMs\"\x88\x01\n" +
 	"\x16CreateRequestsResponse\x12/\n" +
 	"\bpayments\x18\x01 \x03(\v2\x13.quorate.v1.PaymentR\bpayments\x12\x18\n" +
-	"\acreated\x18\x02 \x01(\rR\acreated\"k\n" +
+	"\acreated\x18\x02 \x01(\rR\acreated\x12#\n" +
+	"\x03run\x18\x03 \x01(\v2\x11.quorate.v1.RunIdR\x03run\"I\n" +
+	"\x05RunId\x12!\n" +
+	"\frequested_by\x18\x01 \x01(\tR\vrequestedBy\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x02 \x01(\x04R\texpiresMs\"`\n" +
+	"\x10ExtendRunRequest\x12-\n" +
+	"\x05items\x18\x01 \x03(\v2\x17.quorate.v1.RequestItemR\x05items\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x02 \x01(\x04R\texpiresMs\"S\n" +
+	"\x11ExtendRunResponse\x12>\n" +
+	"\brequests\x18\x01 \x01(\v2\".quorate.v1.CreateRequestsResponseR\brequests\"k\n" +
 	"\vRequestName\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12/\n" +
@@ -3773,7 +4557,53 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\bpayments\x18\x01 \x03(\v2\x13.quorate.v1.PaymentR\bpayments\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
 	"\x05total\x18\x03 \x01(\rR\x05total\x12+\n" +
-	"\x06undone\x18\x04 \x03(\v2\x13.quorate.v1.PaymentR\x06undone\"B\n" +
+	"\x06undone\x18\x04 \x03(\v2\x13.quorate.v1.PaymentR\x06undone\"\x9c\x02\n" +
+	"\x15SearchPaymentsRequest\x12\x12\n" +
+	"\x04text\x18\x01 \x01(\tR\x04text\x12\x14\n" +
+	"\x05payee\x18\x02 \x01(\tR\x05payee\x12\x14\n" +
+	"\x05asset\x18\x03 \x01(\tR\x05asset\x12\x17\n" +
+	"\afrom_ms\x18\x04 \x01(\x04R\x06fromMs\x12\x19\n" +
+	"\buntil_ms\x18\x05 \x01(\x04R\auntilMs\x12.\n" +
+	"\x05stage\x18\x06 \x01(\x0e2\x18.quorate.v1.PaymentStageR\x05stage\x12#\n" +
+	"\x03run\x18\a \x01(\v2\x11.quorate.v1.RunIdR\x03run\x12\x1b\n" +
+	"\tpage_size\x18\b \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\t \x01(\tR\tpageToken\"\xda\x01\n" +
+	"\x16SearchPaymentsResponse\x12/\n" +
+	"\bpayments\x18\x01 \x03(\v2\x13.quorate.v1.PaymentR\bpayments\x12\x1f\n" +
+	"\vpage_tokens\x18\x02 \x03(\tR\n" +
+	"pageTokens\x12\x12\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\x12\x14\n" +
+	"\x05total\x18\x04 \x01(\rR\x05total\x12*\n" +
+	"\x04sums\x18\x05 \x03(\v2\x16.quorate.v1.PaymentSumR\x04sums\x12\x18\n" +
+	"\acaveats\x18\x06 \x03(\tR\acaveats\"\x96\x01\n" +
+	"\n" +
+	"PaymentSum\x12\x14\n" +
+	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\x12\x16\n" +
+	"\x06amount\x18\x03 \x01(\tR\x06amount\x12\x14\n" +
+	"\x05count\x18\x04 \x01(\rR\x05count\x12.\n" +
+	"\x05stage\x18\x05 \x01(\x0e2\x18.quorate.v1.PaymentStageR\x05stage\"\x99\x01\n" +
+	"\x0fListRunsRequest\x12.\n" +
+	"\x05scope\x18\x01 \x01(\x0e2\x18.quorate.v1.PaymentScopeR\x05scope\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x12\n" +
+	"\x04skip\x18\x03 \x01(\rR\x04skip\x12%\n" +
+	"\x04runs\x18\x04 \x03(\v2\x11.quorate.v1.RunIdR\x04runs\"}\n" +
+	"\x10ListRunsResponse\x12#\n" +
+	"\x04runs\x18\x01 \x03(\v2\x0f.quorate.v1.RunR\x04runs\x12\x1d\n" +
+	"\n" +
+	"total_runs\x18\x02 \x01(\rR\ttotalRuns\x12%\n" +
+	"\x0etotal_payments\x18\x03 \x01(\rR\rtotalPayments\"\xef\x01\n" +
+	"\x03Run\x12!\n" +
+	"\x02id\x18\x01 \x01(\v2\x11.quorate.v1.RunIdR\x02id\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\x12)\n" +
+	"\x05first\x18\x03 \x01(\v2\x13.quorate.v1.PaymentR\x05first\x12*\n" +
+	"\x04sums\x18\x04 \x03(\v2\x16.quorate.v1.PaymentSumR\x04sums\x12\x1e\n" +
+	"\n" +
+	"exceptions\x18\x05 \x01(\rR\n" +
+	"exceptions\x12\x1c\n" +
+	"\tunchecked\x18\x06 \x01(\rR\tunchecked\x12\x1a\n" +
+	"\bunsummed\x18\a \x01(\rR\bunsummed\"B\n" +
 	"\x11GetPaymentRequest\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x18\n" +
 	"\acompare\x18\x02 \x01(\bR\acompare\"s\n" +
@@ -3787,11 +4617,12 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06assets\x18\x02 \x03(\v2\x11.quorate.v1.AssetR\x06assets\x12\x12\n" +
 	"\x04path\x18\x03 \x01(\tR\x04path\x12\x1a\n" +
 	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x12#\n" +
-	"\raccount_names\x18\x05 \x03(\tR\faccountNames\"`\n" +
+	"\raccount_names\x18\x05 \x03(\tR\faccountNames\"v\n" +
 	"\x05Payee\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12)\n" +
-	"\x10former_addresses\x18\x03 \x03(\tR\x0fformerAddresses\"\x90\x01\n" +
+	"\x10former_addresses\x18\x03 \x03(\tR\x0fformerAddresses\x12\x14\n" +
+	"\x05added\x18\x04 \x01(\bR\x05added\"\x90\x01\n" +
 	"\x05Asset\x12\x16\n" +
 	"\x06symbol\x18\x01 \x01(\tR\x06symbol\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x1a\n" +
@@ -3814,15 +4645,23 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x11PAYMENT_SORT_TIME\x10\x01\x12\x13\n" +
 	"\x0fPAYMENT_SORT_ID\x10\x02\x12\x17\n" +
 	"\x13PAYMENT_SORT_AMOUNT\x10\x03\x12\x16\n" +
-	"\x12PAYMENT_SORT_PAYEE\x10\x042\xf7\x06\n" +
+	"\x12PAYMENT_SORT_PAYEE\x10\x04*v\n" +
+	"\fPaymentStage\x12\x1d\n" +
+	"\x19PAYMENT_STAGE_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12PAYMENT_STAGE_OPEN\x10\x01\x12\x16\n" +
+	"\x12PAYMENT_STAGE_PAID\x10\x02\x12\x17\n" +
+	"\x13PAYMENT_STAGE_ENDED\x10\x032\xe1\b\n" +
 	"\x0eRequestService\x12?\n" +
 	"\x06Review\x12\x19.quorate.v1.ReviewRequest\x1a\x1a.quorate.v1.ReviewResponse\x12H\n" +
 	"\tMatchRows\x12\x1c.quorate.v1.MatchRowsRequest\x1a\x1d.quorate.v1.MatchRowsResponse\x12W\n" +
-	"\x0eCreateRequests\x12!.quorate.v1.CreateRequestsRequest\x1a\".quorate.v1.CreateRequestsResponse\x12W\n" +
+	"\x0eCreateRequests\x12!.quorate.v1.CreateRequestsRequest\x1a\".quorate.v1.CreateRequestsResponse\x12H\n" +
+	"\tExtendRun\x12\x1c.quorate.v1.ExtendRunRequest\x1a\x1d.quorate.v1.ExtendRunResponse\x12W\n" +
 	"\x0eAnswerRequests\x12!.quorate.v1.AnswerRequestsRequest\x1a\".quorate.v1.AnswerRequestsResponse\x12l\n" +
 	"\x15ApproveUnlessDeclined\x12(.quorate.v1.ApproveUnlessDeclinedRequest\x1a).quorate.v1.ApproveUnlessDeclinedResponse\x12W\n" +
 	"\x0eCancelRequests\x12!.quorate.v1.CancelRequestsRequest\x1a\".quorate.v1.CancelRequestsResponse\x12Q\n" +
-	"\fListPayments\x12\x1f.quorate.v1.ListPaymentsRequest\x1a .quorate.v1.ListPaymentsResponse\x12K\n" +
+	"\fListPayments\x12\x1f.quorate.v1.ListPaymentsRequest\x1a .quorate.v1.ListPaymentsResponse\x12W\n" +
+	"\x0eSearchPayments\x12!.quorate.v1.SearchPaymentsRequest\x1a\".quorate.v1.SearchPaymentsResponse\x12E\n" +
+	"\bListRuns\x12\x1b.quorate.v1.ListRunsRequest\x1a\x1c.quorate.v1.ListRunsResponse\x12K\n" +
 	"\n" +
 	"GetPayment\x12\x1d.quorate.v1.GetPaymentRequest\x1a\x1e.quorate.v1.GetPaymentResponse\x12W\n" +
 	"\x0eGetAddressBook\x12!.quorate.v1.GetAddressBookRequest\x1a\".quorate.v1.GetAddressBookResponse\x12h\n" +
@@ -3843,145 +4682,175 @@ func file_quorate_v1_request_service_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_request_service_proto_rawDescData
 }
 
-var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_quorate_v1_request_service_proto_goTypes = []any{
 	(NameSource)(0),                       // 0: quorate.v1.NameSource
 	(PaymentScope)(0),                     // 1: quorate.v1.PaymentScope
 	(PaymentSort)(0),                      // 2: quorate.v1.PaymentSort
-	(*RequestItem)(nil),                   // 3: quorate.v1.RequestItem
-	(*CallsOrder)(nil),                    // 4: quorate.v1.CallsOrder
-	(*CallOrder)(nil),                     // 5: quorate.v1.CallOrder
-	(*AttachedValue)(nil),                 // 6: quorate.v1.AttachedValue
-	(*PaymentOrder)(nil),                  // 7: quorate.v1.PaymentOrder
-	(*Payment)(nil),                       // 8: quorate.v1.Payment
-	(*Movement)(nil),                      // 9: quorate.v1.Movement
-	(*CallReview)(nil),                    // 10: quorate.v1.CallReview
-	(*CallLine)(nil),                      // 11: quorate.v1.CallLine
-	(*Effects)(nil),                       // 12: quorate.v1.Effects
-	(*AccountChange)(nil),                 // 13: quorate.v1.AccountChange
-	(*PolicyRuling)(nil),                  // 14: quorate.v1.PolicyRuling
-	(*DueVote)(nil),                       // 15: quorate.v1.DueVote
-	(*Warning)(nil),                       // 16: quorate.v1.Warning
-	(*ItemError)(nil),                     // 17: quorate.v1.ItemError
-	(*Total)(nil),                         // 18: quorate.v1.Total
-	(*LimitShare)(nil),                    // 19: quorate.v1.LimitShare
-	(*ReviewRequest)(nil),                 // 20: quorate.v1.ReviewRequest
-	(*ReviewResponse)(nil),                // 21: quorate.v1.ReviewResponse
-	(*ItemReview)(nil),                    // 22: quorate.v1.ItemReview
-	(*MatchRowsRequest)(nil),              // 23: quorate.v1.MatchRowsRequest
-	(*MatchRowsResponse)(nil),             // 24: quorate.v1.MatchRowsResponse
-	(*RowMatch)(nil),                      // 25: quorate.v1.RowMatch
-	(*CreateRequestsRequest)(nil),         // 26: quorate.v1.CreateRequestsRequest
-	(*CreateRequestsResponse)(nil),        // 27: quorate.v1.CreateRequestsResponse
-	(*RequestName)(nil),                   // 28: quorate.v1.RequestName
-	(*ShownWarnings)(nil),                 // 29: quorate.v1.ShownWarnings
-	(*AnswerRequestsRequest)(nil),         // 30: quorate.v1.AnswerRequestsRequest
-	(*AnswerRequestsResponse)(nil),        // 31: quorate.v1.AnswerRequestsResponse
-	(*ApproveUnlessDeclinedRequest)(nil),  // 32: quorate.v1.ApproveUnlessDeclinedRequest
-	(*ApproveUnlessDeclinedResponse)(nil), // 33: quorate.v1.ApproveUnlessDeclinedResponse
-	(*CancelRequestsRequest)(nil),         // 34: quorate.v1.CancelRequestsRequest
-	(*CancelRequestsResponse)(nil),        // 35: quorate.v1.CancelRequestsResponse
-	(*AnswerResult)(nil),                  // 36: quorate.v1.AnswerResult
-	(*ListPaymentsRequest)(nil),           // 37: quorate.v1.ListPaymentsRequest
-	(*ListPaymentsResponse)(nil),          // 38: quorate.v1.ListPaymentsResponse
-	(*GetPaymentRequest)(nil),             // 39: quorate.v1.GetPaymentRequest
-	(*GetPaymentResponse)(nil),            // 40: quorate.v1.GetPaymentResponse
-	(*GetAddressBookRequest)(nil),         // 41: quorate.v1.GetAddressBookRequest
-	(*GetAddressBookResponse)(nil),        // 42: quorate.v1.GetAddressBookResponse
-	(*Payee)(nil),                         // 43: quorate.v1.Payee
-	(*Asset)(nil),                         // 44: quorate.v1.Asset
-	(*Choice)(nil),                        // 45: quorate.v1.Choice
-	(*Attachment)(nil),                    // 46: quorate.v1.Attachment
-	(*Request)(nil),                       // 47: quorate.v1.Request
-	(BallotState)(0),                      // 48: quorate.v1.BallotState
-	(RequestAct)(0),                       // 49: quorate.v1.RequestAct
-	(FailureEvidence)(0),                  // 50: quorate.v1.FailureEvidence
-	(*Ballot)(nil),                        // 51: quorate.v1.Ballot
-	(*GetAccountStatementRequest)(nil),    // 52: quorate.v1.GetAccountStatementRequest
-	(*GetAccountStatementResponse)(nil),   // 53: quorate.v1.GetAccountStatementResponse
+	(PaymentStage)(0),                     // 3: quorate.v1.PaymentStage
+	(*RequestItem)(nil),                   // 4: quorate.v1.RequestItem
+	(*CallsOrder)(nil),                    // 5: quorate.v1.CallsOrder
+	(*CallOrder)(nil),                     // 6: quorate.v1.CallOrder
+	(*AttachedValue)(nil),                 // 7: quorate.v1.AttachedValue
+	(*PaymentOrder)(nil),                  // 8: quorate.v1.PaymentOrder
+	(*Payment)(nil),                       // 9: quorate.v1.Payment
+	(*Movement)(nil),                      // 10: quorate.v1.Movement
+	(*CallReview)(nil),                    // 11: quorate.v1.CallReview
+	(*CallLine)(nil),                      // 12: quorate.v1.CallLine
+	(*Effects)(nil),                       // 13: quorate.v1.Effects
+	(*AccountChange)(nil),                 // 14: quorate.v1.AccountChange
+	(*PolicyRuling)(nil),                  // 15: quorate.v1.PolicyRuling
+	(*DueVote)(nil),                       // 16: quorate.v1.DueVote
+	(*Warning)(nil),                       // 17: quorate.v1.Warning
+	(*ItemError)(nil),                     // 18: quorate.v1.ItemError
+	(*Total)(nil),                         // 19: quorate.v1.Total
+	(*LimitShare)(nil),                    // 20: quorate.v1.LimitShare
+	(*ReviewRequest)(nil),                 // 21: quorate.v1.ReviewRequest
+	(*ReviewResponse)(nil),                // 22: quorate.v1.ReviewResponse
+	(*ItemReview)(nil),                    // 23: quorate.v1.ItemReview
+	(*MatchRowsRequest)(nil),              // 24: quorate.v1.MatchRowsRequest
+	(*MatchRowsResponse)(nil),             // 25: quorate.v1.MatchRowsResponse
+	(*RowMatch)(nil),                      // 26: quorate.v1.RowMatch
+	(*CreateRequestsRequest)(nil),         // 27: quorate.v1.CreateRequestsRequest
+	(*CreateRequestsResponse)(nil),        // 28: quorate.v1.CreateRequestsResponse
+	(*RunId)(nil),                         // 29: quorate.v1.RunId
+	(*ExtendRunRequest)(nil),              // 30: quorate.v1.ExtendRunRequest
+	(*ExtendRunResponse)(nil),             // 31: quorate.v1.ExtendRunResponse
+	(*RequestName)(nil),                   // 32: quorate.v1.RequestName
+	(*ShownWarnings)(nil),                 // 33: quorate.v1.ShownWarnings
+	(*AnswerRequestsRequest)(nil),         // 34: quorate.v1.AnswerRequestsRequest
+	(*AnswerRequestsResponse)(nil),        // 35: quorate.v1.AnswerRequestsResponse
+	(*ApproveUnlessDeclinedRequest)(nil),  // 36: quorate.v1.ApproveUnlessDeclinedRequest
+	(*ApproveUnlessDeclinedResponse)(nil), // 37: quorate.v1.ApproveUnlessDeclinedResponse
+	(*CancelRequestsRequest)(nil),         // 38: quorate.v1.CancelRequestsRequest
+	(*CancelRequestsResponse)(nil),        // 39: quorate.v1.CancelRequestsResponse
+	(*AnswerResult)(nil),                  // 40: quorate.v1.AnswerResult
+	(*ListPaymentsRequest)(nil),           // 41: quorate.v1.ListPaymentsRequest
+	(*ListPaymentsResponse)(nil),          // 42: quorate.v1.ListPaymentsResponse
+	(*SearchPaymentsRequest)(nil),         // 43: quorate.v1.SearchPaymentsRequest
+	(*SearchPaymentsResponse)(nil),        // 44: quorate.v1.SearchPaymentsResponse
+	(*PaymentSum)(nil),                    // 45: quorate.v1.PaymentSum
+	(*ListRunsRequest)(nil),               // 46: quorate.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),              // 47: quorate.v1.ListRunsResponse
+	(*Run)(nil),                           // 48: quorate.v1.Run
+	(*GetPaymentRequest)(nil),             // 49: quorate.v1.GetPaymentRequest
+	(*GetPaymentResponse)(nil),            // 50: quorate.v1.GetPaymentResponse
+	(*GetAddressBookRequest)(nil),         // 51: quorate.v1.GetAddressBookRequest
+	(*GetAddressBookResponse)(nil),        // 52: quorate.v1.GetAddressBookResponse
+	(*Payee)(nil),                         // 53: quorate.v1.Payee
+	(*Asset)(nil),                         // 54: quorate.v1.Asset
+	(*Choice)(nil),                        // 55: quorate.v1.Choice
+	(*Attachment)(nil),                    // 56: quorate.v1.Attachment
+	(*Request)(nil),                       // 57: quorate.v1.Request
+	(BallotState)(0),                      // 58: quorate.v1.BallotState
+	(RequestAct)(0),                       // 59: quorate.v1.RequestAct
+	(FailureEvidence)(0),                  // 60: quorate.v1.FailureEvidence
+	(*Ballot)(nil),                        // 61: quorate.v1.Ballot
+	(*GetAccountStatementRequest)(nil),    // 62: quorate.v1.GetAccountStatementRequest
+	(*GetAccountStatementResponse)(nil),   // 63: quorate.v1.GetAccountStatementResponse
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
-	45, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
-	7,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
-	4,  // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
-	6,  // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
-	5,  // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
-	45, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
-	46, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
-	45, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
-	47, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
-	48, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
-	49, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
-	15, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
-	16, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
-	14, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
-	16, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
-	50, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
-	10, // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
-	46, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
-	12, // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
-	9,  // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
-	11, // 20: quorate.v1.CallReview.lines:type_name -> quorate.v1.CallLine
+	55, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
+	8,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
+	5,  // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
+	7,  // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
+	6,  // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
+	55, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
+	56, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
+	55, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
+	57, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
+	58, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
+	59, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
+	16, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
+	17, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
+	15, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
+	17, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
+	60, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
+	11, // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
+	56, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
+	13, // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
+	10, // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
+	12, // 20: quorate.v1.CallReview.lines:type_name -> quorate.v1.CallLine
 	0,  // 21: quorate.v1.CallLine.source:type_name -> quorate.v1.NameSource
-	13, // 22: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
-	45, // 23: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
-	19, // 24: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
-	3,  // 25: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
-	18, // 26: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
-	22, // 27: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
-	18, // 28: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
-	16, // 29: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
-	8,  // 30: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
-	17, // 31: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
-	8,  // 32: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
-	3,  // 33: quorate.v1.MatchRowsRequest.items:type_name -> quorate.v1.RequestItem
-	25, // 34: quorate.v1.MatchRowsResponse.matches:type_name -> quorate.v1.RowMatch
-	3,  // 35: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
-	8,  // 36: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
-	29, // 37: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
-	49, // 38: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
-	28, // 39: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	36, // 40: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	28, // 41: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
-	36, // 42: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
-	28, // 43: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	36, // 44: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	8,  // 45: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
-	17, // 46: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
-	1,  // 47: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	2,  // 48: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	8,  // 49: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	8,  // 50: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
-	8,  // 51: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	51, // 52: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	43, // 53: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	44, // 54: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	20, // 55: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	23, // 56: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
-	26, // 57: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	30, // 58: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	32, // 59: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	34, // 60: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
-	37, // 61: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	39, // 62: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	41, // 63: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	52, // 64: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
-	21, // 65: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	24, // 66: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
-	27, // 67: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	31, // 68: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	33, // 69: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	35, // 70: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
-	38, // 71: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	40, // 72: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	42, // 73: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	53, // 74: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
-	65, // [65:75] is the sub-list for method output_type
-	55, // [55:65] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	14, // 22: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
+	55, // 23: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
+	20, // 24: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
+	4,  // 25: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
+	19, // 26: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
+	23, // 27: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
+	19, // 28: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
+	17, // 29: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
+	9,  // 30: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
+	18, // 31: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
+	9,  // 32: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
+	4,  // 33: quorate.v1.MatchRowsRequest.items:type_name -> quorate.v1.RequestItem
+	26, // 34: quorate.v1.MatchRowsResponse.matches:type_name -> quorate.v1.RowMatch
+	4,  // 35: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
+	9,  // 36: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
+	29, // 37: quorate.v1.CreateRequestsResponse.run:type_name -> quorate.v1.RunId
+	4,  // 38: quorate.v1.ExtendRunRequest.items:type_name -> quorate.v1.RequestItem
+	28, // 39: quorate.v1.ExtendRunResponse.requests:type_name -> quorate.v1.CreateRequestsResponse
+	33, // 40: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
+	59, // 41: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
+	32, // 42: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	40, // 43: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	32, // 44: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
+	40, // 45: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
+	32, // 46: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	40, // 47: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	9,  // 48: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
+	18, // 49: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
+	1,  // 50: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	2,  // 51: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	9,  // 52: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	9,  // 53: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
+	3,  // 54: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
+	29, // 55: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
+	9,  // 56: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	45, // 57: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
+	3,  // 58: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
+	1,  // 59: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
+	29, // 60: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
+	48, // 61: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
+	29, // 62: quorate.v1.Run.id:type_name -> quorate.v1.RunId
+	9,  // 63: quorate.v1.Run.first:type_name -> quorate.v1.Payment
+	45, // 64: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
+	9,  // 65: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	61, // 66: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	53, // 67: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	54, // 68: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	21, // 69: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	24, // 70: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
+	27, // 71: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	30, // 72: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
+	34, // 73: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	36, // 74: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	38, // 75: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
+	41, // 76: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	43, // 77: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
+	46, // 78: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
+	49, // 79: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	51, // 80: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	62, // 81: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
+	22, // 82: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	25, // 83: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
+	28, // 84: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	31, // 85: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
+	35, // 86: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	37, // 87: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	39, // 88: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
+	42, // 89: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	44, // 90: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
+	47, // 91: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
+	50, // 92: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	52, // 93: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	63, // 94: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
+	82, // [82:95] is the sub-list for method output_type
+	69, // [69:82] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }
@@ -4006,8 +4875,8 @@ func file_quorate_v1_request_service_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_service_proto_rawDesc), len(file_quorate_v1_request_service_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   42,
+			NumEnums:      4,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,10 +25,13 @@ const (
 	RequestService_Review_FullMethodName                = "/quorate.v1.RequestService/Review"
 	RequestService_MatchRows_FullMethodName             = "/quorate.v1.RequestService/MatchRows"
 	RequestService_CreateRequests_FullMethodName        = "/quorate.v1.RequestService/CreateRequests"
+	RequestService_ExtendRun_FullMethodName             = "/quorate.v1.RequestService/ExtendRun"
 	RequestService_AnswerRequests_FullMethodName        = "/quorate.v1.RequestService/AnswerRequests"
 	RequestService_ApproveUnlessDeclined_FullMethodName = "/quorate.v1.RequestService/ApproveUnlessDeclined"
 	RequestService_CancelRequests_FullMethodName        = "/quorate.v1.RequestService/CancelRequests"
 	RequestService_ListPayments_FullMethodName          = "/quorate.v1.RequestService/ListPayments"
+	RequestService_SearchPayments_FullMethodName        = "/quorate.v1.RequestService/SearchPayments"
+	RequestService_ListRuns_FullMethodName              = "/quorate.v1.RequestService/ListRuns"
 	RequestService_GetPayment_FullMethodName            = "/quorate.v1.RequestService/GetPayment"
 	RequestService_GetAddressBook_FullMethodName        = "/quorate.v1.RequestService/GetAddressBook"
 	RequestService_GetAccountStatement_FullMethodName   = "/quorate.v1.RequestService/GetAccountStatement"
@@ -51,6 +54,9 @@ type RequestServiceClient interface {
 	// requested or paid changes nothing. A request is not an approval. The caller must be a
 	// requester, approver, client or operator of this node.
 	CreateRequests(ctx context.Context, in *CreateRequestsRequest, opts ...grpc.CallOption) (*CreateRequestsResponse, error)
+	// Creates requests as CreateRequests does, as further rows of a payment run that the caller has
+	// begun, also on another account. Anybody else's run is refused with NOT_YOUR_RUN.
+	ExtendRun(ctx context.Context, in *ExtendRunRequest, opts ...grpc.CallOption) (*ExtendRunResponse, error)
 	// Approves, declines or withdraws for this node's trustee, and returns when the answers are
 	// in the replicated log. Repeating the call is safe. The caller must be an approver, client
 	// or operator of this node.
@@ -63,6 +69,10 @@ type RequestServiceClient interface {
 	CancelRequests(ctx context.Context, in *CancelRequestsRequest, opts ...grpc.CallOption) (*CancelRequestsResponse, error)
 	// Lists the inbox, the open requests, or the history of any age.
 	ListPayments(ctx context.Context, in *ListPaymentsRequest, opts ...grpc.CallOption) (*ListPaymentsResponse, error)
+	// Finds open and past payments, with the number and the sums of all matches. It asks no chain.
+	SearchPayments(ctx context.Context, in *SearchPaymentsRequest, opts ...grpc.CallOption) (*SearchPaymentsResponse, error)
+	// Lists the inbox or the open requests with one entry for each payment run, oldest first.
+	ListRuns(ctx context.Context, in *ListRunsRequest, opts ...grpc.CallOption) (*ListRunsResponse, error)
 	// Returns the requests and the ballots of one transaction id, of any age.
 	GetPayment(ctx context.Context, in *GetPaymentRequest, opts ...grpc.CallOption) (*GetPaymentResponse, error)
 	// Returns this trustee's address book, and optionally the account's balances.
@@ -110,6 +120,16 @@ func (c *requestServiceClient) CreateRequests(ctx context.Context, in *CreateReq
 	return out, nil
 }
 
+func (c *requestServiceClient) ExtendRun(ctx context.Context, in *ExtendRunRequest, opts ...grpc.CallOption) (*ExtendRunResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExtendRunResponse)
+	err := c.cc.Invoke(ctx, RequestService_ExtendRun_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *requestServiceClient) AnswerRequests(ctx context.Context, in *AnswerRequestsRequest, opts ...grpc.CallOption) (*AnswerRequestsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AnswerRequestsResponse)
@@ -144,6 +164,26 @@ func (c *requestServiceClient) ListPayments(ctx context.Context, in *ListPayment
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListPaymentsResponse)
 	err := c.cc.Invoke(ctx, RequestService_ListPayments_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) SearchPayments(ctx context.Context, in *SearchPaymentsRequest, opts ...grpc.CallOption) (*SearchPaymentsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SearchPaymentsResponse)
+	err := c.cc.Invoke(ctx, RequestService_SearchPayments_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) ListRuns(ctx context.Context, in *ListRunsRequest, opts ...grpc.CallOption) (*ListRunsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListRunsResponse)
+	err := c.cc.Invoke(ctx, RequestService_ListRuns_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -206,6 +246,9 @@ type RequestServiceServer interface {
 	// requested or paid changes nothing. A request is not an approval. The caller must be a
 	// requester, approver, client or operator of this node.
 	CreateRequests(context.Context, *CreateRequestsRequest) (*CreateRequestsResponse, error)
+	// Creates requests as CreateRequests does, as further rows of a payment run that the caller has
+	// begun, also on another account. Anybody else's run is refused with NOT_YOUR_RUN.
+	ExtendRun(context.Context, *ExtendRunRequest) (*ExtendRunResponse, error)
 	// Approves, declines or withdraws for this node's trustee, and returns when the answers are
 	// in the replicated log. Repeating the call is safe. The caller must be an approver, client
 	// or operator of this node.
@@ -218,6 +261,10 @@ type RequestServiceServer interface {
 	CancelRequests(context.Context, *CancelRequestsRequest) (*CancelRequestsResponse, error)
 	// Lists the inbox, the open requests, or the history of any age.
 	ListPayments(context.Context, *ListPaymentsRequest) (*ListPaymentsResponse, error)
+	// Finds open and past payments, with the number and the sums of all matches. It asks no chain.
+	SearchPayments(context.Context, *SearchPaymentsRequest) (*SearchPaymentsResponse, error)
+	// Lists the inbox or the open requests with one entry for each payment run, oldest first.
+	ListRuns(context.Context, *ListRunsRequest) (*ListRunsResponse, error)
 	// Returns the requests and the ballots of one transaction id, of any age.
 	GetPayment(context.Context, *GetPaymentRequest) (*GetPaymentResponse, error)
 	// Returns this trustee's address book, and optionally the account's balances.
@@ -244,6 +291,9 @@ func (UnimplementedRequestServiceServer) MatchRows(context.Context, *MatchRowsRe
 func (UnimplementedRequestServiceServer) CreateRequests(context.Context, *CreateRequestsRequest) (*CreateRequestsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateRequests not implemented")
 }
+func (UnimplementedRequestServiceServer) ExtendRun(context.Context, *ExtendRunRequest) (*ExtendRunResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExtendRun not implemented")
+}
 func (UnimplementedRequestServiceServer) AnswerRequests(context.Context, *AnswerRequestsRequest) (*AnswerRequestsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AnswerRequests not implemented")
 }
@@ -255,6 +305,12 @@ func (UnimplementedRequestServiceServer) CancelRequests(context.Context, *Cancel
 }
 func (UnimplementedRequestServiceServer) ListPayments(context.Context, *ListPaymentsRequest) (*ListPaymentsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListPayments not implemented")
+}
+func (UnimplementedRequestServiceServer) SearchPayments(context.Context, *SearchPaymentsRequest) (*SearchPaymentsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SearchPayments not implemented")
+}
+func (UnimplementedRequestServiceServer) ListRuns(context.Context, *ListRunsRequest) (*ListRunsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRuns not implemented")
 }
 func (UnimplementedRequestServiceServer) GetPayment(context.Context, *GetPaymentRequest) (*GetPaymentResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetPayment not implemented")
@@ -340,6 +396,24 @@ func _RequestService_CreateRequests_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _RequestService_ExtendRun_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExtendRunRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).ExtendRun(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_ExtendRun_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).ExtendRun(ctx, req.(*ExtendRunRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _RequestService_AnswerRequests_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AnswerRequestsRequest)
 	if err := dec(in); err != nil {
@@ -412,6 +486,42 @@ func _RequestService_ListPayments_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _RequestService_SearchPayments_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SearchPaymentsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).SearchPayments(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_SearchPayments_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).SearchPayments(ctx, req.(*SearchPaymentsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RequestService_ListRuns_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRunsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).ListRuns(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_ListRuns_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).ListRuns(ctx, req.(*ListRunsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _RequestService_GetPayment_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetPaymentRequest)
 	if err := dec(in); err != nil {
@@ -479,6 +589,10 @@ var RequestService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _RequestService_CreateRequests_Handler,
 		},
 		{
+			MethodName: "ExtendRun",
+			Handler:    _RequestService_ExtendRun_Handler,
+		},
+		{
 			MethodName: "AnswerRequests",
 			Handler:    _RequestService_AnswerRequests_Handler,
 		},
@@ -493,6 +607,14 @@ var RequestService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListPayments",
 			Handler:    _RequestService_ListPayments_Handler,
+		},
+		{
+			MethodName: "SearchPayments",
+			Handler:    _RequestService_SearchPayments_Handler,
+		},
+		{
+			MethodName: "ListRuns",
+			Handler:    _RequestService_ListRuns_Handler,
 		},
 		{
 			MethodName: "GetPayment",
