@@ -1,6 +1,6 @@
 //! Collects the payments that a review compares with each other.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_engine::Engine;
@@ -199,10 +199,7 @@ pub(super) async fn in_memory(
         all
     };
     let all = viewer.node.look(look).await?;
-    let (cache, mut used) = (
-        &mut viewer.node.recent.answers().decoded,
-        HashMap::<_, Vec<_>>::new(),
-    );
+    let cache = &mut viewer.node.recent.answers().decoded;
     let all = Vec::from_iter(all.into_iter().map(|(tx_id, value, stage, is_committed)| {
         let is_same = |it: &&Arc<Decoded>| {
             it.value == value.0 && it.attachment.is_some() == value.1.is_some()
@@ -210,9 +207,13 @@ pub(super) async fn in_memory(
         let cached = cache
             .get(&tx_id)
             .and_then(|it| it.iter().find(is_same).cloned());
-        let decoded = cached
-            .unwrap_or_else(|| Known::new(&viewer.rules, tx_id.clone(), value, stage).decoded);
-        used.entry(tx_id).or_default().push(decoded.clone());
+        let decoded = cached.unwrap_or_else(|| {
+            let decoded = Known::new(&viewer.rules, tx_id.clone(), value, stage).decoded;
+            if like.is_none() {
+                cache.entry(tx_id).or_default().push(decoded.clone());
+            }
+            decoded
+        });
         Known {
             decoded,
             stage,
@@ -220,7 +221,11 @@ pub(super) async fn in_memory(
         }
     }));
     if like.is_none() {
-        *cache = used;
+        // A payment that only the cache still holds is no longer pending.
+        cache.retain(|_, values| {
+            values.retain(|it| Arc::strong_count(it) > 1);
+            !values.is_empty()
+        });
     }
     Ok(all)
 }

@@ -36,7 +36,9 @@ impl ReplicaCopy {
             if !path.exists() {
                 return Ok(T::default());
             }
-            let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+            // Only this thread has the connection, and its mutex would take a third of a search's time.
+            let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+            let connection = Connection::open_with_flags(path, flags)?;
             connection.busy_timeout(LOCKED)?;
             read(&connection)
         });
