@@ -3389,11 +3389,12 @@ func (x *ListPaymentsResponse) GetUndone() []*Payment {
 	return nil
 }
 
-// Selects payments of any age. All filters that are set must match.
+// Selects payments of any age, but no changes of the rules. All filters that are set must match.
 type SearchPaymentsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A part of the tx_id, the memo, or a payee's name or address, in any letter case. A text that is
-	// an amount, such as "1,250.50" or "1250.5 USD", also matches exactly that amount.
+	// Words, each of which must be a part of the tx_id, the memo, or a payee's name or address, in any
+	// letter case. A part of an address needs six characters. An amount, such as "1,250.50" or
+	// "1250.5 USD", also matches exactly that amount.
 	Text string `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
 	// A payee's whole name, which includes its former addresses, or a whole address.
 	Payee string `protobuf:"bytes,2,opt,name=payee,proto3" json:"payee,omitempty"`
@@ -3830,7 +3831,8 @@ type Run struct {
 	First *Payment `protobuf:"bytes,3,opt,name=first,proto3" json:"first,omitempty"`
 	// The sums of the rows.
 	Sums []*PaymentSum `protobuf:"bytes,4,rep,name=sums,proto3" json:"sums,omitempty"`
-	// How many rows have a decisive warning.
+	// How many rows have a finding that is not routine, are refused by the policy, have a due vote,
+	// or together exceed the balance.
 	Exceptions uint32 `protobuf:"varint,5,opt,name=exceptions,proto3" json:"exceptions,omitempty"`
 	// How many rows the node has not checked yet, so that they may be exceptions too.
 	Unchecked uint32 `protobuf:"varint,6,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
