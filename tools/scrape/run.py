@@ -6,7 +6,9 @@ alerts ask.
 BINARY is the built `quorate`, TOOLS the directory that tools/setup filled. On the
 cluster a transaction is decided, one is aborted by a liar, and a second choice is
 refused. Ends 0 only if every query is understood and gives series, but for those that
-ask for what has not happened (EMPTY).
+ask for what has not happened (EMPTY). The log then moves from etcd to PBFT, whose
+primary is stopped and started again. Every query of that dashboard must give a number
+above zero, or any number if it is in MAY_BE_ZERO.
 """
 
 import json
@@ -43,6 +45,11 @@ EMPTY = {
     "Chain problems",
 }
 
+PBFT = ROOT / "docker/grafana/dashboards/pbft.json"
+
+# No node loses its disk or lies in PBFT here, and a node catches up between two scrapes.
+MAY_BE_ZERO = ("consensus_quiet", "consensus_byzantine_violations", "consensus_lag")
+
 
 class Prometheus:
     """A server of its own, with the rules of this repository."""
@@ -63,6 +70,9 @@ class Prometheus:
             # The comment at the top names the targets, too.
             head, rest = config.split("global:", 1)
             config = head + "global:" + rest.replace(old, new)
+        # The test's alerts must not reach a real Alertmanager.
+        config = re.sub(r"(?m)^alerting:\n(?: .*\n)+", "", config)
+        check("alertmanagers:" not in config, "prometheus.yml still names an Alertmanager")
         path = directory / "prometheus.yml"
         path.write_text(config)
         with open(self.log_path, "wb") as log:
@@ -123,7 +133,10 @@ def until(what, true):
 def panels(dashboard):
     """Title and queries of every panel."""
     for panel in dashboard["panels"]:
-        queries = [target["expr"] for target in panel.get("targets", [])]
+        queries = [
+            target["expr"].replace("$instance", ".*").replace("$__rate_interval", "1m")
+            for target in panel.get("targets", [])
+        ]
         if queries:
             yield panel["title"], queries
 
@@ -159,13 +172,9 @@ def drive(cluster, prometheus):
     until("the rows are counted", lambda: prometheus.series("quorate_postgres_archived_submissions") > 0)
 
     asked = 0
-    for path in sorted((ROOT / "docker/grafana/dashboards").glob("*.json")):
+    for path in sorted(set(PBFT.parent.glob("*.json")) - {PBFT}):
         total = 0
         for title, queries in panels(json.loads(path.read_text())):
-            queries = [
-                query.replace("$instance", ".*").replace("$__rate_interval", "1m")
-                for query in queries
-            ]
             seen = lambda: sum(map(prometheus.series, queries))
             asked += len(queries)
             if title not in EMPTY:
@@ -183,6 +192,42 @@ def drive(cluster, prometheus):
     print(f"  {asked} queries understood, {len(loaded)} alerts loaded; firing: {', '.join(firing)}")
 
 
+def drive_pbft(cluster: Cluster, prometheus: Prometheus) -> None:
+    """Orders ballots with PBFT, through a view change and up to a checkpoint."""
+    names = [node.node_id for node in cluster.nodes]
+    # The first node will be stopped, and the last one has been banned for its lie.
+    voters = ",".join(names[1:-1])
+
+    def shows_after_a_vote(query: str) -> bool:
+        tx_id = f"pbft-{time.monotonic_ns()}"
+        cluster.quorate("vote", "--tx-id", tx_id, "--value", "42", "--node", voters)
+        return bool(prometheus.series(query))
+
+    print("  moving the log to PBFT", flush=True)
+    cluster.quorate("cluster", "move", "--to", "pbft", "--all")
+    dashboard = dict(panels(json.loads(PBFT.read_text())))
+    primary = f"({dashboard['Primary'][0]}) == 1"
+    until("a primary", lambda: shows_after_a_vote(primary))
+    shown = [it["metric"]["node_id"] for it in prometheus.ask("query", query=primary)["result"]]
+    check(shown == names[:1], f"the primary is {names[0]}, but the dashboard shows {shown}")
+
+    print("  stopping the primary, and voting up to a checkpoint", flush=True)
+    data = str(cluster.directory / "data")
+    cluster.quorate("dev", "--data-dir", data, "stop", names[0])
+    successor = f'{primary} and on (node_id) quorate_node_info{{node_id="{names[1]}"}}'
+    until("the next primary", lambda: shows_after_a_vote(successor))
+    cluster.quorate("dev", "--data-dir", data, "start", names[0])
+    until("a checkpoint", lambda: shows_after_a_vote("quorate_consensus_stable_sequence > 0"))
+
+    for title, queries in dashboard.items():
+        for query in queries:
+            # Both comparisons drop NaN, which is the quantile of an empty histogram.
+            bound = ">= 0" if any(name in query for name in MAY_BE_ZERO) else "> 0"
+            ever = f"last_over_time((({query}) {bound})[10m:1s])"
+            until(f"data in {PBFT.name}: {title}: {query}", lambda: prometheus.series(ever))
+    print(f"  {PBFT.name}: all {sum(map(len, dashboard.values()))} queries have data", flush=True)
+
+
 def main():
     binary, tools = map(pathlib.Path, sys.argv[1:])
     server = tools.resolve() / "bin/prometheus"
@@ -198,6 +243,7 @@ def main():
             cluster.start("--etcd")
             prometheus = Prometheus(server, pathlib.Path(directory), cluster.nodes)
             drive(cluster, prometheus)
+            drive_pbft(cluster, prometheus)
         except Miss as miss:
             print(f"\nthe end of the cluster's log:\n{cluster.log_tail()}\n", flush=True)
             if prometheus is not None:
