@@ -5,7 +5,7 @@
 #   setup.sh DIR        writes the files to DIR, which is /cluster in the containers
 #
 # These environment variables change the defaults. In a pattern, %d is the node's number,
-# and %02d is that number with two digits.
+# and %02d is that number with two digits. A port can be a sum, as in localhost:9000+%d.
 #
 #   NODES            the number of trustees                    [5]
 #   THRESHOLD        the number of votes that decide           [4]
@@ -30,6 +30,9 @@ generate=$here/generate-certs.sh
 # filled PATTERN NUMBER
 filled() {
     local padded=${1//%02d/$(printf '%02d' "$2")}
+    if [[ $padded =~ ^(.*:)([0-9]+)\+%d$ ]]; then
+        padded=${BASH_REMATCH[1]}$((BASH_REMATCH[2] + $2))
+    fi
     printf '%s' "${padded//%d/$2}"
 }
 
@@ -52,18 +55,23 @@ fi
 ledger_key=
 [ "${CHAIN:-}" = none ] || ledger_key="key_path = \"$dir/chain.key\""
 
+hosts=()
+for number in $(seq 1 "$nodes"); do
+    hosts[number]=$(filled "${HOST_PATTERN:-node%d:9000}" "$number")
+done
+
 for number in $(seq 1 "$nodes"); do
     id=node$number
     peers=
     for other in $(seq 1 "$nodes"); do
         [ "$other" = "$number" ] && continue
-        peers="$peers${peers:+, }\"node$other@$(filled "${HOST_PATTERN:-node%d:9000}" "$other")\""
+        peers="$peers${peers:+, }\"node$other@${hosts[other]}\""
     done
     cat >"$dir/$id.toml.new" <<END
 [node]
 node_id = "$id"
 listen_addr = "$(filled "${LISTEN_PATTERN:-0.0.0.0:9000}" "$number")"
-advertise_addr = "$(filled "${HOST_PATTERN:-node%d:9000}" "$number")"
+advertise_addr = "${hosts[number]}"
 health_addr = "$(filled "${HEALTH_PATTERN:-0.0.0.0:8080}" "$number")"
 data_dir = "$(filled "${DATA_PATTERN:-/var/lib/quorate/%d}" "$number")"
 

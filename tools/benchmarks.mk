@@ -70,16 +70,20 @@ bench-signals: ## Tune and measure the anomaly signals on simulated ballots
 	cargo build $(WORKSPACE) --example signals
 	$(TARGET)/debug/examples/signals
 
-AGAINST ?= e773596
+AGAINST ?= e47e296
 BOTH = $(TARGET)/$(AGAINST)/target/measure/quorate $(TARGET)/measure/quorate
+
+define BUILD_BOTH
+mkdir -p $(TARGET)/$(AGAINST)
+git archive $(AGAINST) | tar -x -C $(TARGET)/$(AGAINST)
+cd $(TARGET)/$(AGAINST) && cargo build --locked --profile measure --target-dir target -p quorate-cli
+cargo build --locked --profile measure -p quorate-cli
+endef
 
 .PHONY: bench-against
 bench-against: ## Compare with an earlier release (AGAINST) at fixed rates, at the peak and over long links (1 hour)
 	@tools/setup cluster
-	mkdir -p $(TARGET)/$(AGAINST)
-	git archive $(AGAINST) | tar -x -C $(TARGET)/$(AGAINST)
-	cd $(TARGET)/$(AGAINST) && cargo build --locked --profile measure --target-dir target -p quorate-cli
-	cargo build --locked --profile measure -p quorate-cli
+	$(BUILD_BOTH)
 	tools/bench-against $(BOTH)
 	tools/bench-against $(BOTH) --pbft
 	tools/bench-against $(BOTH) --pbft --scenario distance
@@ -96,10 +100,22 @@ bench-keys: ## Compare keys in SoftHSM with keys in files on the cluster of `mak
 	tools/bench-against $(TARGET)/measure/quorate $(TARGET)/measure/quorate --softhsm vote,node
 
 .PHONY: bench-sizes
-bench-sizes: ## Measure the CPU time that one node needs for a ballot in clusters of 5, 10 and 20 nodes
+bench-sizes: ## Compare a node's CPU time with an earlier release (AGAINST) in clusters of 5 to 50 nodes (30 minutes)
 	@tools/setup build
+	$(BUILD_BOTH)
+	$(MORE_FILES) tools/bench-sizes --against $(BOTH)
+
+.PHONY: bench-stages
+bench-stages: ## Measure each stage of a ballot, and the abort after a lie, from the traces of an unloaded cluster
+	@tools/setup trace
 	cargo build --locked --profile measure -p quorate-cli
-	tools/bench-sizes $(TARGET)/measure/quorate
+	tools/bench-stages $(TARGET)/measure/quorate --jaeger $(TOOLS)/bin/jaeger
+
+.PHONY: bench-load
+bench-load: ## Run and check a load SCENARIO: steady (1 hour), liars (5 minutes, the default), fifty, hundred or day
+	@tools/setup cluster
+	cargo build --locked --profile measure -p quorate-cli
+	tools/bench-load $(TARGET)/measure/quorate $(or $(SCENARIO),liars) --out $(TARGET)/load
 
 .PHONY: bench-list
 bench-list:

@@ -34,8 +34,20 @@ def ms_per_ballot(state: Path, before: dict[str, float], ballots: int) -> dict[s
     return {part: (used - before[part]) * 1000 / ballots for part, used in seconds(state).items()}
 
 
+def memory(state: Path, field: str = "VmRSS") -> dict[str, int]:
+    """The resident bytes of each node that is running. With "VmHWM", the most that it has had so far."""
+    found = {}
+    for file in (state / "run").glob("node*"):
+        try:
+            status = Path(f"/proc/{file.read_text().split()[0]}/status").read_text()
+        except OSError:
+            continue
+        # A process that has ended, but has not been reaped, lacks the field.
+        if rest := status.partition(f"{field}:")[2]:
+            found[file.name] = int(rest.split()[0]) * 1024
+    return found
+
+
 def peak_mib(state: Path) -> int:
     """The most resident memory that any running node has had so far."""
-    pids = [file.read_text().split()[0] for file in (state / "run").glob("node*")]
-    lines = [line for pid in pids for line in Path(f"/proc/{pid}/status").read_text().splitlines()]
-    return max(int(line.split()[1]) for line in lines if line.startswith("VmHWM:")) // 1024
+    return max(memory(state, "VmHWM").values()) >> 20

@@ -23,9 +23,9 @@ class Cluster:
     # The build that generates the load. It is the same for all clusters that are compared.
     client: Path
 
-    def run(self, *words: object) -> str:
+    def run(self, *words: object, stdin: str | None = None) -> str:
         command = [str(word) for word in words]
-        return subprocess.run(command, env=self.env, check=True, stdout=subprocess.PIPE, text=True, timeout=900).stdout
+        return subprocess.check_output(command, env=self.env, input=stdin, text=True, timeout=900)
 
     def move_to_pbft(self, build: Path) -> None:
         """The nodes refuse the move until their streams are up, which takes a while over long links."""
@@ -50,17 +50,20 @@ class Cluster:
         return told
 
 
+def configured(state: Path, build: Path, client: Path, **settings: object) -> Cluster:
+    """`settings` are variables of tools/cluster, such as SIZE for QUORATE_CLUSTER_SIZE."""
+    env = {name: value for name, value in os.environ.items() if name not in ("QUORATE_ENDPOINT", "QUORATE_CONTEXT")}
+    # The default port is an ephemeral one, which a connection of the previous round may still hold.
+    settings = {"POSTGRES_PORT": 15432, **settings}
+    env.update({f"QUORATE_CLUSTER_{name}": str(value) for name, value in settings.items()})
+    env.update(QUORATE=str(build), QUORATE_CLUSTER_DIR=str(state), QUORATE_CONFIG=str(state / "contexts.toml"))
+    return Cluster(state, env, client)
+
+
 @contextlib.contextmanager
 def running(build: Path, client: Path, pbft: bool, **settings: object) -> Iterator[Cluster]:
-    """`settings` are variables of tools/cluster, such as SIZE for QUORATE_CLUSTER_SIZE."""
     with tempfile.TemporaryDirectory() as directory:
-        state = Path(directory, "cluster")
-        env = {name: value for name, value in os.environ.items() if name not in ("QUORATE_ENDPOINT", "QUORATE_CONTEXT")}
-        # The default port is an ephemeral one, which a connection of the previous round may still hold.
-        settings = {"POSTGRES_PORT": 15432, **settings}
-        env.update({f"QUORATE_CLUSTER_{name}": str(value) for name, value in settings.items()})
-        env.update(QUORATE=str(build), QUORATE_CLUSTER_DIR=str(state), QUORATE_CONFIG=str(state / "contexts.toml"))
-        cluster = Cluster(state, env, client)
+        cluster = configured(Path(directory, "cluster"), build, client, **settings)
         try:
             cluster.run(CLUSTER, "up")
             if pbft:
