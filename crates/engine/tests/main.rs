@@ -21,6 +21,7 @@ mod recorded;
 mod released;
 mod settings;
 mod slow;
+mod traffic;
 mod vetoes;
 
 use quorate_engine::Effect;

@@ -55,6 +55,10 @@ impl<P: Clone + Ord> Wants<P> {
         self.wants.len()
     }
 
+    pub(crate) fn contains(&self, id: &MessageId) -> bool {
+        self.wants.contains_key(id)
+    }
+
     /// Records that a peer has a message that this node lacks. If the list is full, a better peer
     /// replaces the worst one that has not been asked. Otherwise the earliest announcers could be
     /// the only peers that are ever asked.

@@ -21,6 +21,7 @@ use quorate_protocol::wire::{
 use quorate_protocol::{NodeId, TxId};
 
 use crate::engine::votes::evaluate::earlier;
+use crate::engine::votes::spreading::batch_of;
 
 use super::start::Phase;
 use crate::api::{Alert, Effect, Now, Record, Ticket, Written};
@@ -82,7 +83,7 @@ pub(crate) struct Writer {
     /// No head is signed before this time, because one is being signed or the key was unavailable.
     next_head_mono: u64,
     told_mono: Option<u64>,
-    /// From when on the next head goes through the mesh.
+    /// From when on the next head goes to every member.
     spread_mono: u64,
     /// When the store was asked last where the log ends.
     looked_mono: u64,
@@ -137,6 +138,11 @@ impl Writer {
         self.tells = true;
     }
 
+    /// Has the time of the next write worked out anew.
+    pub(crate) fn reconsider(&mut self) {
+        self.rests = None;
+    }
+
     /// This node writes no more.
     pub(crate) fn retire(&mut self) {
         self.backlog.keep(0, |_| false);
@@ -145,6 +151,12 @@ impl Writer {
     /// Whether a head names a recent segment of this node's log.
     pub(crate) fn has(&self, head: &SignedHead) -> bool {
         self.digests.get(&head.body.number) == Some(&head.body.segment_digest)
+    }
+
+    /// Whether a member has said that it holds this node's log up to a segment.
+    pub(crate) fn is_held_by(&self, member: &NodeId, number: u64) -> bool {
+        let head = self.heads.get(member);
+        head.is_some_and(|head| head.body.number >= number && self.has(head))
     }
 
     /// The members that hold this node's log, as far as they have said so, and up to where.
@@ -235,6 +247,10 @@ impl Engine {
         if self.writer.first != writer {
             self.writer_changed(now);
         }
+        // The writer may never have seen the other vote of a double voter.
+        for vote in self.writer.backlog.new_second_votes(&self.state) {
+            self.tell(self.writer.first.clone().as_slice(), batch_of(vote));
+        }
         if !believed.is_empty() {
             self.out.push(Effect::Believed {
                 entries: believed,
@@ -321,7 +337,7 @@ impl Engine {
             return;
         }
         let patience = self.patience(now);
-        let stalls = self.writer.reads_mono[0] + self.turn() * self.stagger_ms();
+        let stalls = self.writer.reads_mono[0] + self.turn_ms();
         let resend = now.mono_ms + 2 * self.stagger_ms();
         let threshold = self.state.rules().threshold();
         let head_lasts_ms = self.head_lasts_ms();
@@ -447,7 +463,7 @@ impl Engine {
 
     /// Why this node should open no further ballot, if the log does not keep up with its votes.
     pub(crate) fn back_pressure(&self, now: Now) -> Option<String> {
-        let patience = self.turn() * self.stagger_ms();
+        let patience = self.turn_ms();
         self.writer.backlog.pressure(&self.state, now, patience)
     }
 

@@ -137,6 +137,8 @@ impl Engine {
     /// Relays the new statements of a frame after the whole frame has been verified. Of statements
     /// that were sent `direct`, only the votes are passed on, and only by announcements.
     pub(crate) fn relay(&mut self, now: Now, from: &NodeId, heard: Vec<Heard>, direct: bool) {
+        // A busy author sends its votes to the writer alone, which may not be busy yet.
+        let announces = self.announces_votes() && !self.writes() || self.knows_a_fork();
         let Some(mesh) = &mut self.mesh else { return };
         for heard in heard {
             if direct && !matches!(heard.said, Said::Vote(_)) {
@@ -149,7 +151,9 @@ impl Engine {
             if mesh.arrived(from, &id) {
                 continue;
             }
+            let is_plain = matches!(heard.said, Said::Vote(_)) && (direct || mesh.wants(&id));
             match (heard.worth, heard.author) {
+                (Worth::New, _) if is_plain && !announces => mesh.remember(now.mono_ms, from, id),
                 (Worth::New, Some(author)) if direct => {
                     mesh.offer(now.mono_ms, Some(from), (id, author, heard.said, len));
                 }
@@ -261,7 +265,7 @@ impl Engine {
 
     /// Sends a frame to a peer, unless its queue is full: then the peer is told what
     /// there is when it has drained.
-    fn send_to(&mut self, to: &NodeId, body: frame::Body) {
+    pub(super) fn send_to(&mut self, to: &NodeId, body: frame::Body) {
         if let Some(id) = self.peers.stream_to(to)
             && self.peers.has_room(id)
         {

@@ -141,6 +141,9 @@ impl Engine {
         self.timers.unset(Timer::Greeting(id));
         self.timers.unset(Timer::Resync(id));
         self.messages_lost(id);
+        if self.slack_ms() > 0 {
+            self.writer.reconsider();
+        }
         if let Some(peer) = self.peers.remove(id)
             && let Some(mesh) = &mut self.mesh
         {
@@ -447,13 +450,28 @@ impl Engine {
     /// mesh if this node lacks streams to more members than the cluster tolerates. Relaying makes
     /// every node receive a statement about six times, so it is not used otherwise.
     pub(crate) fn broadcast(&mut self, now: Now, batch: wire::Batch) {
-        let rules = self.state.rules();
-        match self.peers.missing(rules.total()) <= rules.tolerated() {
+        match self.is_well_connected() {
             true => {
-                self.offer_votes(now, &batch.votes);
+                if self.announces_votes() {
+                    self.offer_votes(now, &batch.votes);
+                }
                 self.send_to_all(batch);
             }
             false => self.spread(now, batch),
+        }
+    }
+
+    /// Whether this node lacks streams to no more members than the cluster tolerates.
+    pub(crate) fn is_well_connected(&self) -> bool {
+        let rules = self.state.rules();
+        self.peers.missing(rules.total()) <= rules.tolerated()
+    }
+
+    /// Sends statements to those of these members to which this node has a stream.
+    pub(crate) fn tell(&mut self, members: &[NodeId], mut batch: wire::Batch) {
+        batch.direct = self.mesh.is_some();
+        for member in members {
+            self.send_to(member, frame::Body::Batch(batch.clone()));
         }
     }
 

@@ -34,11 +34,19 @@ impl Engine {
             .retain(|_, it| now.mono_ms < it.mono_ms + PRESENT_MS);
     }
 
+    pub(crate) fn lacks_stream_to(&self, member: &NodeId) -> bool {
+        !self.is_own(member) && self.peers.stream_to(member).is_none()
+    }
+
+    /// Whether this node has a stream to every member that is not banned, and so needs no mesh.
+    pub(crate) fn has_all_streams(&self) -> bool {
+        let mut members = self.state.rules().members().map(|it| &it.node_id);
+        members.all(|it| !self.lacks_stream_to(it) || self.state.is_banned(it))
+    }
+
     /// Whether this node has a stream to a member, or hears it through a peer.
     pub fn reaches(&self, member: &NodeId) -> bool {
-        self.is_own(member)
-            || self.peers.stream_to(member).is_some()
-            || self.presence.get(member).is_some_and(|it| it.is_relayed)
+        !self.lacks_stream_to(member) || self.presence.get(member).is_some_and(|it| it.is_relayed)
     }
 
     /// The members that are not banned, but are unreachable or sign nothing, as in a quarantine.
@@ -57,9 +65,13 @@ impl Engine {
             .collect()
     }
 
-    /// Sends this node's regular head. While a request is released, a cluster without a mesh adds
-    /// the peers' heads, because two approvers may lack a stream to each other.
+    /// Sends this node's regular head, through the mesh if a stream is missing. While a request is
+    /// released, a cluster without a mesh adds the peers' heads, because two approvers may lack a
+    /// stream to each other.
     pub(crate) fn spread_head(&mut self, now: Now, own: Batch) {
+        if self.mesh.is_some() && self.has_all_streams() {
+            return self.send_to_all(own);
+        }
         if self.mesh.is_some() || self.state.requests().all(|(_, it)| it.release.is_none()) {
             return self.spread(now, own);
         }

@@ -151,7 +151,7 @@ impl Admission {
         self.kept.insert(tx_id, (request, submit));
     }
 
-    fn forget_old(&mut self, now: Now) {
+    fn forget_old(&mut self, now: Now, slack_ms: u64) {
         let is_older = |since: u64, ms: u64| now.mono_ms >= since + ms;
         let latency_ms = TARGET_MS + SEGMENTS * self.calm_ms;
         while let Some(_old) = self.finished.pop_front_if(|at| is_older(*at, latency_ms)) {}
@@ -166,8 +166,10 @@ impl Admission {
         }
         if now.mono_ms >= self.sweep_mono {
             self.sweep_mono = now.mono_ms + STUCK_MS / 10;
-            self.voting.retain(|_, at| !is_older(*at, STUCK_MS));
-            self.deciding.retain(|_, at| !is_older(*at, STUCK_MS));
+            self.voting
+                .retain(|_, at| !is_older(*at + slack_ms, STUCK_MS));
+            self.deciding
+                .retain(|_, at| !is_older(*at + slack_ms, STUCK_MS));
         }
     }
 }
@@ -206,7 +208,7 @@ impl Engine {
     /// Lets the waiting votes open their ballots as far as there is room, and turns away those that
     /// have waited too long.
     pub(crate) fn admit(&mut self, now: Now) {
-        self.admission.forget_old(now);
+        self.admission.forget_old(now, self.slack_ms());
         while let Some((since, tx_id, request)) = self.admission.waiting.pop_front() {
             let has_room = self.admission.has_room();
             let may_wait = now.mono_ms < since + WAIT_MS && self.admission.waiting() < MOST_WAITING;

@@ -8,6 +8,7 @@ use quorate_protocol::statement::ObservationBody;
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{self, BallotState, SignedStatement};
 
+use super::spreading::after_slack;
 use crate::api::Now;
 use crate::engine::local::Journal;
 use crate::engine::{Engine, Signing, Timer};
@@ -163,6 +164,7 @@ impl Engine {
 
     /// Resends this node's statements about a ballot until the ballot has its proof.
     fn resend_own(&mut self, now: Now, ballot: &Ballot) -> Option<u64> {
+        let slack_ms = self.slack_ms();
         let local = self.locals.get_mut(&ballot.tx_id)?;
         let undone = local.says_undone(ballot);
         let own = local.own_observation.as_ref();
@@ -185,18 +187,21 @@ impl Engine {
                 local.resend_after_ms = RESEND_MS.0;
                 local.resend_mono = Some(now.mono_ms + local.resend_after_ms);
             }
-            Some(at) if at <= now.mono_ms => {
-                local.resend_after_ms = (local.resend_after_ms * 2).min(RESEND_MS.1);
+            Some(at) if at + slack_ms <= now.mono_ms => {
+                let pause_ms = local.resend_after_ms;
+                local.resend_after_ms = (pause_ms * 2).min(RESEND_MS.1);
                 local.resend_mono = Some(now.mono_ms + local.resend_after_ms);
                 let at = local.resend_mono;
                 let mut batch = wire::Batch::default();
                 local.add_own_statements(&mut batch);
-                if !self.remind(now, &ballot.tx_id) {
+                if let Some(deputies) = self.deputies(pause_ms) {
+                    self.tell(&deputies, batch);
+                } else if self.has_all_streams() || !self.remind(now, &ballot.tx_id) {
                     self.broadcast(now, batch);
                 }
                 return at;
             }
-            Some(_) => {}
+            Some(at) => return Some(after_slack(now, at, slack_ms)),
         }
         local.resend_mono
     }

@@ -5,12 +5,16 @@
 //! That takes N² frames, so a busy node sends both to the writer first. The writer puts the votes
 //! into the log, and passes t heads on in one frame. A moment later, the node itself sends the others
 //! what they may still lack, so that a faulty writer can cause only a short delay.
+//!
+//! In a large cluster, repeating everything to everybody would make a busy writer later still. The
+//! first repeats therefore go only to its *deputies*, which are the nodes that take over first.
 
 use std::collections::BTreeMap;
 
-use quorate_protocol::TxId;
+use quorate_protocol::ballot::is_final;
 use quorate_protocol::state::WITH_RELAYS;
 use quorate_protocol::wire::{Batch, SignedStatement, TracedVote};
+use quorate_protocol::{NodeId, TxId};
 
 use crate::api::Now;
 use crate::engine::{Engine, LEAST_STAGGER_MS, Timer};
@@ -21,14 +25,20 @@ const BUSY: usize = 2;
 /// The longest that the other peers wait for a vote.
 const LATER_MS: u64 = 1_000;
 
-/// Between nodes whose votes take longer, the detour over the writer would slow ballots down.
+/// Between nodes whose votes take longer, the detour over the writer would slow ballots down. A
+/// large cluster takes the detour anyway, because N² frames take longer.
 const NEAR_MS: u64 = 80;
+
+/// So many deputies get the first repeat. Their number doubles with the pause between repeats.
+const DEPUTIES: u64 = 3;
 
 /// What only the writer has got.
 #[derive(Default)]
 pub(crate) struct Unspread {
     votes: BTreeMap<TxId, Sent>,
     head: Option<SignedStatement>,
+    /// By when the ballots that were decided up to a segment should have their proofs.
+    awaited: (u64, u64),
     /// Until when peers may count on this node to pass their heads on, if it is the writer.
     relays_mono: u64,
     /// Up to which segment this node has passed on the heads of t members.
@@ -37,7 +47,9 @@ pub(crate) struct Unspread {
 
 struct Sent {
     vote: SignedStatement,
-    since_mono: u64,
+    due_mono: u64,
+    /// The pause that ends then.
+    pause_ms: u64,
     /// The segment that has recorded the vote.
     segment: Option<u64>,
 }
@@ -59,7 +71,7 @@ impl Unspread {
 }
 
 /// Each vote gets its own batch. A peer's queue is limited in frames, so a frame must stay small.
-fn batch_of(vote: SignedStatement) -> Batch {
+pub(crate) fn batch_of(vote: SignedStatement) -> Batch {
     let traced = TracedVote {
         vote: Some(vote),
         traceparent: String::new(),
@@ -77,6 +89,12 @@ pub(crate) fn batch_of_heads(heads: impl IntoIterator<Item = SignedStatement>) -
     }
 }
 
+/// When to look again at a repeat that is due at `due_mono` but for the writer's slack. The slack
+/// may end early, because the writer's stream may break.
+pub(crate) fn after_slack(now: Now, due_mono: u64, slack_ms: u64) -> u64 {
+    (now.mono_ms + LATER_MS).clamp(due_mono, due_mono + slack_ms)
+}
+
 impl Engine {
     pub(crate) fn spread_vote(&mut self, now: Now, tx_id: &TxId, vote: SignedStatement) {
         // In a longer settle window, a peer could still write a dissent that the writer skips.
@@ -85,14 +103,21 @@ impl Engine {
             return self.broadcast(now, batch_of(vote));
         }
         self.tell_writer(now, batch_of(vote.clone()));
+        let pause_ms = self.spread_after_ms();
         let sent = Sent {
             vote,
-            since_mono: now.mono_ms,
+            due_mono: now.mono_ms + pause_ms,
+            pause_ms,
             segment: None,
         };
+        self.timers.wake_by(Timer::Spread, sent.due_mono);
         self.unspread.votes.insert(tx_id.clone(), sent);
-        let at = now.mono_ms + self.spread_after_ms();
-        self.timers.wake_by(Timer::Spread, at);
+    }
+
+    /// Whether the mesh should announce votes that were sent directly. Under load, all nodes would
+    /// request and relay what the log is about to bring them.
+    pub(crate) fn announces_votes(&self) -> bool {
+        self.admission.in_progress().max(self.unspread.votes.len()) < BUSY || self.knows_a_fork()
     }
 
     /// Sends a head that decisions wait for.
@@ -100,15 +125,18 @@ impl Engine {
         let batch = batch_of_heads([head.clone()]);
         let is_busy = self.admission.deciding() >= BUSY && self.state.protocol() >= WITH_RELAYS;
         if is_busy {
-            self.unspread.relays_mono = now.mono_ms + LATER_MS;
+            self.unspread.relays_mono = now.mono_ms + LATER_MS + self.slack_ms();
         }
-        if !is_busy || self.admission.calm_ms() > NEAR_MS {
+        let is_large = self.mesh.is_some() || self.slack_ms() > 0;
+        if !is_busy || self.admission.calm_ms() > NEAR_MS && !is_large {
             self.unspread.head = None;
             return self.broadcast(now, batch);
         }
         self.tell_writer(now, batch);
-        self.unspread.head = Some(head);
         let at = now.mono_ms + self.spread_after_ms();
+        if self.unspread.head.replace(head).is_none() {
+            self.unspread.awaited = (self.position(), at);
+        }
         self.timers.wake_by(Timer::Spread, at);
     }
 
@@ -130,22 +158,112 @@ impl Engine {
         (self.state.rules().vote_timeout_ms() / 16).clamp(4, LATER_MS)
     }
 
-    /// Broadcasts the latest head, and the older votes that some member may still lack.
-    pub(crate) fn spread_the_rest(&mut self, now: Now) {
-        let (held, after_ms) = (self.held_by_all(), self.spread_after_ms());
-        let unspread = &mut self.unspread.votes;
-        unspread.retain(|_, it| it.segment.is_none_or(|number| number > held));
-        // Votes that are nearly due go too, so that the streams can send many together.
-        let due = unspread.extract_if(.., |_, it| {
-            it.since_mono + after_ms <= now.mono_ms + after_ms / 4
-        });
-        let mut batches: Vec<_> = due.map(|(_, it)| batch_of(it.vote)).collect();
-        if let Some(oldest) = unspread.values().map(|it| it.since_mono).min() {
-            self.timers.wake_at(Timer::Spread, oldest + after_ms);
+    /// The nodes that get a statement which is still missing after this pause. Returns `None` if
+    /// every node gets it: in a small cluster, after a long wait, or if something else is wrong.
+    pub(crate) fn deputies(&self, pause_ms: u64) -> Option<Vec<NodeId>> {
+        let (rules, count) = (self.state.rules(), DEPUTIES * pause_ms.div_ceil(LATER_MS));
+        // The next repeat comes four such pauses after the statement, at the latest.
+        let has_time = 4 * pause_ms <= rules.vote_timeout_ms() / 8;
+        let are_few = self.mesh.is_some() && 4 * count <= rules.total() as u64;
+        if !has_time || !are_few || !self.is_well_connected() || self.knows_a_fork() {
+            return None;
         }
-        batches.extend(self.unspread.head.take().map(|it| batch_of_heads([it])));
-        for batch in batches {
-            self.broadcast(now, batch);
+        let members = || rules.members().map(|it| &it.node_id);
+        let writer = self.writer.first.as_ref()?;
+        let later = members().filter(|it| *it > writer);
+        let in_turn = later.chain(members().filter(|it| *it < writer));
+        let able = in_turn.filter(|it| !self.lacks_stream_to(it));
+        Some(able.take(count as usize).cloned().collect())
+    }
+
+    /// Repeats the latest head, and the older votes that some member may still lack.
+    pub(crate) fn spread_the_rest(&mut self, now: Now) {
+        // Votes that are nearly due go too, so that the streams can send many together.
+        let (soon, slack_ms) = (now.mono_ms + self.spread_after_ms() / 4, self.slack_ms());
+        let (held, unspread) = (self.held_by_all(), &mut self.unspread.votes);
+        unspread.retain(|_, it| it.segment.is_none_or(|number| number > held));
+        let is_urgent = |tx_id: &TxId, sent: &Sent| {
+            let deadline_ms = self.state.ballot(tx_id).and_then(|it| it.deadline_ms());
+            deadline_ms.is_some_and(|it| it <= now.wall_ms + 8 * sent.pause_ms + slack_ms)
+        };
+        let due = unspread.iter().filter(|(_, it)| it.due_mono <= soon);
+        let due = due.map(|(tx_id, it)| (tx_id.clone(), it.due_mono, is_urgent(tx_id, it)));
+        let due = due.filter(|(_, due_mono, is_urgent)| *is_urgent || due_mono + slack_ms <= soon);
+        for (tx_id, _, is_urgent) in due.collect::<Vec<_>>() {
+            let Some(mut sent) = self.unspread.votes.remove(&tx_id) else {
+                continue;
+            };
+            let Some(deputies) = self.deputies(sent.pause_ms).filter(|_| !is_urgent) else {
+                self.spread_finally(now, sent);
+                continue;
+            };
+            if sent.segment.is_none() {
+                self.tell(&deputies, batch_of(sent.vote.clone()));
+            }
+            sent.pause_ms *= 2;
+            sent.due_mono = now.mono_ms + sent.pause_ms;
+            self.unspread.votes.insert(tx_id, sent);
+        }
+        if let Some(next) = self.unspread.votes.values().map(|it| it.due_mono).min() {
+            self.timers
+                .wake_at(Timer::Spread, after_slack(now, next, slack_ms));
+        }
+        if self.unspread.head.is_some() && self.head_is_needed(now) {
+            let head = self.unspread.head.take();
+            self.broadcast(now, batch_of_heads(head));
+        }
+    }
+
+    /// Whether the head that only the writer has got must go to all nodes now. In a large cluster
+    /// it need not, if the log shows in time that the writer has passed the heads on.
+    fn head_is_needed(&mut self, now: Now) -> bool {
+        if self.mesh.is_none() {
+            return true;
+        }
+        let (number, due_mono) = self.unspread.awaited;
+        let due_mono = after_slack(now, due_mono, self.slack_ms());
+        if now.mono_ms < due_mono {
+            self.timers.wake_by(Timer::Spread, due_mono);
+        } else if self.deputies(LATER_MS).is_none() || self.may_lack_heads(number) {
+            return true;
+        } else if self.writer.is_held_by(&self.config.node_id, number + 1) {
+            self.unspread.awaited = (self.position(), now.mono_ms + LATER_MS);
+            self.timers.wake_by(Timer::Spread, now.mono_ms + LATER_MS);
+        } else {
+            self.unspread.head = None;
+        }
+        false
+    }
+
+    /// Whether some node may wait for the heads up to a segment. New rules, requests and attempts
+    /// need heads too, and the log does not show whether they wait for them.
+    fn may_lack_heads(&self, number: u64) -> bool {
+        let decided = self.locals.iter();
+        let decided = decided.filter(|(_, it)| it.decided_at.is_some_and(|at| at <= number));
+        let mut ballots = decided.filter_map(|(tx_id, _)| self.state.ballot(tx_id));
+        ballots.any(|it| !it.is_proven() || it.has_last_nonce && !is_final(it.state))
+            || self.state.changing().is_some()
+            || self.state.requests().next().is_some()
+            || self.state.rules().settlement().attempts().is_some()
+    }
+
+    /// Sends a vote to every member that has not shown that it holds the vote's segment.
+    fn spread_finally(&mut self, now: Now, sent: Sent) {
+        let batch = batch_of(sent.vote);
+        let Some(number) = sent.segment.filter(|_| self.is_well_connected()) else {
+            return self.broadcast(now, batch);
+        };
+        let members = self.state.rules().members().map(|it| &it.node_id);
+        let lacking = members.filter(|it| !self.writer.is_held_by(it, number));
+        let lacking: Vec<_> = lacking.cloned().collect();
+        // A member that is at work without a stream to this node can ask the mesh.
+        let is_remote = |it| self.lacks_stream_to(it) && self.reaches(it);
+        match lacking.iter().any(is_remote) {
+            true => {
+                self.offer_votes(now, &batch.votes);
+                self.send_to_all(batch);
+            }
+            false => self.tell(&lacking, batch),
         }
     }
 }

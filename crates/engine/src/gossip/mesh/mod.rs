@@ -264,6 +264,11 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         }
     }
 
+    /// Whether a message was announced and has not come yet.
+    pub fn wants(&self, id: &MessageId) -> bool {
+        self.wants.contains(id)
+    }
+
     /// A message cannot be judged yet: it is not asked for until it is announced again.
     pub fn postpone(&mut self, id: &MessageId) {
         self.wants.came(id);
@@ -449,7 +454,7 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
 
     /// Picks `count` random peers outside the mesh.
     fn lazy(&mut self, count: usize) -> Vec<P> {
-        let others = self.those(|peer| peer.connected && !peer.is_in_mesh());
+        let others = self.those(|peer| count > 0 && peer.connected && !peer.is_in_mesh());
         self.rng.pick(others, count)
     }
 

@@ -40,6 +40,8 @@ struct Waiting {
     parsed: Option<Box<(Header, VoteBody)>>,
     /// Whether this is a vote on a ballot that the log does not have yet.
     opens: bool,
+    /// Whether the log was found to have another vote of this trustee.
+    is_second: bool,
     /// The peer whose report this is.
     reporter: Option<NodeId>,
     /// The time that a vote bears.
@@ -195,6 +197,7 @@ impl Backlog {
             vote,
             parsed: None,
             opens: false,
+            is_second: false,
             reporter: None,
             dated_ms,
             since: if alone { 0 } else { now.mono_ms },
@@ -271,6 +274,19 @@ impl Backlog {
                 self.forget(gone);
             }
         }
+    }
+
+    /// The peers' votes that now contradict a vote in the log. Each is returned only once.
+    pub(super) fn new_second_votes(&mut self, state: &LogState) -> Vec<SignedStatement> {
+        let unchecked = self.waiting.values_mut().filter(|it| !it.is_second);
+        let seconds = unchecked.filter_map(|it| {
+            let (node_id, tx_id) = it.vote.as_ref()?;
+            state.ballot(tx_id)?.votes.get(node_id)?;
+            it.is_second = true;
+            let said = it.message.said.as_ref();
+            signed_in(said.filter(|_| state.wants(&it.message))?).cloned()
+        });
+        seconds.collect()
     }
 
     /// How many peers' votes wait.

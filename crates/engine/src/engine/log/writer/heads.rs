@@ -37,6 +37,11 @@ impl Engine {
         self.writer.held_by(threshold).unwrap_or(0)
     }
 
+    /// Whether the head of a member that is not banned shows another log.
+    pub(crate) fn knows_a_fork(&self) -> bool {
+        self.writer.apart.iter().any(|it| !self.state.is_banned(it))
+    }
+
     /// Up to which segment all members hold this node's log.
     pub(crate) fn held_by_all(&self) -> u64 {
         self.writer.held_by(self.state.rules().total()).unwrap_or(0)
@@ -200,11 +205,11 @@ impl Engine {
         };
         self.writer.next_head_mono = 0;
         let batch = || batch_of_heads([head.signed.clone()]);
-        // Nodes with few streams need heads too, so one head in each interval goes through the mesh.
+        // One head in each interval reaches every member, even without a stream to it.
         if now.mono_ms >= self.writer.spread_mono {
             self.writer.spread_mono = now.mono_ms + HEAD_EVERY_MS;
             self.spread_head(now, batch());
-        } else if self.writer.unheld.is_empty() {
+        } else if self.writer.unheld.is_empty() && !self.is_late_with(&head) {
             self.broadcast(now, batch());
         } else {
             self.spread_awaited_head(now, head.signed.clone());
@@ -222,6 +227,16 @@ impl Engine {
         self.writer.heads.insert(head.node_id.clone(), head);
         self.writer.heard += 1;
         self.look_at_unheld();
+    }
+
+    /// Whether t members of a large cluster were quicker with this head. A third of its nodes
+    /// always are in that position, and nobody waits for their heads. A second head for the same
+    /// segment carries a fresh clock, which every node may need.
+    fn is_late_with(&self, head: &SignedHead) -> bool {
+        let number = head.body.number;
+        self.mesh.is_some()
+            && !self.writer.is_held_by(&head.node_id, number)
+            && self.committed() >= number
     }
 
     /// A member's latest head, for a peer that may not have it.

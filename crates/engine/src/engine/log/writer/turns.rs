@@ -43,6 +43,13 @@ const OVERLAP_MS: u64 = 50;
 /// A primary is passed over once others have written so many segments in a row.
 const PASSED_OVER: u32 = 8;
 
+/// From so many members on, the writer gets 2 ms for each vote in progress beyond the first ones.
+/// See [`Engine::slack_ms`].
+const SLACK_FROM: usize = 8;
+const SLACK_PER_VOTE_MS: u64 = 2;
+const VOTES_WITHOUT_SLACK: usize = 128;
+const LONGEST_SLACK_MS: u64 = 8_000;
+
 /// The primary of PBFT.
 pub(super) struct Primary {
     node_id: NodeId,
@@ -87,6 +94,24 @@ impl Engine {
         self.writer.turn
     }
 
+    /// How long this node leaves the log to the nodes before it.
+    pub(super) fn turn_ms(&self) -> u64 {
+        self.turn() * self.stagger_ms() + self.turn().min(1) * self.slack_ms()
+    }
+
+    /// The extra time that the writer of a large cluster gets for the ballots in progress. Their
+    /// segments have thousands of signatures, and after a needless takeover every statement is
+    /// sent and verified again. A writer whose stream is down gets no extra time.
+    pub(crate) fn slack_ms(&self) -> u64 {
+        let (rules, writer) = (self.state.rules(), self.writer.first.as_ref());
+        if rules.total() < SLACK_FROM || writer.is_none_or(|it| self.lacks_stream_to(it)) {
+            return 0;
+        }
+        let votes = self.admission.in_progress() * rules.total();
+        let ms = votes.saturating_sub(VOTES_WITHOUT_SLACK) as u64 * SLACK_PER_VOTE_MS;
+        ms.min(rules.vote_timeout_ms() / 32).min(LONGEST_SLACK_MS)
+    }
+
     pub(crate) fn set_primary(&mut self, now: Now, primary: Option<NodeId>) {
         if self.writer.primary.as_ref().map(|it| &it.node_id) == primary.as_ref() {
             return;
@@ -120,7 +145,7 @@ impl Engine {
     /// otherwise take the log from each other all the time. That extra wait is limited, so that a
     /// writer that skips a vote cannot make it miss a short deadline.
     pub(super) fn patience(&self, now: Now) -> u64 {
-        let least = self.turn() * self.stagger_ms();
+        let least = self.turn_ms();
         let timeout = self.state.rules().vote_timeout_ms();
         let extra = timeout.saturating_sub(SHORT_TIMEOUT_MS) / 8;
         let [latest, .., earliest] = self.writer.reads_mono;
@@ -169,7 +194,8 @@ impl Engine {
         if self.opens_in_groups() {
             few_ms = few_ms.min(latency.times(WRITES_IN_A_SHORT_PAUSE));
         }
-        let allowed_ms = few_ms.max(allowed(MANY_ALLOW_MS)).max(others);
+        let extra_ms = self.slack_ms() / 4;
+        let allowed_ms = few_ms.max(allowed(MANY_ALLOW_MS)).max(others) + extra_ms;
         let least_ms = allowed_ms.min(latency.times(WRITES_IN_A_PAUSE));
         // Round up to a whole fraction of the settle window, which would otherwise end late.
         let window_ms = self.window_ms();
@@ -177,7 +203,7 @@ impl Engine {
             None | Some(0) => least_ms,
             Some(pauses) => window_ms.div_ceil(pauses),
         };
-        pause_ms.min(LONGEST_PACE_MS)
+        pause_ms.min(LONGEST_PACE_MS + extra_ms)
     }
 
     /// When the next batch may follow the one that is on its way. Only PBFT takes a batch without
