@@ -1,7 +1,8 @@
 //! Stores the replicated log in one SQLite file, which the processes of one machine share.
 //!
 //! Each handle has one thread. The thread runs requests in order, and between requests polls for
-//! writes by other processes. A segment is on disk before the call returns (write-ahead log,
+//! writes by other processes. If a process has several handles on one file, as `quorate dev` does,
+//! the oldest polls for all of them. A segment is on disk before the call returns (write-ahead log,
 //! `synchronous = FULL`). The file has these tables:
 //!
 //! ```sql
@@ -9,17 +10,15 @@
 //! segments(number, segment)                    -- the log
 //! board_log(revision, time_ms, op, events)     -- what versions before segments kept
 //! ```
-//!
-//! A handle has one thread, which does what is asked in order and looks in between whether
-//! other processes have written. A segment is on the disk before it is answered (write-ahead
-//! log, `synchronous = FULL`).
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use quorate_engine::Written;
 use quorate_protocol::ClusterId;
 use quorate_protocol::wire::BoardEntry;
@@ -39,6 +38,9 @@ const POLL: Duration = Duration::from_millis(5);
 /// The same after a second without a change. At the higher rate, looking would take most of an idle
 /// node's processor time.
 const IDLE_POLL: Duration = Duration::from_millis(25);
+
+/// The same for a handle that an older one wakes. It must notice when that one has closed.
+const SPARE_POLL: Duration = Duration::from_millis(250);
 
 /// How a handle works; the defaults fit a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,11 +63,17 @@ impl Default for Options {
 
 type Job = Box<dyn FnOnce(&LogFile) + Send>;
 
+/// A handle's file, and the way to its thread.
+type Handle = (PathBuf, Weak<Sender<Job>>);
+
+/// The handles of this process, the oldest first.
+static HANDLES: Mutex<Vec<Handle>> = Mutex::new(Vec::new());
+
 /// A handle on the embedded log. Several may be open on one file, in one process or in
 /// several. Its thread ends with it, once what was asked is done.
 #[derive(Debug)]
 pub struct Embedded {
-    jobs: Sender<Job>,
+    jobs: Arc<Sender<Job>>,
     last: watch::Receiver<u64>,
     path: PathBuf,
 }
@@ -87,7 +95,10 @@ impl Embedded {
         let file = file.map_err(|error| error.in_file(path))?;
         let (jobs, waiting) = mpsc::channel();
         let (notice, last) = watch::channel(0);
-        let run = move || serve(&file, &waiting, &notice);
+        let jobs = Arc::new(jobs);
+        let own = (path.to_owned(), Arc::downgrade(&jobs));
+        HANDLES.lock().push(own.clone());
+        let run = move || serve(&file, &own, &waiting, &notice);
         let thread = thread::Builder::new().name("log-store".into()).spawn(run);
         thread.map_err(|e| {
             StoreError::Unavailable(format!("cannot start the store's thread: {e}"))
@@ -119,9 +130,10 @@ impl Embedded {
 }
 
 /// Does what is asked until nobody can ask any more.
-fn serve(file: &LogFile, jobs: &Receiver<Job>, notice: &watch::Sender<u64>) {
+fn serve(file: &LogFile, own: &Handle, jobs: &Receiver<Job>, notice: &watch::Sender<u64>) {
     let (mut seen, mut changed) = (None, Instant::now());
     loop {
+        let before = seen;
         match file.changes().and_then(|at| Ok((at, file.greatest()?))) {
             Ok((at, last)) if seen != Some((at, last)) => {
                 (seen, changed) = (Some((at, last)), Instant::now());
@@ -133,12 +145,36 @@ fn serve(file: &LogFile, jobs: &Receiver<Job>, notice: &watch::Sender<u64>) {
             Err(error) => tracing::debug!(%error, "log_store.not_read"),
         }
         let is_idle = changed.elapsed() >= Duration::from_secs(1);
-        match jobs.recv_timeout(if is_idle { IDLE_POLL } else { POLL }) {
+        let pause = match share_news(own, seen != before) {
+            true if is_idle => IDLE_POLL,
+            true => POLL,
+            false => SPARE_POLL,
+        };
+        match jobs.recv_timeout(pause) {
             Ok(job) => job(file),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
     }
+}
+
+/// Passes a change on to the oldest handle on the file, which passes it on to all others. Returns
+/// whether this handle is the oldest.
+fn share_news((path, own): &Handle, has_changed: bool) -> bool {
+    let mut all = HANDLES.lock();
+    all.retain(|(_, jobs)| jobs.strong_count() > 0);
+    let mut same = all.iter().filter(|it| it.0 == *path).map(|it| &it.1);
+    let older = same.next().filter(|it| !it.ptr_eq(own));
+    if has_changed {
+        let told = older
+            .into_iter()
+            .chain(same.take_while(|_| older.is_none()));
+        for jobs in told.filter_map(Weak::upgrade) {
+            // A thread looks at the file after each job, and one that has ended needs no news.
+            let _ = jobs.send(Box::new(|_| {}));
+        }
+    }
+    older.is_none()
 }
 
 #[async_trait]

@@ -234,3 +234,21 @@ async fn the_log_of_an_earlier_version_is_read_and_goes_on_in_segments() {
         "{refused}"
     );
 }
+
+#[test]
+fn only_the_oldest_handle_on_a_file_polls_and_it_wakes_the_others() {
+    let (one, other) = (Bench::new(), Bench::new());
+    let [a, b, c, elsewhere] = [&one, &one, &one, &other].map(|bench| {
+        let (jobs, waiting) = mpsc::channel();
+        let jobs = Arc::new(jobs);
+        let handle = (bench.path(), Arc::downgrade(&jobs));
+        HANDLES.lock().push(handle.clone());
+        (handle, waiting, jobs)
+    });
+    let woken = || [&a, &b, &c, &elsewhere].map(|it| it.1.try_iter().count());
+    assert_eq!((share_news(&a.0, false), woken()), (true, [0, 0, 0, 0]));
+    assert_eq!((share_news(&c.0, true), woken()), (false, [1, 0, 0, 0]));
+    assert_eq!((share_news(&a.0, true), woken()), (true, [0, 1, 1, 0]));
+    drop(a);
+    assert!(share_news(&b.0, false));
+}
