@@ -15,12 +15,12 @@
 //! | `vote.validate` | its signature waits for verification | it is verified |
 //! | `vote.store` | this node writes it into the log | the store has answered |
 //! | `vote.count` | its entry was read from the log | the engine counts it |
-//! | `byzantine.check` | the engine applies the entries | all are compared with earlier votes |
-//! | `vote.aggregate` | | the ballot's votes are counted by value |
-//! | `threshold.check` | | the table was asked for the next move |
+//! | `byzantine.check` | the engine begins to apply the vote's segment | it has compared and counted all votes in it |
+//! | `vote.aggregate` | this module repeats the engine's count | the ballot's votes are counted by value |
+//! | `threshold.check` | this module repeats the engine's check | the table was asked for the next move |
 //! | `board.*` | this node writes what moves a ballot | the store has answered |
 //! | `submission.lock` | this node writes the certificate, which gives it the lease | the store has answered |
-//! | `submission.submit` | the first bytes are about to be signed, or were found signed | the result is in the log |
+//! | `submission.submit` | this node begins its first delivery, which may wait for the audit row | the result is in the log |
 //! | `submission.persist` | the audit store is asked to write | the write is done |
 //! | `ballot.waiting` | the ballot came to its state | nothing moved for 2 s, 8 s, and so on |
 //! | `violation`, `member.banned` | the log's time | |
@@ -128,7 +128,8 @@ pub(crate) struct Traces {
     streams: HashMap<StreamId, NodeId>,
     closed: VecDeque<(Instant, NodeId, Arc<str>)>,
     lies: HashMap<NodeId, VecDeque<TxId>>,
-    entries: Option<Arrival>,
+    /// When the segments of the driver's current batch arrived, and when the engine applied them.
+    entries: Option<(Arrival, Option<Handled>)>,
     handled: Handled,
     /// The first vote of the batch that was verified at this time.
     batch: Option<(Instant, TraceContext)>,
@@ -177,14 +178,21 @@ impl Traces {
         }
     }
 
-    /// Spans that are finished, in groups that belong together.
+    /// Spans that are finished, in groups that belong together. The driver calls this at the end
+    /// of each batch.
     pub(crate) fn take_ready(&mut self) -> Vec<Vec<Span>> {
+        // The times of segments that had no entries must not be used for later entries.
+        self.entries = None;
         std::mem::take(&mut self.ready)
     }
 
     /// The engine handled an event between these two moments.
     pub(crate) fn handled(&mut self, began: Instant, ended: Instant) {
         self.handled = Handled { began, ended };
+        // The engine handles further events before the driver reports the applied entries.
+        if let Some((_, applied @ None)) = &mut self.entries {
+            *applied = Some(Handled { began, ended });
+        }
         // The wall clock may have been set.
         if ended.duration_since(self.anchor.0) > Duration::from_secs(1) {
             self.anchor = (Instant::now(), wall_ns());
@@ -193,7 +201,7 @@ impl Traces {
 
     /// Entries came from the log; the engine handles them next.
     pub(crate) fn entries(&mut self, arrival: Arrival) {
-        self.entries = Some(arrival);
+        self.entries = Some((arrival, None));
     }
 
     fn is_on(&self) -> bool {

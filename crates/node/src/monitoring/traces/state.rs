@@ -15,7 +15,6 @@ use quorate_telemetry::{Span, Stage};
 
 use super::ballot::Way;
 use super::{ENDED, Handled, Traces, VoteKey, WAITS_MS};
-use crate::shared::mailbox::Arrival;
 
 /// When the entries that are being applied were read and handled.
 pub(super) struct Reading {
@@ -43,14 +42,12 @@ impl Traces {
                 self.root(&tx_id, state);
             }
         }
-        let handled = self.handled;
-        let arrival = self.entries.take().unwrap_or(Arrival {
-            read: handled.began,
-            checked: handled.began,
-            together: 1,
-        });
+        let (read, handled) = match self.entries.take() {
+            Some((arrival, Some(applied))) => (arrival.read, applied),
+            _ => (self.handled.began, self.handled),
+        };
         let reading = Reading {
-            read: arrival.read,
+            read,
             handled,
             together: entries.len(),
         };

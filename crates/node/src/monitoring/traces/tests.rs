@@ -11,6 +11,9 @@ use quorate_testkit::{Cluster, FakeVerifier, NOW, messages_of, number, ops, tx};
 use super::ballot::Way;
 use super::*;
 
+/// How long the engine takes to apply an entry in these tests.
+const APPLYING_NS: u64 = 5_000;
+
 #[derive(Default)]
 struct Sink(Mutex<Vec<Stage>>);
 
@@ -81,7 +84,11 @@ impl Bench {
             mono_ms: 0,
         };
         self.traces.entries(Arrival::now());
-        self.traces.handled(Instant::now(), Instant::now());
+        let began = Instant::now();
+        let ended = began + Duration::from_nanos(APPLYING_NS);
+        self.traces.handled(began, ended);
+        // The driver always passes another event to the engine after the segments.
+        self.traces.handled(ended, ended);
         let (state, in_service) = (&self.state, self.in_service);
         self.traces.believed(&[entry], state, now, in_service);
     }
@@ -161,6 +168,8 @@ fn the_count_hangs_under_the_recording_that_it_follows() {
     let spans = bench.spans();
     let of = |name| spans.iter().find(|span| span.name == name).unwrap();
     assert_eq!(of("vote.count").parent, Some(of("vote.store").span_id));
+    let check = of("byzantine.check");
+    assert_eq!(check.end_ns - check.start_ns, APPLYING_NS);
 }
 
 #[test]
