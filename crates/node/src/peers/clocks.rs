@@ -33,6 +33,10 @@ pub(crate) const VERSION_HEADER: &str = "quorate-version";
 /// How often each peer's clock is read.
 const EVERY: Duration = Duration::from_secs(60);
 
+/// Each reading takes a TLS handshake, so a node reads only about so many clocks in that
+/// time. It notices a jump of its own clock without any reading.
+const READINGS: usize = 12;
+
 /// How soon a clock that could not be read is tried again when somebody has moved.
 const SOON: Duration = Duration::from_millis(200);
 
@@ -183,12 +187,40 @@ impl PeerClocks {
                 Some(address) => self.look(&tls, address).await,
                 None => false,
             };
+            if is_read {
+                // A peer whose stream breaks may return with another clock or version.
+                let leaves = async {
+                    for is_up in [false, true] {
+                        while roster.is_connected(&member) == is_up
+                            && changes.changed().await.is_ok()
+                        {}
+                    }
+                };
+                // If all clocks were corrected together, only new readings show that.
+                let differs = async {
+                    while self.off().is_none() {
+                        tokio::time::sleep(EVERY).await;
+                    }
+                };
+                tokio::select! {
+                    () = tokio::time::sleep(self.extra_pause()) => {}
+                    () = leaves => {}
+                    () = differs => {}
+                }
+            }
             tokio::select! {
                 () = tokio::time::sleep(EVERY) => {}
                 // The roster outlives whoever reads it.
                 _ = changes.changed(), if !is_read => tokio::time::sleep(SOON).await,
             }
         }
+    }
+
+    /// How much later than usual a member's clock is read again. The pause is random, so that the
+    /// handshakes of a large cluster do not all happen at once.
+    fn extra_pause(&self) -> Duration {
+        let extra = self.rules.get().total().div_ceil(READINGS) - 1;
+        EVERY.mul_f64(2.0 * extra as f64 * rand::random::<f64>())
     }
 
     /// Reads the clock of whoever answers at an address, again and again.

@@ -295,9 +295,14 @@ impl Projector {
         }
         self.agreed |= believed.is_some();
         // Read first, so that a node that cannot read the entries does not renew the lease.
-        let entries = self.feed.read(from.revision, CHUNK).await?;
+        // Most nodes will not get the lease, so they read only one entry.
+        let limit = self.prolonged.map_or(1, |_| CHUNK);
+        let mut entries = self.feed.read(from.revision, limit).await?;
         if !self.leads(entries.is_empty()).await? {
             return Ok(Progress::Others);
+        }
+        if limit < CHUNK {
+            entries = self.feed.read(from.revision, CHUNK).await?;
         }
         self.cursor = Some(from);
         let Some(mark) = believed.filter(|_| !entries.is_empty()) else {

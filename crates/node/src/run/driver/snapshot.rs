@@ -8,11 +8,14 @@ use crate::record::journal::JournalError;
 /// and four more.
 const BALLOTS: u64 = 1_000;
 
+/// With more members, it is taken after fewer ballots, so that they need no more memory.
+const MEMBERS: usize = 10;
+
 impl Driver {
     /// Takes one if it is due. The segments up to here are durable.
     pub(super) async fn take_snapshot(&mut self) {
         let progress = self.engine.state().revision() + self.engine.position();
-        let every = BALLOTS * (self.engine.state().rules().total() as u64 + 4).min(32);
+        let every = BALLOTS * (self.engine.state().rules().total().min(MEMBERS) as u64 + 4);
         if progress < *self.snapshot_due.get_or_insert(progress + every) {
             return;
         }
