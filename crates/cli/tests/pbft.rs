@@ -1,9 +1,9 @@
 //! Tests `quorate pbft` processes that are killed, are paused or fall behind.
 
 use std::fs::File;
-use std::io::Write as _;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{Child, Stdio};
 
 use quorate_grpc::v1::note_service_client::NoteServiceClient;
 use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer, connect};
@@ -11,6 +11,29 @@ use quorate_wire::v1::AddNotesRequest;
 use serde_json::Value;
 
 use crate::common::{Home, signal, until};
+
+/// Runs `pbft start` with further flags, and types at its prompt. It ends when its input closes.
+fn terminal(home: &Home, flags: &str, typed: &str) -> Child {
+    let mut node = home
+        .command()
+        .args("pbft start -p 0 --dir . --until-stdin-ends".split(' '))
+        .args(flags.split_whitespace())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let input = node.stdin.as_mut().unwrap();
+    input.write_all(typed.as_bytes()).unwrap();
+    node
+}
+
+/// Ends a node, and returns the notes that it has printed.
+fn notes(node: Child) -> Vec<String> {
+    let said = String::from_utf8(node.wait_with_output().unwrap().stdout).unwrap();
+    let notes = said.lines().filter(|it| it.starts_with("note "));
+    notes.map(str::to_owned).collect()
+}
 
 /// Its nodes end with it.
 struct Network(Home);
@@ -174,6 +197,28 @@ fn files_of_format_1_open() {
     );
     network.submit(0, 10, |_| false);
     network.agree(3);
+    terminals_show_the_same_notes(&network);
+}
+
+/// Node 3 catches up, and keeps ordering although nobody reads its output. Node 0 is restarted.
+fn terminals_show_the_same_notes(network: &Network) {
+    network.run(&["stop", "3"]);
+    // These random bytes are not valid UTF-8, and their text is more than a pipe holds.
+    network.submit(0, 50_000, |_| false);
+    let peer = std::fs::read_to_string(network.0.path().join("quorate-pbft/node0.addr")).unwrap();
+    let blocked = terminal(&network.0, &format!("-i 3 -b {peer}"), "");
+    network.agree(4);
+    network.submit(3, 10, |_| false);
+    network.agree(5);
+    let shown = notes(blocked);
+    assert_eq!(shown.len(), 5);
+    for (number, line) in (1..).zip(&shown) {
+        assert!(line.starts_with(&format!("note {number} (segment {number}): ")));
+        assert!(!line.contains(char::is_control));
+    }
+    assert!(shown[3].len() > 100_000 && shown[3].contains(r"\xff"));
+    network.run(&["stop", "0"]);
+    assert_eq!(notes(terminal(&network.0, "-i 0", "")), shown);
 }
 
 /// The kernel ends a process that writes beyond its limit: so in each of a segment's writes in turn,
@@ -315,41 +360,17 @@ fn hybrid_members_replace_a_killed_primary() {
 fn the_prompt_takes_short_forms_and_names_what_is_wrong() {
     let home = Home::new();
     let made = home.run(&["pbft", "keygen", "--json"]).json();
-    let mut command = home.command();
-    command.args([
-        "pbft",
-        "start",
-        "-p",
-        "0",
-        "-n",
-        "1",
-        "--hybrid",
-        "--dir",
-        ".",
-        "--until-stdin-ends",
-        "-s",
-        made["seed"].as_str().unwrap(),
-    ]);
-    let mut node = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let flags = format!("-n 1 --hybrid -s {}", made["seed"].as_str().unwrap());
     let typed = format!(
         "\u{feff}h\r\ns same\ns same\ns\nnonsense\ns {}\nst\np\nq\ns never\n",
         "x".repeat(300_000)
     );
-    node.stdin
-        .take()
-        .unwrap()
-        .write_all(typed.as_bytes())
-        .unwrap();
-    let ended = node.wait_with_output().unwrap();
+    let ended = terminal(&home, &flags, &typed).wait_with_output().unwrap();
     let said = String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap();
     for words in [
         "quit ",
         "segment 2, ",
+        "note 2 (segment 2): same",
         "submit needs a text",
         "no command \"nonsense\"",
         "256 KiB",
@@ -359,6 +380,24 @@ fn the_prompt_takes_short_forms_and_names_what_is_wrong() {
             said.contains(words) && !said.contains("segment 3"),
             "{words}: {said}"
         );
+    }
+    // A restarted node shows the earlier notes, and a new note appears while the node runs.
+    let mut node = terminal(&home, "", "s it's \"é\"\x1b[2J\r\u{202e}\\n\n");
+    let lines = BufReader::new(node.stdout.take().unwrap()).lines();
+    let shown = lines
+        .map(Result::unwrap)
+        .filter(|it| it.starts_with("note "));
+    assert_eq!(
+        shown.take(3).collect::<Vec<_>>(),
+        [
+            "note 1 (segment 1): same",
+            "note 2 (segment 2): same",
+            r#"note 3 (segment 3): it's "é"\u{1b}[2J\r\u{202e}\\n"#,
+        ]
+    );
+    assert!(node.wait().unwrap().success());
+    for flag in ["--json", "--hide-notes"] {
+        assert!(notes(terminal(&home, flag, "")).is_empty());
     }
     home.run(&["pbft", "start", "--dir", ".", "-i", "1"])
         .expect(2);

@@ -6,6 +6,7 @@ mod home;
 mod network;
 mod node;
 mod prompt;
+mod transcript;
 
 use clap::{Args, Subcommand};
 use serde_json::json;

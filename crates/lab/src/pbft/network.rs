@@ -135,6 +135,7 @@ pub(super) async fn start(home: &Home, index: usize, tied: bool) -> Outcome<Chil
             "pbft",
             "start",
             "--port=0",
+            "--hide-notes",
             &format!("--index={index}"),
             "--dir",
         ])

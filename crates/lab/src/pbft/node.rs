@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use super::home::HomeArgs;
-use super::prompt;
+use super::{prompt, transcript};
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::signals;
@@ -52,6 +52,10 @@ pub(super) struct StartArgs {
     /// Stop when standard input closes, so that the node does not outlive its parent
     #[arg(long, hide = true)]
     until_stdin_ends: bool,
+
+    /// Do not read and print the notes, because nobody sees this node's output
+    #[arg(long, hide = true)]
+    hide_notes: bool,
 
     #[command(flatten)]
     home: HomeArgs,
@@ -124,12 +128,23 @@ pub(super) async fn run(args: StartArgs, out: Out) -> Outcome {
         Listener::over(socket, tls, registry, ListenerOptions::default()).incoming(ending),
     ));
     out.note(format!("{own} is listening on {address}"));
+    let quit = CancellationToken::new();
     let typed = async {
         if !prompt::run(&home, own, out).await.quit && !args.until_stdin_ends {
-            std::future::pending().await
+            std::future::pending::<()>().await;
+        }
+        quit.cancel();
+    };
+    // A program that reads JSON expects one line for each of its commands, and no others.
+    let shows_notes = !args.hide_notes && !out.is_json();
+    let shown = async {
+        if shows_notes && let Err(error) = transcript::follow(&pbft, &quit, out).await {
+            let failure = Failure::failed(format!("no further notes can be shown: {error}"));
+            out.failure(&failure.hint("check the disk, and start this node again"));
         }
     };
-    tokio::select! { _ = told_to_stop => {}, () = typed => {} }
+    let terminal = Box::pin(futures_util::future::join(typed, shown));
+    tokio::select! { _ = told_to_stop => {}, _ = terminal => {} }
     pbft.leave(None);
     Ok(())
 }

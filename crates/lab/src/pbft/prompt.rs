@@ -41,7 +41,7 @@ pub(super) async fn run(home: &Home, id: &NodeId, out: Out) -> Ended {
     }
     loop {
         if is_person {
-            let _ = std::io::stderr().write_all(b"> ");
+            let _ = std::io::stderr().write_all(b"\r> ");
         }
         let Ok(Some(line)) = lines.next_segment().await else {
             return Ended {
@@ -123,8 +123,10 @@ async fn submit(home: &Home, id: &NodeId, text: &str, out: Out) -> Outcome {
         .number;
     let ms = began.elapsed().as_millis();
     out.json(&json!({ "segment": number, "ms": ms }));
+    // The note may have been printed already, with a new prompt after it.
+    let over_prompt = if out.is_live() { "\r" } else { "" };
     out.line(format!(
-        "segment {number}, {ms} ms, on at least {} of {} nodes",
+        "{over_prompt}segment {number}, {ms} ms, on at least {} of {} nodes",
         status.quorum,
         home.ids.len()
     ));
