@@ -22,6 +22,8 @@ fn ballots_are_confirmed_and_counted() {
         .expect(0)
         .json();
     assert_eq!(listed["ballots"].as_array().unwrap().len(), 20);
+    let last = format!("{}0000019", told["tx_id_prefix"].as_str().unwrap());
+    assert!(listed.to_string().contains(&last), "{listed}");
 
     let open = [
         "benchmark",
@@ -36,13 +38,16 @@ fn ballots_are_confirmed_and_counted() {
     let told = home.run(&open).expect(0).json();
     assert!(told["seconds"].as_f64().unwrap() >= 1.0, "{told}");
 
-    let timed = ["benchmark", "--seconds", "1", "--rate", "8", "--json"];
+    let timed = ["benchmark", "--seconds", "1", "--rate", "7.5", "--json"];
     let told = home.run(&timed).expect(0).json();
     assert!(
         (1..=8).contains(&told["ballots"].as_u64().unwrap()),
         "{told}"
     );
     assert_eq!(told["retries"], 0);
+    for rate in ["0", "NaN"] {
+        home.run(&["benchmark", "--rate", rate]).expect(2);
+    }
 
     let few = home.run(&["benchmark", "--node", "node1"]).expect(2);
     assert!(

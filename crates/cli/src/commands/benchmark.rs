@@ -29,7 +29,10 @@ refused. A trustee that is left out, or whose node is down, is marked as silent 
 At most 1,024 ballots run at once, and a vote is repeated when a node says that it is too busy.
 \"p50 by quarter\" is the median latency in each quarter of the run. If it keeps rising, the cluster
 cannot hold the rate. After Ctrl-C, the ballots that have started are finished and reported. The
-exit code is 1 if any ballot fails, and otherwise 130 after Ctrl-C.";
+exit code is 1 if any ballot fails, and otherwise 130 after Ctrl-C.
+
+With --json, \"timeline\" divides the run into at most 120 intervals, and gives the number and the
+latency of the ballots that succeeded in each.";
 
 /// Measure a cluster's ballots per second and their latency
 #[derive(Debug, Args)]
@@ -44,12 +47,12 @@ pub(crate) struct BenchmarkArgs {
     in_flight: u32,
 
     /// Start this many ballots per second instead (open loop). Latency is measured from the time at
-    /// which each ballot was due
-    #[arg(long, value_name = "N", conflicts_with = "in_flight", value_parser = value_parser!(u32).range(1..))]
-    rate: Option<u32>,
+    /// which each ballot was due. N may be a fraction, such as 0.5
+    #[arg(long, value_name = "N", conflicts_with = "in_flight", value_parser = parse_rate)]
+    rate: Option<f64>,
 
     /// Start ballots for this many seconds, instead of a fixed number of ballots
-    #[arg(long, value_name = "N", conflicts_with = "ballots", value_parser = value_parser!(u32).range(1..=3_600))]
+    #[arg(long, value_name = "N", conflicts_with = "ballots", value_parser = value_parser!(u32).range(1..=604_800))]
     seconds: Option<u32>,
 
     /// The stage that each ballot must reach at every node
@@ -62,6 +65,12 @@ pub(crate) struct BenchmarkArgs {
 
     #[command(flatten)]
     remote: RemoteArgs,
+}
+
+fn parse_rate(text: &str) -> Result<f64, &'static str> {
+    let rate = text.parse::<f64>().ok();
+    rate.filter(|rate| (0.01..=f64::from(u32::MAX)).contains(rate))
+        .ok_or("must be a number from 0.01 to 4294967295")
 }
 
 pub(crate) async fn run(args: BenchmarkArgs, out: Out) -> Outcome {

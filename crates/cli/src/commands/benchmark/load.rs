@@ -31,10 +31,13 @@ const GROUPS_A_SECOND: u32 = 40;
 /// How often progress is printed when there is no terminal.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
+/// The timeline has at most so many intervals, however long the run is.
+const INTERVALS: u64 = 120;
+
 pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
     let clients = &connect(args, out).await?;
     let name = SystemTime::now().duration_since(UNIX_EPOCH);
-    let name = name.unwrap_or_default().as_micros();
+    let prefix = &format!("bench-{:x}-", name.unwrap_or_default().as_micros());
     let began = Instant::now();
     let end = args
         .seconds
@@ -56,7 +59,7 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
     let ballots =
         due.take_while(|_| std::future::ready(goes_on()))
             .map(|(number, due)| async move {
-                let tx_id = format!("bench-{name:x}-{number:07}");
+                let tx_id = format!("{prefix}{number:07}");
                 let ended = ballot(clients, tx_id, args.wait).await;
                 ended.map(|()| due.elapsed())
             });
@@ -64,7 +67,7 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
     let mut ballots = std::pin::pin!(ballots.buffer_unordered(in_flight as usize).enumerate());
     let length = args.seconds.unwrap_or(args.ballots);
     let bar = out.is_live().then(|| ProgressBar::new(length.into()));
-    let (mut latencies, mut errors, mut told) = (Vec::new(), BTreeMap::new(), began);
+    let (mut succeeded, mut errors, mut told) = (Vec::new(), BTreeMap::new(), began);
     let mut interrupt = Box::pin(tokio::signal::ctrl_c());
     loop {
         let next = tokio::select! {
@@ -81,7 +84,7 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
         };
         let Some((before, ended)) = next else { break };
         match ended {
-            Ok(took) => latencies.push(took),
+            Ok(took) => succeeded.push((began.elapsed().as_secs(), took)),
             Err(why) => *errors.entry(why).or_default() += 1,
         }
         let (done, unit) = match end {
@@ -97,8 +100,8 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
     }
     let seconds = began.elapsed().as_secs_f64();
     bar.inspect(ProgressBar::finish_and_clear);
-    let started = latencies.len() as u64 + u64::from(errors.values().sum::<u32>());
-    let offered = u64::from(args.rate.unwrap_or(0)) * u64::from(args.seconds.unwrap_or(0));
+    let started = succeeded.len() as u64 + u64::from(errors.values().sum::<u32>());
+    let offered = (args.rate.unwrap_or(0.0) * f64::from(args.seconds.unwrap_or(0))) as u64;
     // The ballots of the last moments may miss the end by chance.
     if !is_interrupted.get() && offered.saturating_sub(started) > (offered / 20).max(1) {
         out.note(format!(
@@ -106,7 +109,7 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
              the cluster did not keep up with this rate"
         ));
     }
-    report(out, clients, seconds, latencies, &errors)?;
+    report(out, clients, prefix, seconds, &succeeded, &errors)?;
     if is_interrupted.get() {
         return Err(Failure::new(
             Exit::Interrupted,
@@ -118,9 +121,9 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
 
 /// When a ballot is due and when it starts, counted from the start of the run. A group starts when
 /// its last ballot is due.
-fn schedule(number: u32, rate: u32) -> (Duration, Duration) {
-    let due = |number: u32| Duration::from_secs(number.into()) / rate;
-    let group = (rate / GROUPS_A_SECOND).max(1);
+fn schedule(number: u32, rate: f64) -> (Duration, Duration) {
+    let due = |number: u32| Duration::from_secs_f64(f64::from(number) / rate);
+    let group = (rate as u32 / GROUPS_A_SECOND).max(1);
     let last = (number - number % group).saturating_add(group - 1);
     (due(number), due(last))
 }
@@ -200,13 +203,35 @@ fn trend(times: &[Duration]) -> Vec<f64> {
     quarters.filter_map(median).collect()
 }
 
+/// Summarises each interval of the run, including those in which no ballot succeeded. `succeeded`
+/// has the second in which each ballot ended and its latency, ordered by that second.
+fn timeline(succeeded: &[(u64, Duration)], last_second: u64) -> Vec<serde_json::Value> {
+    let width = last_second / INTERVALS + 1;
+    let before = |second: u64| succeeded.partition_point(|it| it.0 < second);
+    let interval = |number: u64| {
+        let start = number * width;
+        let within = &succeeded[before(start)..before(start + width)];
+        let mut sorted: Vec<Duration> = within.iter().map(|it| it.1).collect();
+        sorted.sort_unstable();
+        json!({
+            "from_second": start,
+            "ballots": sorted.len(),
+            "p50_ms": percentile(&sorted, 50),
+            "p99_ms": percentile(&sorted, 99),
+        })
+    };
+    (0..=last_second / width).map(interval).collect()
+}
+
 fn report(
     out: Out,
     voters: &[Voter],
+    prefix: &str,
     seconds: f64,
-    mut latencies: Vec<Duration>,
+    succeeded: &[(u64, Duration)],
     errors: &BTreeMap<String, u32>,
 ) -> Outcome {
+    let mut latencies: Vec<Duration> = succeeded.iter().map(|it| it.1).collect();
     let (nodes, trend) = (voters.len(), trend(&latencies));
     let retries: u64 = voters.iter().map(Voter::retries).sum();
     latencies.sort_unstable();
@@ -222,6 +247,8 @@ fn report(
         "ballots_per_second": per_second,
         "latency_ms": BTreeMap::from(ranks),
         "p50_ms_by_quarter": trend,
+        "timeline": timeline(succeeded, seconds as u64),
+        "tx_id_prefix": prefix,
         "retries": retries,
         "errors": errors,
     }));
@@ -269,9 +296,21 @@ mod tests {
             let (due, starts) = schedule(number, rate);
             (due.as_millis(), starts.as_millis())
         };
-        assert_eq!([0, 1].map(|it| ms(it, 20)), [(0, 0), (50, 50)]);
-        let grouped = [0, 4, 5].map(|it| ms(it, 200));
+        assert_eq!([0, 1].map(|it| ms(it, 20.0)), [(0, 0), (50, 50)]);
+        let grouped = [0, 4, 5].map(|it| ms(it, 200.0));
         assert_eq!(grouped, [(0, 20), (20, 20), (25, 45)]);
+        assert_eq!(ms(3, 0.5), (6_000, 6_000));
+    }
+
+    #[test]
+    fn the_timeline_of_a_long_run_has_wider_intervals_and_shows_a_stall() {
+        let ms = Duration::from_millis;
+        let found = timeline(&[(0, ms(9)), (1, ms(3)), (120, ms(5))], 120);
+        let first = json!({ "from_second": 0, "ballots": 2, "p50_ms": 3.0, "p99_ms": 9.0 });
+        assert_eq!(found[0], first);
+        assert_eq!(found[1]["ballots"], 0);
+        assert_eq!(found[60]["ballots"], 1);
+        assert_eq!(found.len(), 61);
     }
 
     #[test]
