@@ -13,7 +13,11 @@ use quorate_testkit::{Cluster, Options, number, tx};
 const BALLOTS: usize = 8;
 
 fn started(nodes: usize) -> ByHand {
-    let options = Options::default().times(300_000, 100, 30_000);
+    started_with(nodes, 100)
+}
+
+fn started_with(nodes: usize, settle_ms: u64) -> ByHand {
+    let options = Options::default().times(300_000, settle_ms, 30_000);
     let mut world = ByHand::new(Cluster::with(nodes, 2 * nodes / 3 + 1, options));
     world.run(15_000);
     world
@@ -66,6 +70,7 @@ fn sent(world: &mut ByHand, name: &str, ballots: usize, late_ms: u64) -> (usize,
     (messages / nodes, bytes / nodes)
 }
 
+#[allow(clippy::disallowed_macros, reason = "the manual quotes these counts")]
 fn traffic_grows_in_proportion(nodes: usize, ballots: usize) {
     let mut world = started(nodes);
     let cases = [
@@ -171,9 +176,11 @@ fn a_second_vote_that_only_the_last_node_in_turn_holds_needs_no_takeover() {
 }
 
 #[test]
-fn a_busy_writer_gets_extra_time_unless_its_streams_break() {
-    for dies in [false, true] {
-        let mut world = started(10);
+fn a_busy_writer_gets_extra_time_unless_it_is_gone_or_a_vote_cannot_wait() {
+    for case in ["busy", "gone", "late vote", "long window"] {
+        let mut world = started_with(10, if case == "long window" { 3_000 } else { 100 });
+        world.submit(writer_of(&world), &tx("old"), number(1), Wait::Recorded);
+        world.run(160_000);
         let writer = writer_of(&world);
         world.meddle(move |i, effect| {
             Fate::Fails(3_600_000).when(i == writer && matches!(effect, Effect::Write { .. }))
@@ -185,12 +192,38 @@ fn a_busy_writer_gets_extra_time_unless_its_streams_break() {
             }
         }
         world.run(100);
-        if dies {
+        if case == "gone" {
             world.kill(writer);
+        } else if case == "late vote" {
+            world.submit(next, &tx("old"), number(1), Wait::Recorded);
         }
         world.until(|w| w.engine(next).writes());
         let took_ms = world.wall() - began;
-        let expected = if dies { 250..500 } else { 1_900..2_400 };
-        assert!(expected.contains(&took_ms), "{took_ms}");
+        let expected = if case == "busy" {
+            1_900..2_400
+        } else {
+            250..500
+        };
+        assert!(expected.contains(&took_ms), "{case}: {took_ms}");
     }
+}
+
+#[test]
+fn a_banned_writer_does_not_take_itself_for_the_next_one() {
+    let mut world = started(5);
+    let liar = writer_of(&world);
+    world.lies(liar);
+    let other = (liar + 1) % 5;
+    let stream = world.tap_as_member(other, liar);
+    let vote = |value| {
+        world
+            .cluster
+            .vote(liar, &tx("tx"), number(value), world.wall())
+    };
+    let votes = vec![vote(1), vote(2)];
+    world.say_votes(other, stream, votes);
+    world.until(|w| w.log().is_banned(&w.cluster.node_id(liar)));
+    world.run(1_000);
+    let writers: Vec<_> = (0..5).filter(|i| world.engine(*i).writes()).collect();
+    assert!(writers.len() == 1 && writers != [liar], "{writers:?}");
 }

@@ -163,6 +163,7 @@ impl Engine {
         }
         self.reports.forget(tx_id);
         let undone = state == wire::BallotState::Submitted && is_final(changed.from());
+        let first_look_ms = FIRST_LOOK_MS + 2 * self.slack_ms();
         if let Some(local) = self.locals.get_mut(tx_id) {
             // Discard a pending lookup. Its stale answer could undo a concluded transaction, or
             // confirm one that is gone.
@@ -176,7 +177,7 @@ impl Engine {
             {
                 // The submitter checks the chain at once, and its observation makes the others
                 // check.
-                local.look_mono = Some(now.mono_ms + FIRST_LOOK_MS);
+                local.look_mono = Some(now.mono_ms + first_look_ms);
             }
         }
         if undone && self.is_live() {

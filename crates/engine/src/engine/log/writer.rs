@@ -71,6 +71,8 @@ pub(crate) struct Writer {
     turn: u64,
     /// The member that is first in turn.
     pub(crate) first: Option<NodeId>,
+    /// When a segment last made another member the first.
+    changed_mono: u64,
     /// When the last segments were read, the latest first.
     reads_mono: [u64; SKIPS],
     /// The digest of the log that earlier versions kept, as far as there is one.
@@ -245,6 +247,7 @@ impl Engine {
         }
         self.look_at_unheld();
         if self.writer.first != writer {
+            self.writer.changed_mono = now.mono_ms;
             self.writer_changed(now);
         }
         // The writer may never have seen the other vote of a double voter.
@@ -463,7 +466,7 @@ impl Engine {
 
     /// Why this node should open no further ballot, if the log does not keep up with its votes.
     pub(crate) fn back_pressure(&self, now: Now) -> Option<String> {
-        let patience = self.turn_ms();
+        let patience = self.turn() * self.stagger_ms() + self.slack_ms();
         self.writer.backlog.pressure(&self.state, now, patience)
     }
 

@@ -83,7 +83,7 @@ impl Engine {
         }
         let handed = Handed::of(ballot)?;
         let turn = u64::from(settlement.is_immediate()) * self.turn();
-        let patience = turn * self.stagger_ms().max(TURN_MS);
+        let patience = turn * self.stagger_ms().max(TURN_MS) + turn.min(1) * self.slack_ms();
         let handover = &mut self.locals.get_mut(tx_id)?.handover;
         if handover.done.is_some_and(|(done, _)| done == handed) {
             return None;

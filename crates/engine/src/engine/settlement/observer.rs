@@ -189,6 +189,7 @@ impl Engine {
 
     /// Handles the chain's answer, and signs an observation if there is one to make.
     pub(crate) fn looked(&mut self, now: Now, ticket: Ticket, tx_id: &TxId, answer: ChainAnswer) {
+        let pause_ms = LOOK_MS.1 + self.slack_ms();
         let Some(local) = self.locals.get_mut(tx_id) else {
             return;
         };
@@ -220,7 +221,7 @@ impl Engine {
         };
         let is_last = ballot.has_last_nonce && body.outcome == ChainOutcome::NonceTaken;
         // Only a reorganisation changes what it is about to say.
-        let again = (now.mono_ms + LOOK_MS.1) / TOGETHER_MS * TOGETHER_MS;
+        let again = (now.mono_ms + pause_ms) / TOGETHER_MS * TOGETHER_MS;
         local.look_mono = local.look_mono.max(Some(again));
         if body.outcome == ChainOutcome::NonceTaken {
             let nonce = body.nonce;

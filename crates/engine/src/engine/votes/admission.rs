@@ -21,8 +21,9 @@ use crate::api::{CallId, Handed, Now, Submit};
 use crate::engine::local::Journal;
 use crate::engine::{Engine, Timer};
 
-/// So many ballots may always be in progress.
+/// So many ballots may always be in progress, but in a large cluster only so many votes.
 const LEAST_WINDOW: usize = 256;
+const VOTES_IN_LEAST_WINDOW: usize = 6_400;
 
 /// The delay that a larger window may add to a ballot. It must exceed the writer's pauses on a
 /// ballot's way, or the window could never grow.
@@ -63,6 +64,8 @@ pub(crate) struct Admission {
     finished: VecDeque<u64>,
     /// How long a vote takes to reach the log without load.
     calm_ms: u64,
+    /// How long the slower of the recent votes have taken, with or without load.
+    vote_ms: u64,
     /// The calls that wait, in order. Their votes are in [`crate::engine::Local::parked`].
     waiting: VecDeque<(u64, TxId, CallId)>,
     /// The votes that were turned away, with the call that brought each.
@@ -89,19 +92,24 @@ impl Admission {
         self.calm_ms
     }
 
+    pub(crate) fn vote_ms(&self) -> u64 {
+        self.vote_ms
+    }
+
     pub(crate) fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
     /// Whether a new call may open its ballot at once.
-    pub(crate) fn is_free(&self) -> bool {
-        self.waiting.is_empty() && self.has_room()
+    pub(crate) fn is_free(&self, members: usize) -> bool {
+        self.waiting.is_empty() && self.has_room(members)
     }
 
     /// The window is what has recently finished within the target latency, so it grows with the
     /// speed of the machines and with the distance between them.
-    fn has_room(&self) -> bool {
-        self.in_progress() < LEAST_WINDOW.max(self.finished.len())
+    fn has_room(&self, members: usize) -> bool {
+        let least = LEAST_WINDOW.min(VOTES_IN_LEAST_WINDOW / members);
+        self.in_progress() < least.max(self.finished.len())
     }
 
     pub(crate) fn vote_began(&mut self, now: Now, tx_id: &TxId) {
@@ -111,10 +119,12 @@ impl Admission {
     }
 
     pub(crate) fn vote_recorded(&mut self, now: Now, tx_id: &TxId) {
-        if let Some(since) = self.voting.remove(tx_id)
-            && self.in_progress() <= CALM
-        {
-            let took_ms = now.mono_ms.saturating_sub(since);
+        let Some(since) = self.voting.remove(tx_id) else {
+            return;
+        };
+        let took_ms = now.mono_ms.saturating_sub(since);
+        self.vote_ms = took_ms.max((15 * self.vote_ms + took_ms) / 16);
+        if self.in_progress() <= CALM {
             self.calm_ms = (3 * self.calm_ms + took_ms) / 4;
         }
     }
@@ -167,9 +177,9 @@ impl Admission {
         if now.mono_ms >= self.sweep_mono {
             self.sweep_mono = now.mono_ms + STUCK_MS / 10;
             self.voting
-                .retain(|_, at| !is_older(*at + slack_ms, STUCK_MS));
+                .retain(|_, at| !is_older(*at + 2 * slack_ms, STUCK_MS));
             self.deciding
-                .retain(|_, at| !is_older(*at + slack_ms, STUCK_MS));
+                .retain(|_, at| !is_older(*at + 2 * slack_ms, STUCK_MS));
         }
     }
 }
@@ -210,7 +220,7 @@ impl Engine {
     pub(crate) fn admit(&mut self, now: Now) {
         self.admission.forget_old(now, self.slack_ms());
         while let Some((since, tx_id, request)) = self.admission.waiting.pop_front() {
-            let has_room = self.admission.has_room();
+            let has_room = self.admission.has_room(self.state.rules().total());
             let may_wait = now.mono_ms < since + WAIT_MS && self.admission.waiting() < MOST_WAITING;
             let local = self.locals.get_mut(&tx_id);
             let Some(local) = local.filter(|it| it.parked.contains_key(&request)) else {

@@ -135,7 +135,8 @@ impl Engine {
                     return Err(unavailable("COORDINATOR_UNAVAILABLE", &why));
                 }
                 // A change of rules may be what ends the overload.
-                let may_open = tx_id.is_rules() || self.admission.is_free();
+                let may_open =
+                    tx_id.is_rules() || self.admission.is_free(self.state.rules().total());
                 if let (Call::New(request), false) = (call, may_open) {
                     self.park(now, request, submit, waiting);
                     self.await_turn(now, tx_id, request);

@@ -182,6 +182,8 @@ impl Engine {
             local.resend_mono = None;
             return None;
         }
+        // Only the first repeat waits longer, so that faulty deputies gain no further time.
+        let slack_ms = slack_ms * u64::from(local.resend_after_ms == RESEND_MS.0);
         match local.resend_mono {
             None => {
                 local.resend_after_ms = RESEND_MS.0;

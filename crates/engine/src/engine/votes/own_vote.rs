@@ -59,6 +59,7 @@ impl Engine {
     pub(crate) fn follow_own_vote(&mut self, now: Now, tx_id: &TxId) -> Option<u64> {
         let recorded = self.own_recorded(tx_id).is_some();
         let lifetime = self.rules_of(tx_id).vote_lifetime_ms();
+        let pause_ms = RETRY_MS + self.slack_ms();
         let local = self.locals.get_mut(tx_id)?;
         let vote = local.own_vote.as_ref()?;
         if recorded {
@@ -68,7 +69,7 @@ impl Engine {
         if now.mono_ms < local.own_vote_mono {
             return Some(local.own_vote_mono);
         }
-        local.own_vote_mono = now.mono_ms + RETRY_MS;
+        local.own_vote_mono = now.mono_ms + pause_ms;
         let again = local.own_vote_mono;
         let signed_ms = statement::parse::<VoteBody>(&vote.statement).map_or(0, |(_, b)| b.time_ms);
         if now.wall_ms > signed_ms.saturating_add(lifetime) {

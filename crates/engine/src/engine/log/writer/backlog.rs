@@ -319,6 +319,22 @@ impl Backlog {
         })
     }
 
+    /// Whether a vote waits that was cast after half of its ballot's time.
+    pub(super) fn has_late_votes(&self, state: &LogState) -> bool {
+        let is_late = |(_, vote): &(Header, VoteBody)| {
+            let ballot = state.ballot(&vote.tx_id);
+            ballot.is_some_and(|it| vote.time_ms > it.opened_ms + it.rules.vote_timeout_ms() / 2)
+        };
+        let mut all = self.waiting.values();
+        all.any(|it| match (it.parsed.as_deref(), &it.message.said) {
+            (Some(vote), _) => is_late(vote),
+            (_, Some(Said::Vote(it))) => {
+                statement::parse(&it.statement).is_ok_and(|it| is_late(&it))
+            }
+            _ => false,
+        })
+    }
+
     /// Selects the messages for one batch. Parts of a proof get a higher size limit, so that they
     /// stay together. With `resend_mono`, further batches leave these messages out until that time.
     /// Votes that open a ballot are left out until `opens_mono`.

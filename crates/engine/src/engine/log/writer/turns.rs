@@ -9,7 +9,7 @@ use quorate_protocol::NodeId;
 
 use super::Writer;
 use crate::api::Now;
-use crate::engine::Engine;
+use crate::engine::{Engine, LEAST_STAGGER_MS};
 
 /// With a vote timeout up to this length, a busy writer gets no extra time.
 const SHORT_TIMEOUT_MS: u64 = 2_000;
@@ -43,12 +43,13 @@ const OVERLAP_MS: u64 = 50;
 /// A primary is passed over once others have written so many segments in a row.
 const PASSED_OVER: u32 = 8;
 
-/// From so many members on, the writer gets 2 ms for each vote in progress beyond the first ones.
-/// See [`Engine::slack_ms`].
+/// From so many members on, the writer gets 2 ms for each vote in progress beyond the first ones,
+/// or three times what recent votes have taken. See [`Engine::slack_ms`].
 const SLACK_FROM: usize = 8;
 const SLACK_PER_VOTE_MS: u64 = 2;
 const VOTES_WITHOUT_SLACK: usize = 128;
-const LONGEST_SLACK_MS: u64 = 8_000;
+const VOTE_TIMES_IN_SLACK: u64 = 3;
+const LONGEST_SLACK_MS: u64 = 20_000;
 
 /// The primary of PBFT.
 pub(super) struct Primary {
@@ -88,15 +89,24 @@ impl Writer {
 }
 
 impl Engine {
-    /// This node's turn to write: 0 for the writer, then in the members' order, banned ones left
-    /// out.
+    /// This node's turn to write: 0 for the writer, then in the members' order. Banned
+    /// members come last, because no peer sends them anything to write.
     pub(crate) fn turn(&self) -> u64 {
         self.writer.turn
     }
 
     /// How long this node leaves the log to the nodes before it.
     pub(super) fn turn_ms(&self) -> u64 {
-        self.turn() * self.stagger_ms() + self.turn().min(1) * self.slack_ms()
+        self.turn() * self.stagger_ms() + self.takeover_slack_ms()
+    }
+
+    /// A vote that is late already must not miss its deadline because of the slack.
+    fn takeover_slack_ms(&self) -> u64 {
+        match self.turn().min(1) * self.slack_ms() {
+            0 => 0,
+            _ if self.writer.backlog.has_late_votes(&self.state) => 0,
+            ms => ms,
+        }
     }
 
     /// The extra time that the writer of a large cluster gets for the ballots in progress. Their
@@ -104,12 +114,20 @@ impl Engine {
     /// sent and verified again. A writer whose stream is down gets no extra time.
     pub(crate) fn slack_ms(&self) -> u64 {
         let (rules, writer) = (self.state.rules(), self.writer.first.as_ref());
-        if rules.total() < SLACK_FROM || writer.is_none_or(|it| self.lacks_stream_to(it)) {
+        let votes = self.admission.in_progress() * rules.total();
+        // A banned node has no streams, so it cannot tell whether the writer is there.
+        let is_gone = |it| self.lacks_stream_to(it) && !self.state.is_banned(&self.config.node_id);
+        if rules.total() < SLACK_FROM || votes <= VOTES_WITHOUT_SLACK || writer.is_none_or(is_gone)
+        {
             return 0;
         }
-        let votes = self.admission.in_progress() * rules.total();
-        let ms = votes.saturating_sub(VOTES_WITHOUT_SLACK) as u64 * SLACK_PER_VOTE_MS;
-        ms.min(rules.vote_timeout_ms() / 32).min(LONGEST_SLACK_MS)
+        // In a longer settle window, a quick takeover can still write a dissent in time.
+        if rules.settle_window_ms() > LEAST_STAGGER_MS {
+            return 0;
+        }
+        let expected_ms = (votes - VOTES_WITHOUT_SLACK) as u64 * SLACK_PER_VOTE_MS;
+        let ms = expected_ms.max(VOTE_TIMES_IN_SLACK * self.admission.vote_ms());
+        ms.min(rules.vote_timeout_ms() / 16).min(LONGEST_SLACK_MS)
     }
 
     pub(crate) fn set_primary(&mut self, now: Now, primary: Option<NodeId>) {
@@ -135,9 +153,9 @@ impl Engine {
         let primary = primary.and_then(|it| place(&it.node_id));
         let first = primary.or_else(|| place(self.writer.taker.as_ref()?));
         let first = first.unwrap_or(0);
-        let own = place(&self.config.node_id).unwrap_or(free.len());
+        let turn = place(&self.config.node_id).map(|own| (own + free.len() - first) % free.len());
         self.writer.first = free.get(first).copied().cloned();
-        self.writer.turn = ((own + free.len() - first) % free.len().max(1)) as u64;
+        self.writer.turn = turn.unwrap_or(free.len()) as u64;
     }
 
     /// How long a message or an alarm must be overdue before this node writes. While the log
@@ -145,10 +163,15 @@ impl Engine {
     /// otherwise take the log from each other all the time. That extra wait is limited, so that a
     /// writer that skips a vote cannot make it miss a short deadline.
     pub(super) fn patience(&self, now: Now) -> u64 {
-        let least = self.turn_ms();
+        let slack_ms = self.takeover_slack_ms();
+        let least = self.turn() * self.stagger_ms() + slack_ms;
         let timeout = self.state.rules().vote_timeout_ms();
-        let extra = timeout.saturating_sub(SHORT_TIMEOUT_MS) / 8;
+        let extra = (timeout.saturating_sub(SHORT_TIMEOUT_MS) / 8).saturating_sub(slack_ms);
         let [latest, .., earliest] = self.writer.reads_mono;
+        // A new writer inherits overdue messages, which would make all nodes take over at once.
+        if now.mono_ms < self.writer.changed_mono + least && slack_ms > 0 {
+            return least + extra;
+        }
         match now.mono_ms < latest + least {
             true => now
                 .mono_ms
@@ -158,9 +181,16 @@ impl Engine {
         }
     }
 
-    /// The earliest time for this node's next batch.
+    /// The earliest time for this node's next batch. Under load, a node whose takeover has failed
+    /// waits for its turn again, so that the attempts of all nodes do not flood the store.
     pub(super) fn paced_mono(&self) -> u64 {
-        self.writer.wrote_mono + self.pause_ms()
+        let writer = &self.writer;
+        let has_failed =
+            writer.wrote_mono > 0 && writer.taker.as_ref() != Some(&self.config.node_id);
+        match has_failed && self.takeover_slack_ms() > 0 {
+            true => writer.wrote_mono + self.turn_ms(),
+            false => writer.wrote_mono + self.pause_ms(),
+        }
     }
 
     /// The earliest time for the next batch that opens ballots. On a slow or busy cluster, that is the
