@@ -198,6 +198,7 @@ impl PeerClocks {
                 };
                 // If all clocks were corrected together, only new readings show that.
                 let differs = async {
+                    tokio::time::sleep(EVERY).await;
                     while self.off().is_none() {
                         tokio::time::sleep(EVERY).await;
                     }
@@ -205,7 +206,7 @@ impl PeerClocks {
                 tokio::select! {
                     () = tokio::time::sleep(self.extra_pause()) => {}
                     () = leaves => {}
-                    () = differs => {}
+                    () = differs => continue,
                 }
             }
             tokio::select! {

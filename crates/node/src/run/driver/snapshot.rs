@@ -8,15 +8,31 @@ use crate::record::journal::JournalError;
 /// and four more.
 const BALLOTS: u64 = 1_000;
 
-/// With more members, it is taken after fewer ballots, so that they need no more memory.
-const MEMBERS: usize = 10;
+/// A cluster with more members has large ballots, so it takes a snapshot after so many entries.
+const MANY_MEMBERS: u64 = 12;
+const ENTRIES_WITH_MANY: u64 = 8_000;
+
+/// From so many members on, the nodes take their snapshots at different revisions. The log would
+/// otherwise stand still while all of them do so.
+const STAGGERED: u64 = 8;
 
 impl Driver {
     /// Takes one if it is due. The segments up to here are durable.
     pub(super) async fn take_snapshot(&mut self) {
         let progress = self.engine.state().revision() + self.engine.position();
-        let every = BALLOTS * (self.engine.state().rules().total().min(MEMBERS) as u64 + 4);
-        if progress < *self.snapshot_due.get_or_insert(progress + every) {
+        let rules = self.engine.state().rules();
+        let members = rules.total() as u64;
+        let every = match members > MANY_MEMBERS {
+            true => ENTRIES_WITH_MANY,
+            false => BALLOTS * (members + 4),
+        };
+        let own = self.engine.node_id();
+        let first = || {
+            let rank = rules.members().position(|it| it.node_id == *own);
+            let rank = rank.filter(|_| members >= STAGGERED).unwrap_or(0) as u64;
+            progress + every - every * rank / members
+        };
+        if progress < *self.snapshot_due.get_or_insert_with(first) {
             return;
         }
         let Some(snapshot) = self.engine.snapshot() else {
