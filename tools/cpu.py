@@ -1,9 +1,12 @@
 """Reads how much CPU time and memory the processes of a cluster of tools/cluster have used. Linux only."""
 
+import contextlib
 import os
+import time
 from pathlib import Path
 
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
+NICE = 10
 
 
 def of_process(pid: int) -> float:
@@ -51,3 +54,16 @@ def memory(state: Path, field: str = "VmRSS") -> dict[str, int]:
 def peak_mib(state: Path) -> int:
     """The most resident memory that any running node has had so far."""
     return max(memory(state, "VmHWM").values()) >> 20
+
+
+def favour_servers(state: Path) -> None:
+    """Lowers the nodes' priority. With an equal share of busy cores, the etcd of fifty nodes loses its leader."""
+    for file in (state / "run").glob("node*"):
+        process = Path("/proc", file.read_text().split()[0])
+        for thread in (process / "task").iterdir():
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.setpriority(os.PRIO_PROCESS, int(thread.name), NICE)
+        # Most kernels first share the time among sessions, and allow ten such changes a second.
+        with contextlib.suppress(OSError):
+            (process / "autogroup").write_text(str(NICE))
+        time.sleep(0.11)

@@ -17,7 +17,12 @@ use crate::failure::Failure;
 use crate::output::Out;
 
 /// The reasons for which a vote is repeated. Any other error is a result of the benchmark.
-const BUSY: [&str; 3] = ["OVERLOADED", "RATE_LIMITED", "CLIENT_QUOTA"];
+const BUSY: [&str; 4] = [
+    "OVERLOADED",
+    "COORDINATOR_UNAVAILABLE",
+    "RATE_LIMITED",
+    "CLIENT_QUOTA",
+];
 
 /// A vote, the time that it may take, and where its result goes.
 type Job = (SubmitRequest, Duration, oneshot::Sender<Outcome>);
