@@ -19,6 +19,7 @@ use tokio::sync::watch;
 
 use crate::monitoring::alerts::{Alerts, Name};
 use crate::shared::mailbox::{Gone, Mailbox, Pulse};
+use crate::shared::ticks;
 
 /// The pause between two checks.
 const EVERY: Duration = Duration::from_secs(2);
@@ -82,7 +83,7 @@ impl Watch {
                     Err(Gone) => return,
                 }
             }
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(ticks::until_next(EVERY)).await;
         }
     }
 

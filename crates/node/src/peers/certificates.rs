@@ -13,6 +13,7 @@ use crate::monitoring::metrics::Meter;
 use crate::shared::beats::{Beats, Loop};
 use crate::shared::faults::Faults;
 use crate::shared::mailbox::Mailbox;
+use crate::shared::ticks;
 
 /// How often the files are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -143,7 +144,7 @@ pub(crate) async fn watch(certificates: Arc<Certificates>, (beats, faults): (Arc
     loop {
         faults.pass(Loop::Certificates).await;
         beats.waits(Loop::Certificates, LOOK_EVERY);
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(ticks::until_next(LOOK_EVERY)).await;
         let changed = certificates.have_changed().await;
         if !(changed || doubtful || last_read.elapsed() >= READ_EVERY) {
             continue;

@@ -30,12 +30,13 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::config::PeerAddress;
 use crate::shared::network::Network;
 use crate::shared::status::ApiError;
+use crate::shared::ticks;
 
 /// Between two heartbeats, and two calls to one address.
 const EVERY: Duration = Duration::from_millis(500);
 
 /// How often the node checks which peers it has to dial.
-const LOOK: Duration = Duration::from_millis(250);
+const LOOK: Duration = Duration::from_millis(200);
 
 /// How long a peer may take to show its key.
 const GREETING: Duration = Duration::from_secs(10);
@@ -211,7 +212,7 @@ impl Streams {
                     });
                 }
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(ticks::until_next(LOOK)).await;
         }
     }
 

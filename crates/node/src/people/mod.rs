@@ -20,6 +20,7 @@ use self::store::{Person, Store};
 use crate::shared::mailbox::Mailbox;
 use crate::shared::pages::PagesUrl;
 use crate::shared::status::ApiError;
+use crate::shared::ticks;
 
 /// How often a node looks for people whom the node of another account has removed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -60,7 +61,7 @@ impl People {
     pub(crate) async fn follow(self: Arc<Self>) {
         let mut was_read = true;
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(ticks::until_next(LOOK_EVERY)).await;
             let failure = self.catch_up().await.err();
             if let Some(error) = failure.as_ref().filter(|_| was_read) {
                 // Manual: The node cannot read `people.db`, so nobody can sign in or approve with a

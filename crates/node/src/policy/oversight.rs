@@ -25,6 +25,7 @@ use crate::people::People;
 use crate::record::requests::VoteRequests;
 use crate::shared::clock::wall_ms;
 use crate::shared::mailbox::Mailbox;
+use crate::shared::ticks;
 
 const EVERY: Duration = Duration::from_secs(1);
 
@@ -451,7 +452,7 @@ impl Oversight {
                 });
             }
             lasting.now(Instant::now(), found);
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(ticks::until_next(EVERY)).await;
         }
     }
 }

@@ -17,6 +17,8 @@ use quorate_protocol::wire::RequestAct;
 use quorate_protocol::{Choice, NodeId, TxId, Value};
 use quorate_tls::PeerInfo;
 
+use crate::shared::ticks;
+
 const EVERY: Duration = Duration::from_secs(1);
 
 /// The most requests that wait while the audit store is unavailable. Older ones remain only in
@@ -186,7 +188,7 @@ impl VoteRequests {
     pub(crate) async fn record(&self, audit: &dyn AuditStore) {
         let (mut requests, mut results, mut assertions) = (Vec::new(), Vec::new(), Vec::new());
         loop {
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(ticks::until_next(EVERY)).await;
             if self.requests.fill(&mut requests) {
                 let result = audit.record_vote_requests(&requests).await;
                 self.requests

@@ -16,3 +16,4 @@ pub(crate) mod queue;
 pub(crate) mod restored;
 pub(crate) mod rules;
 pub(crate) mod status;
+pub(crate) mod ticks;

@@ -5,6 +5,8 @@ use std::time::Duration;
 use quorate_telemetry::metrics::Gauge;
 use tokio::time::{Instant, sleep_until};
 
+use crate::shared::ticks;
+
 const EVERY: Duration = Duration::from_millis(100);
 
 /// A stall is shown for the rest of its period and all of the next, so that no scrape misses it.
@@ -16,7 +18,7 @@ pub(crate) async fn measure(gauge: Gauge) {
     loop {
         let (began, mut longest) = (Instant::now(), Duration::ZERO);
         while began.elapsed() < PERIOD {
-            let due = Instant::now() + EVERY;
+            let due = Instant::now() + ticks::until_next(EVERY);
             sleep_until(due).await;
             longest = longest.max(due.elapsed());
             gauge.set(longest.max(before).as_secs_f64());

@@ -31,6 +31,7 @@ use crate::shared::clock::wall_ms;
 use crate::shared::human;
 use crate::shared::keys::Keys;
 use crate::shared::mailbox::{Mailbox, Pulse};
+use crate::shared::ticks;
 
 /// How long a problem must last before it raises an alert. Other nodes cover shorter ones.
 const WORTH_AN_ALERT: Duration = Duration::from_secs(5);
@@ -78,7 +79,7 @@ pub(crate) async fn ask_the_driver(beats: Arc<Beats>, mailbox: Mailbox, every: D
             return;
         }
         beats.waits(Loop::Driver, every);
-        tokio::time::sleep(every).await;
+        tokio::time::sleep(ticks::until_next(every)).await;
     }
 }
 
@@ -100,7 +101,7 @@ impl Monitor {
                 self.count().await;
             }
             tokio::select! {
-                () = tokio::time::sleep(self.limits.every) => {}
+                () = tokio::time::sleep(ticks::until_next(self.limits.every)) => {}
                 // A change of service is told at once.
                 changed = self.pulse.wait_for(|pulse| pulse.in_service == found.borrow().has(Cause::NotInService)) => {
                     if changed.is_err() {
