@@ -13,6 +13,9 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::output::pbft_text;
 use crate::output::{Out, message_json};
 
+/// Linux drops what is typed into a line beyond so many bytes.
+const LONGEST_TYPED_LINE: usize = 4_095;
+
 const HELP: &str = "\
 submit TEXT  (s)   add a note to the replicated log, and wait until it is committed
 status       (st)  show the state of this node
@@ -49,6 +52,11 @@ pub(super) async fn run(home: &Home, id: &NodeId, out: Out) -> Ended {
                 ..ended
             };
         };
+        if is_person && line.len() >= LONGEST_TYPED_LINE {
+            let why = "the terminal may have cut this long line short, so it was ignored";
+            out.failure(&Failure::usage(why).hint("send a long note through a pipe"));
+            continue;
+        }
         let line = String::from_utf8_lossy(&line);
         let line = line.trim_start_matches('\u{feff}').trim();
         let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
@@ -118,7 +126,7 @@ async fn submit(home: &Home, id: &NodeId, text: &str, out: Out) -> Outcome {
     let number = client
         .add_notes(AddNotesRequest { notes })
         .await
-        .map_err(failed)?
+        .map_err(|it| failed(it).hint("submit the note again if no terminal shows it"))?
         .into_inner()
         .number;
     let ms = began.elapsed().as_millis();
