@@ -100,10 +100,11 @@ bench-keys: ## Compare keys in SoftHSM with keys in files on the cluster of `mak
 	tools/bench-against $(TARGET)/measure/quorate $(TARGET)/measure/quorate --softhsm vote,node
 
 .PHONY: bench-sizes
-bench-sizes: ## Compare a node's CPU time with an earlier release (AGAINST) in clusters of 5 to 50 nodes (30 minutes)
+bench-sizes: ## Compare a node's CPU time with an earlier release (AGAINST) in clusters of 5 and 50 nodes (10 minutes)
 	@tools/setup build
 	$(BUILD_BOTH)
-	$(MORE_FILES) tools/bench-sizes --against $(BOTH)
+	$(MORE_FILES) tools/bench-sizes --against $(BOTH) --nodes 5 --idle 0
+	$(MORE_FILES) tools/bench-sizes --against $(BOTH) --nodes 50 --in-flight 16 --ballots 32 --idle 10
 
 .PHONY: bench-stages
 bench-stages: ## Measure each stage of a ballot, and the abort after a lie, from the traces of an unloaded cluster
