@@ -12,12 +12,12 @@ use serde_json::Value;
 
 use crate::common::{Home, signal, until};
 
-/// Runs `pbft start` with further flags, and types at its prompt. It ends when its input closes.
-fn terminal(home: &Home, flags: &str, typed: &str) -> Child {
+/// Starts a node with these words, and types at its prompt. It ends when its input closes.
+fn terminal(home: &Home, words: &[&str], typed: &str) -> Child {
     let mut node = home
         .command()
-        .args("pbft start -p 0 --dir . --until-stdin-ends".split(' '))
-        .args(flags.split_whitespace())
+        .args(words)
+        .args(["--dir", ".", "--until-stdin-ends"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -206,7 +206,11 @@ fn terminals_show_the_same_notes(network: &Network) {
     // These random bytes are not valid UTF-8, and their text is more than a pipe holds.
     network.submit(0, 50_000, |_| false);
     let peer = std::fs::read_to_string(network.0.path().join("quorate-pbft/node0.addr")).unwrap();
-    let blocked = terminal(&network.0, &format!("-i 3 -b {peer}"), "");
+    let blocked = terminal(
+        &network.0,
+        &["pbft", "start", "-p", "0", "-i", "3", "-b", peer.trim()],
+        "",
+    );
     network.agree(4);
     network.submit(3, 10, |_| false);
     network.agree(5);
@@ -218,7 +222,14 @@ fn terminals_show_the_same_notes(network: &Network) {
     }
     assert!(shown[3].len() > 100_000 && shown[3].contains(r"\xff"));
     network.run(&["stop", "0"]);
-    assert_eq!(notes(terminal(&network.0, "-i 0", "")), shown);
+    assert_eq!(
+        notes(terminal(
+            &network.0,
+            &["pbft", "start", "-p", "0", "-i", "0"],
+            ""
+        )),
+        shown
+    );
 }
 
 /// The kernel ends a process that writes beyond its limit: so in each of a segment's writes in turn,
@@ -360,7 +371,10 @@ fn hybrid_members_replace_a_killed_primary() {
 fn the_prompt_takes_short_forms_and_names_what_is_wrong() {
     let home = Home::new();
     let made = home.run(&["pbft", "keygen", "--json"]).json();
-    let flags = format!("-n 1 --hybrid -s {}", made["seed"].as_str().unwrap());
+    let seed = made["seed"].as_str().unwrap();
+    let flags = [
+        "pbft", "start", "-p", "0", "-n", "1", "--hybrid", "-s", seed,
+    ];
     let typed = format!(
         "\u{feff}h\r\ns same\ns same\ns\nnonsense\ns {}\nst\np\nq\ns never\n",
         "x".repeat(300_000)
@@ -382,7 +396,11 @@ fn the_prompt_takes_short_forms_and_names_what_is_wrong() {
         );
     }
     // A restarted node shows the earlier notes, and a new note appears while the node runs.
-    let mut node = terminal(&home, "", "s it's \"é\"\x1b[2J\r\u{202e}\\n\n");
+    let mut node = terminal(
+        &home,
+        &["pbft", "start", "-p", "0"],
+        "s it's \"é\"\x1b[2J\r\u{202e}\\n\n",
+    );
     let lines = BufReader::new(node.stdout.take().unwrap()).lines();
     let shown = lines
         .map(Result::unwrap)
@@ -397,7 +415,7 @@ fn the_prompt_takes_short_forms_and_names_what_is_wrong() {
     );
     assert!(node.wait().unwrap().success());
     for flag in ["--json", "--hide-notes"] {
-        assert!(notes(terminal(&home, flag, "")).is_empty());
+        assert!(notes(terminal(&home, &["pbft", "start", "-p", "0", flag], "")).is_empty());
     }
     home.run(&["pbft", "start", "--dir", ".", "-i", "1"])
         .expect(2);
