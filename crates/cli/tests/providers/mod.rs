@@ -11,6 +11,7 @@ mod solana;
 mod stage;
 mod suite;
 mod upgrade;
+mod whole_upgrade;
 
 use quorate_testkit::servers::provider::{Plan, Reply};
 
