@@ -12,8 +12,8 @@ import { follow as followLink } from "./navigation.mjs";
 
 const ACME = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
 const TOKEN = `0x${"11".repeat(20)}`;
-// This contract answers balanceOf with 50,000 tokens of 6 decimals, and every other call with true.
-const TOKEN_CODE = "0x36602414640ba43b73ff0260010160005260206000f3";
+// This contract answers balanceOf with 50,000 tokens, decimals with 6, and every other call with true.
+const TOKEN_CODE = "0x36602414640ba43b73ff02366004146005020160010160005260206000f3";
 const OPTIONS = { timeout: 600_000 };
 
 /** Starts a dev cluster of three, with a page for node1 and the HTTP API of node2. */

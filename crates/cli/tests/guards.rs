@@ -32,8 +32,8 @@ BAD_ADDRESS_BOOK        refuse refuse  -      warn   -      | BAD_ADDRESS_BOOK
 BAD_ADDRESS             refuse refuse  hold   refuse refuse | zero address
     anvil: call TOK transfer zero #; not approval automatic inbox
     anvil: call TOK transferFrom account zero #; not approval automatic inbox
-ANSWERS_FALSE           warn   refuse* delay* hold   -      | answers "false"
-    anvil: pay acme 0.1# LIAR
+ANSWERS_FALSE           warn   refuse* hold   hold   -      | answers "false"
+    anvil: pay acme 0.1# LIAR; delayed
 FALSE_FUNCTION          warn   warn    warn   warn   -      | no call is that function
     anvil: call vault stake #; claim harmless(); not request/command request/page vote submit
 BATCH_HELD              warn   delay   delay  warn   -      | BATCH_HELD
@@ -46,6 +46,10 @@ UNPAYABLE_PAYEE         refuse warn    hold   hold   -      | belongs to a modul
     cosmos: pay module 0.1# ATOM; not approval automatic inbox
 UNPAYABLE_TOKEN         refuse warn    hold   hold   -      | has frozen the account
     solana: pay acme 0.1# ICE
+UNPAYABLE_TOKEN         refuse warn    hold   hold   -      | has no contract
+    anvil: pay acme 0.1# GONE
+WRONG_DECIMALS          refuse warn    hold   warn   -      | has 9 decimals on the chain
+    anvil: pay acme 0.1# ODD; not approval automatic inbox
 WRONG_DECIMALS          refuse warn    hold   warn   -      | has 6 decimals on the chain
     solana: pay acme 0.1# ODD
 CHAIN_MEMO_REQUIRED     refuse warn    hold   hold   -      | needs a chain memo
@@ -117,12 +121,16 @@ UNKNOWN_PAYEE           warn   warn    warn   warn   -      | 5555 is not in you
     anvil: call stranger stake #; wei #
 UNKNOWN_TOKEN           warn   warn    warn   warn   -      | shown in its smallest unit
     anvil: call unlisted transfer acme #
+NOT_ETHER               warn   warn    warn   warn   -      | NOT_ETHER
+    test: chains/ethereum/client/src/tests/networks.rs the_coin_of_polygon_is_not_taken_for_ether
 PAYEE_IS_TOKEN          warn   warn    warn   warn   -      | rarely comes back
     anvil: pay TOK 0.1# TOK
 KEYLESS_PAYEE           warn   warn    warn   warn   -      | no private key controls
     solana: pay vault 0.1# SOL
 OWN_ADDRESS             warn   warn    warn   hold   -      | OWN_ADDRESS
     test: chains/bitcoin/client/src/tests/following.rs a_payment_is_final_in_the_block_that_survives
+OWN_ADDRESS             warn   warn    warn   hold   -      | the paying account itself
+    anvil: pay account 0.1# TOK; not batch
 SHARED_MARKER           warn   warn    warn   warn   -      | uses the payment marker of
     anvil: pay acme 0.1# ETH; voted first-#; again first-#; held rule
 CONTRACT_CALL           warn   warn    warn   warn   -      | is not a plain payment

@@ -272,13 +272,17 @@ fn a_broken_or_missing_file_and_a_pause_survive_kill_9() {
     home.vote(&["vote", "a", "--value", "10"]);
     assert_eq!(refusal("b", "11"), "POLICY_REFUSED");
 
-    let paused = home.run(&["pause", "--reason", "a stolen laptop"]);
+    let reason = format!("a stolen\nlaptop{}", "é".repeat(200));
+    let paused = home.run(&["pause", "--reason", &reason]);
     let said = paused.expect(0).stdout;
     assert!(said.contains("when 1 of its 1 trustees"), "{said}");
     std::fs::remove_file(&path).expect("a file");
     signal(dev.pid(1), "KILL");
     let state = until_policy(home, "node1", |it| it["mode"] == "UNUSABLE");
-    assert_eq!(state["paused"]["reason"], "a stolen laptop");
+    assert_eq!(
+        state["paused"]["reason"],
+        format!("a stolen laptop{}", "é".repeat(120))
+    );
     assert_eq!(refusal("b", "1"), "PAUSED");
     doctor_says("has paused this trustee");
     home.run(&["resume", "--all"]).expect(0);

@@ -302,6 +302,13 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
     assert_eq!(me.read("own/policy.toml"), stricter);
 
     me.write(CONFIG, &config.replace("own/data", "moved"));
+    shell(me, "mkdir -m 700 moved; ln -s nowhere moved/log.db");
+    is_refused(
+        me,
+        "restore plain --config own/config.toml",
+        "move any journal.db and log.db",
+    );
+    shell(me, "rm moved/journal.db moved/log.db");
     me.run("restore plain --config own/config.toml");
     assert_eq!(me.read("moved/watcher-old.cursor"), "17\n");
 
@@ -311,8 +318,8 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
         .run(&["restore", "old", "--config", CONFIG])
         .expect(0);
     let _node = me.start();
-    me.until("policy explain", "quorate restore");
-    is_refused(me, "resume", "restored from a backup");
+    me.until("policy explain", "theft");
+    is_refused(me, "resume", "addresses --proposed");
     let resumed = me.home.vote(&[
         "resume",
         "--config",
@@ -478,6 +485,17 @@ fn one_backup_restores_all_accounts_or_one() {
 
     drop((first, added));
     shell(me, "rm -r own");
+    // The release e47e296 left out the directory of the claims.
+    me.write(
+        "keyless/backup.json",
+        &me.read("keyless/backup.json")
+            .replace("own/accounts\"", "own/unused\""),
+    );
+    me.run("restore keyless --account main");
+    shell(
+        me,
+        "test -d own/accounts; test ! -e own/data/last-backup; rm -r own",
+    );
     let printed = me
         .try_run("restore all.age --identity key")
         .expect(0)
@@ -488,6 +506,11 @@ fn one_backup_restores_all_accounts_or_one() {
             &format!("policy explain --account {name}"),
             "quorate restore",
         );
+        // A client's pause replaces only the restore's, and still needs the confirmation.
+        for reason in ["forged", "harmless"] {
+            let said = me.run(&format!("pause --account {name} --reason {reason}"));
+            assert_eq!(said["nodes"][0]["answer"]["paused"]["reason"], "forged");
+        }
         is_refused(
             me,
             &format!("resume --account {name}"),

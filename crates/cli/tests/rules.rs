@@ -54,7 +54,7 @@ fn only_the_reviewed_change_gets_past_a_policy() {
     }
     says(home, 4, "rules change --threshold 1 --yes --abstain");
     run(home, "pause");
-    has(&says(home, 1, &allow), &["PAUSED"]);
+    has(&says(home, 1, &allow), &["PAUSED", "SUBMITTED"]);
     has(&says(home, 0, "rules diff"), &["nothing is proposed"]);
 
     let proposed = run(home, "rules propose --threshold 1");

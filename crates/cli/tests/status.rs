@@ -153,6 +153,8 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
             .stdout,
         &["quarantine"],
     );
+    // That backup has no keys, so the restore has not recorded it.
+    carol.write("own/data/last-backup", &alice.read("own/data/last-backup"));
     let _third = carol.start();
     carol.until_ready_says("paused");
     until_problems(carol, "", &["no policy", "quarantine"]).expect(1);

@@ -24,11 +24,13 @@
 
 use quorate_chains::CHAINS;
 
+mod accounts;
 mod client;
 mod connect;
 mod error;
 mod statement;
 
+pub use accounts::missed_accounts;
 pub use client::{Client, GRACE, Watch};
 pub use connect::{ConnectError, channel};
 pub use error::Error;

@@ -1,9 +1,10 @@
 //! Lets a command cover all of a trustee's accounts.
 
 use clap::Args;
+use quorate_client::missed_accounts;
 use serde_json::{Value, json};
 
-use crate::client::Client;
+use crate::client::{Client, open};
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::remote::{RemoteArgs, Target};
@@ -21,15 +22,17 @@ pub struct AccountsArgs {
 }
 
 impl AccountsArgs {
-    /// The nodes to ask.
+    /// The nodes to ask. Warns if --all-accounts cannot cover all accounts.
     ///
     /// # Errors
     /// As [`RemoteArgs::target`].
-    pub fn targets(&self) -> Outcome<Vec<Target>> {
-        match self.all_accounts {
-            true => Ok(self.remote.trustee()?.each_account()),
-            false => Ok(vec![self.remote.target()?]),
+    pub async fn targets(&self, out: Out) -> Outcome<Vec<Target>> {
+        if !self.all_accounts {
+            return Ok(vec![self.remote.target()?]);
         }
+        let trustee = self.remote.trustee()?;
+        warn_of_missed(&trustee, out).await;
+        Ok(trustee.each_account())
     }
 
     /// Asks the nodes concurrently. `show` prints an answer, and returns its JSON.
@@ -43,7 +46,8 @@ impl AccountsArgs {
         show: impl Fn(&Client, A) -> Value,
     ) -> Outcome {
         let clients = self
-            .targets()?
+            .targets(out)
+            .await?
             .iter()
             .map(Client::connect)
             .collect::<Outcome<Vec<_>>>()?;
@@ -58,6 +62,27 @@ impl AccountsArgs {
             results.add(client.account(), shown.await);
         }
         results.end(out)
+    }
+}
+
+/// Names the accounts that a trustee's nodes know and its context lacks, if any node answers.
+pub async fn missed_by(trustee: &Target) -> Option<Vec<String>> {
+    let mut clients = Vec::new();
+    for context in trustee.context.each_account() {
+        clients.push(open(&context, trustee.timeout).ok()?);
+    }
+    missed_accounts(clients).await
+}
+
+/// Warns if a command for all accounts leaves some out. The command itself reports silent nodes.
+pub async fn warn_of_missed(trustee: &Target, out: Out) {
+    let names = missed_by(trustee).await.unwrap_or_default().join(", ");
+    if !names.is_empty() {
+        out.note(format!(
+            "warning: this leaves out accounts, because {} does not reach {names}. \
+             docs/operate/accounts.md says how to add them to a context",
+            trustee.name
+        ));
     }
 }
 

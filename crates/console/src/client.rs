@@ -245,8 +245,6 @@ methods! {
     unban: UnbanRequest -> UnbanResponse;
     /// Asks to cancel a payment.
     give_up: GiveUpRequest -> GiveUpResponse;
-    /// Lists the payments that are related to a cancellation, or chooses what becomes of them.
-    resolve_related: ResolveRelatedRequest -> ResolveRelatedResponse;
     /// Puts the next rules up for a vote.
     propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
     /// Asks to move the replicated log to another store.
@@ -269,6 +267,8 @@ methods! {
     get_policy: GetPolicyRequest -> GetPolicyResponse;
     /// Says which rule decides a value.
     explain_policy: ExplainPolicyRequest -> ExplainPolicyResponse;
+    /// Lists the payments that are related to a cancellation, or chooses what becomes of them.
+    resolve_related: ResolveRelatedRequest -> ResolveRelatedResponse;
     /// Pauses the trustee.
     pause: PauseRequest -> PauseResponse;
     /// Ends a pause.

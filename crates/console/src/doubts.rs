@@ -19,12 +19,13 @@ use crate::remote::Target;
 
 /// Scripts read the reason of the first warning that holds a vote, so these come first. Only the
 /// first three hold a vote that comes after the decision.
-const FIRST: [Finding; 5] = [
+const FIRST: [Finding; 6] = [
     Finding::PaidAlready,
     Finding::Dissent,
     Finding::SameCall,
     Finding::ChainMemoRequired,
     Finding::WouldFail,
+    Finding::NoContract,
 ];
 
 /// What a simulation at the user's own endpoint finds instead of the node's.

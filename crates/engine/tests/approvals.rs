@@ -4,10 +4,11 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use crate::policy::pause;
 use crate::signs;
 use quorate_engine::{ChainAsk, Effect, OperatorAct, Reject, Wait};
 use quorate_ethereum_rules::{Amount, Call, ChainAddress, SafeTx};
-use quorate_protocol::wire::BallotState;
+use quorate_protocol::wire::{BallotState, frame};
 use quorate_protocol::{Domain, TxId, Value};
 use quorate_sim::plan::Act;
 use quorate_sim::world::hand::{ByHand, Fate};
@@ -190,6 +191,24 @@ fn earlier_and_signed_later_payments_are_related_and_resuming_forgets_the_choice
         give_up: vec![ids[give_up].clone()],
         let_pay: vec![ids[let_pay].clone()],
     };
+    // The key signs only one act of a command, so the first command must count for nothing, and
+    // its repetition must need only the other act.
+    let mut asked = 0;
+    world.meddle(move |_, effect| {
+        let is_act = signs(effect, Domain::Act);
+        asked += u32::from(is_act);
+        Fate::Fails(1).when(is_act && matches!(asked, 2 | 4))
+    });
+    let acts = |world: &ByHand| {
+        let peer = world.engine(1);
+        [1, 2].map(|at| {
+            peer.give_up_acts(peer.state().ballot(&ids[at]).unwrap())
+                .len()
+        })
+    };
+    world.operate(0, choose(2, 0));
+    world.run(1_000);
+    assert_eq!(acts(&world), [0, 0]);
     for (act, first) in [
         (choose(2, 0), LetPay),
         (choose(0, 2), LetPay),
@@ -197,11 +216,37 @@ fn earlier_and_signed_later_payments_are_related_and_resuming_forgets_the_choice
     ] {
         world.operate(0, act);
         world.run(1_000);
+        assert_eq!(acts(&world), [1, 1]);
         let related = world.engine(0).related(&ids[1]);
         assert_eq!(
             Vec::from_iter(related.iter().map(|it| (it.comes_before, it.choice()))),
             [(true, first), (false, GiveUp)]
         );
+    }
+}
+
+#[test]
+fn a_pause_withholds_the_decisions_that_are_being_signed_or_were_lost() {
+    for is_lost in [false, true] {
+        let (mut world, id) = (four(), tx("invoice-17"));
+        world.meddle(move |_, effect| match effect {
+            Effect::Send { frame, .. } => Fate::Fails(1).when(
+                is_lost && matches!(&frame.body, Some(frame::Body::Batch(it)) if !it.decisions.is_empty()),
+            ),
+            _ => Fate::Late(2_000).when(!is_lost && signs(effect, Domain::Decision)),
+        });
+        for i in 0..3 {
+            world.submit(i, &id, payment(), Wait::Recorded);
+        }
+        world.until(|w| w.state(&id) == Some(BallotState::Submitted));
+        world.run(500);
+        pause(&mut world, 0, true);
+        pause(&mut world, 1, true);
+        world.meddle(|_, _| Fate::Done);
+        world.run(10_000);
+        assert!(!is_proven(&world, &id), "lost: {is_lost}");
+        pause(&mut world, 0, false);
+        world.until(|w| is_proven(w, &id));
     }
 }
 

@@ -198,6 +198,16 @@ fn a_held_request_needs_two_other_named_people_and_then_its_delay() {
     ));
     world.run(2 * MINUTE);
     assert_eq!(answer(&world, 0, 7), Withdraw);
+
+    // After a lost disk, any one of the approvers may be the maker.
+    world.crash(0, Disk::Lost);
+    world.restart(0);
+    world.run(20_000);
+    for (client, expected) in [("ann", Withdraw), ("ben", Withdraw), ("cleo", Approve)] {
+        say(&mut world, (0, client), Approve, 7).unwrap();
+        world.run(MINUTE + 5_000);
+        assert_eq!(answer(&world, 0, 7), expected, "{client}");
+    }
 }
 
 #[test]

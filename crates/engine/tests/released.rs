@@ -107,6 +107,29 @@ fn the_balance_goes_to_submitted_payments_first_and_then_to_each_request_that_fi
 }
 
 #[test]
+fn a_failing_endpoint_does_not_erase_a_known_shortage() {
+    let options = Options::default().ethereum().times(60_000, 100, 1_000);
+    let mut world = ByHand::new(Cluster::with(4, 3, options));
+    (0..4).for_each(|i| world.check_funds(i));
+    say(&mut world, &BY_THREE, "rent", &wei(5));
+    let mut is_covered = |i: usize, balance: Option<u128>| {
+        let balances = [(None, balance.ok_or_else(|| "down".to_owned()))].into();
+        let claims = world.engine(i).claims(0).unwrap();
+        let funding = claims.allot(&balances, &Default::default());
+        world.feed(i, Event::Funding(funding.clone()));
+        world.run(5_000);
+        matches!(funding[&tx("rent")], Funding::Covered { .. })
+    };
+    assert!(!is_covered(1, Some(4)));
+    assert!(!is_covered(1, None));
+    assert!(is_covered(0, Some(5)));
+    // Only a node that has seen nothing follows the first node's vote.
+    assert!(is_covered(2, None));
+    assert!(!is_covered(1, None));
+    assert!(is_covered(1, Some(5)));
+}
+
+#[test]
 fn a_request_expires_while_it_waits_for_money_and_is_not_paid_afterwards() {
     let options = Options::default().ethereum().times(60_000, 100, 1_000);
     let mut world = ByHand::new(Cluster::with(4, 3, options));

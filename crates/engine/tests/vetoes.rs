@@ -1,7 +1,9 @@
 //! Tests that a person's decline or withdrawal outlasts the request that another trustee has made.
 
 use quorate_engine::policy::{Hold, Verdict};
-use quorate_engine::{Accepted, Caller, OperatorAct, Reject};
+use quorate_engine::{Accepted, Caller, OperatorAct, Reject, Wait};
+use quorate_protocol::proof::rules_value;
+use quorate_protocol::rules::digest_of;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct::{
     self, Approve, Cancel, Decline, Request, Unspecified, Withdraw,
@@ -116,6 +118,30 @@ fn a_decline_of_an_open_request_survives_a_lost_disk() {
     world.restart(0);
     world.run(20_000);
     assert_eq!(repeat(world, true), Decline);
+}
+
+#[test]
+fn a_declined_request_needs_a_person_after_the_disk_and_the_keys_are_lost() {
+    let world = &mut requested();
+    say(world, 0, "ann".into(), Decline).unwrap();
+    world.crash(0, Disk::Lost);
+    let settings = world.log().rules().settings();
+    let document = world.cluster.amended_with(&[], &[0], 2, settings);
+    let value = rules_value(digest_of(&document));
+    world.operate(1, OperatorAct::Propose { document });
+    world.run(2_500);
+    for i in 1..3 {
+        world.submit(i, &tx("rules:2:1"), value.clone(), Wait::Recorded);
+    }
+    world.until(|it| it.log().rules().epoch() == 2);
+    world.run(1_000);
+    world.restart(0);
+    world.until(|it| it.engine(0).is_in_service());
+    world.run(2_500);
+    assert_eq!(answer(world, 0, 7), Unspecified);
+    assert_eq!(repeat(world, true), Unspecified);
+    say(world, 0, "ann".into(), Approve).unwrap();
+    assert_eq!(answer(world, 0, 7), Approve);
 }
 
 #[test]

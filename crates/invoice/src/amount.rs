@@ -346,6 +346,8 @@ mod tests {
             }
         }
         assert_eq!(write(1_250_500_000, 6), "1250.50");
+        // A float would make this 28,999,999.
+        assert_eq!(read("0.29", "BTC", 8), Ok(29_000_000));
     }
 
     #[test]

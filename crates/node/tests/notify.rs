@@ -204,7 +204,7 @@ pub(crate) async fn create(
     })
 }
 
-async fn approve(mut at: Requests, name: &wire::RequestName) -> Result<(), Status> {
+pub(crate) async fn approve(mut at: Requests, name: &wire::RequestName) -> Result<(), Status> {
     let request = wire::AnswerRequestsRequest {
         act: RequestAct::Approve.into(),
         requests: vec![name.clone()],

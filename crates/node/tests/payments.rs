@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use crate::common::scrape::{Samples, get};
 use crate::common::*;
+use crate::notify::{approve, requests, takes_requests};
 use quorate_chain::{
     Block, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Monitor, Ownership, Parts,
     Report, Trial, Trouble, TroubleKind, Wallet,
@@ -99,6 +100,13 @@ impl ContractAccount for Played {
         Ok(Trial::default())
     }
 
+    async fn try_token(
+        &self,
+        _: &quorate_protocol::Value,
+    ) -> Result<Option<quorate_chain::Doubt>, ChainError> {
+        Ok(None)
+    }
+
     async fn was_paid_earlier(&self, _: &quorate_protocol::TxId) -> Result<bool, ChainError> {
         Ok(false)
     }
@@ -152,21 +160,29 @@ async fn start(cluster: &mut Cluster, world: &Arc<Mutex<World>>) -> Vec<NodeHand
     nodes
 }
 
-/// All vote for the same payment.
-async fn pay(cluster: &Cluster, tx_id: &str) {
+fn payment() -> Vec<u8> {
     let call = Call {
         to: ChainAddress([7; 20]),
         amount: Amount(100_000_000_000_000_000),
         data: Vec::new(),
         again: None,
     };
+    call.to_value()
+}
+
+async fn vote(cluster: &Cluster, i: usize, tx_id: &str) {
+    let request = SubmitRequest {
+        tx_id: tx_id.to_owned(),
+        vote: Some(submit_request::Vote::Data(payment())),
+        wait: wire::WaitFor::Recorded.into(),
+    };
+    cluster.client(i).submit(request).await.unwrap();
+}
+
+/// All vote for the same payment.
+async fn pay(cluster: &Cluster, tx_id: &str) {
     for i in 0..cluster.ids.len() {
-        let request = SubmitRequest {
-            tx_id: tx_id.to_owned(),
-            vote: Some(submit_request::Vote::Data(call.to_value())),
-            wait: wire::WaitFor::Recorded.into(),
-        };
-        cluster.client(i).submit(request).await.unwrap();
+        vote(cluster, i, tx_id).await;
     }
 }
 
@@ -219,6 +235,56 @@ async fn t_operators_give_a_payment_up() {
     }
     let late = give_up(&cluster, 0, "invoice").await;
     refused(late, Code::FailedPrecondition, "NOT_SUBMITTED");
+
+    // A direct vote uses up the first try of a request. Operators still name the request's id.
+    takes_requests(&Vec::from_iter(&nodes)).await;
+    let value = quorate_testkit::data(&payment());
+    let request = wire::CreateRequestsRequest {
+        items: vec![wire::RequestItem {
+            tx_id: "retried".into(),
+            what: Some(wire::request_item::What::Value((&value).into())),
+            memo: String::new(),
+        }],
+        lifetime_ms: 0,
+    };
+    let created = requests(&cluster, 0, "client")
+        .create_requests(request)
+        .await;
+    let created = created.unwrap().into_inner().payments.swap_remove(0);
+    let name = wire::RequestName {
+        shown: None,
+        tx_id: created.tx_id,
+        digest: created.digest,
+    };
+    vote(&cluster, 2, "retried").await;
+    let early = give_up(&cluster, 2, "retried").await.unwrap_err();
+    assert!(early.message().contains("can still pay"), "{early:?}");
+    for i in 0..2 {
+        approve(requests(&cluster, i, "client"), &name)
+            .await
+            .unwrap();
+    }
+    let second = "request-try:2:retried";
+    ballot_in(&nodes[0], second, &[BallotState::Submitted]).await;
+    pay(&cluster, "later").await;
+    for node in &nodes {
+        ballot_in(node, "later", &[BallotState::Submitted]).await;
+    }
+    let choice = wire::ResolveRelatedRequest {
+        tx_id: "later".into(),
+        give_up: vec!["retried".into()],
+        let_pay: Vec::new(),
+    };
+    let mut operator =
+        OperatorServiceClient::new(cluster.channel(0, &cluster.person(0, "operator")));
+    let related = operator
+        .resolve_related(choice)
+        .await
+        .unwrap()
+        .into_inner()
+        .related;
+    assert_eq!(related[0].choice(), wire::RelatedChoice::GiveUp);
+    assert_eq!(give_up(&cluster, 1, "retried").await.unwrap().tx_id, second);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@ use std::time::Duration;
 use prost::Message as _;
 use quorate_client::Error;
 use quorate_invoice::Finding;
+use quorate_invoice::id::{folded, invoice_number};
 use quorate_protocol::TxId;
 use quorate_protocol::wire::{
     GetAddressBookRequest, GetRulesRequest, Payment, RequestItem, RulesDocument,
@@ -48,10 +49,16 @@ pub(crate) async fn payer(session: Session<'_>) -> Result<Payer, Error> {
     })
 }
 
-/// Adds a warning to each payment whose id another account has, and names the accounts that failed.
+/// Adds a warning to each payment whose id or invoice another account has, and names the accounts
+/// that failed.
 pub(crate) async fn compare(session: Session<'_>, mut payments: Vec<&mut Payment>) -> Vec<Notice> {
     let id = |it: &&mut Payment| RequestItem {
         tx_id: it.tx_id.trim_start_matches(TxId::REPLACES).to_owned(),
+        // With this memo, the node finds the invoice under any spelling of its payee.
+        memo: match invoice_number(&it.tx_id) {
+            Some(_) => format!("{} {}", it.payee, it.payee_name),
+            None => String::new(),
+        },
         ..RequestItem::default()
     };
     let (ids, mut unchecked) = (Vec::from_iter(payments.iter().map(id)), Vec::new());
@@ -70,10 +77,15 @@ pub(crate) async fn compare(session: Session<'_>, mut payments: Vec<&mut Payment
                 continue;
             };
             let (id, status, what) = (&other.tx_id, &other.status, &other.description);
-            if payment.tx_id.trim_start_matches(TxId::REPLACES) != id {
+            let own = payment.tx_id.trim_start_matches(TxId::REPLACES);
+            if own != id {
+                let how = match folded(own) == folded(id) {
+                    true => "the id differs only in leading zeros or letter case from",
+                    false => "the payee and the invoice number are the same as in",
+                };
                 payment.warnings.push(Finding::SimilarId.warning(format!(
-                    "the id differs only in leading zeros or letter case from {id}, which is {status} on the \
-                     account {name} ({what}). If they are one invoice, this would pay it twice"
+                    "{how} {id}, which is {status} on the account {name} ({what}). If they are one \
+                     invoice, this would pay it twice"
                 )));
             } else if payment
                 .warnings

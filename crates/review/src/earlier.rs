@@ -76,10 +76,10 @@ pub(crate) async fn under_prefix(
         ..it.item.clone()
     };
     let request = MatchRowsRequest {
-        id_prefix,
+        id_prefix: id_prefix.clone(),
         items: sheet.rows.iter().map(item).collect(),
     };
-    let mut all = match session.client.match_rows(request.clone()).await {
+    let mut all = match session.client.match_rows(request).await {
         Err(error) if is_unknown_method(&error) => {
             let why = "your node is too old to find rows that were paid under another spelling of their \
                        payee or asset. Use the same copy of the file as before, or upgrade the node";
@@ -88,21 +88,39 @@ pub(crate) async fn under_prefix(
         }
         answer => answer?.matches,
     };
-    // With the id that it has on another account, a row is refused here. A file that names its accounts
-    // may pay one payee on several.
-    let is_for_one = sheet.rows.iter().all(|it| it.account.is_none());
-    for (name, other) in session.others.iter().filter(|_| is_for_one) {
-        let patience = PATIENCE + Duration::from_millis(all.len() as u64);
-        let Ok(found) = other.within(patience).match_rows(request.clone()).await else {
+    for (name, other) in session.others {
+        // A file that names its accounts may pay one payee on several, so the other account's own
+        // rows compete for its requests.
+        let is_theirs = |row: &Row| row.account.as_ref() == Some(name);
+        let mut rows = Vec::from_iter(sheet.all_rows.iter().filter(|it| is_theirs(it)));
+        rows.extend(&sheet.rows);
+        rows.sort_by_key(|it| it.line);
+        let request = MatchRowsRequest {
+            id_prefix: id_prefix.clone(),
+            items: rows.iter().copied().map(item).collect(),
+        };
+        let patience = PATIENCE + Duration::from_millis(rows.len() as u64);
+        let Ok(found) = other.within(patience).match_rows(request).await else {
             notices.push(Notice::new(Finding::AccountUnchecked, format!(
                 "the account {name} did not answer or is too old, so rows that it has paid under another \
                  spelling are not found. `quorate doctor --account {name}` says why"
             )));
             continue;
         };
-        for (own, found) in all.iter_mut().zip(found.matches) {
-            if !own.requested && (found.requested || !found.similar_tx_id.is_empty()) {
+        let found = rows.into_iter().zip(found.matches);
+        for (own, (row, found)) in all.iter_mut().zip(found.filter(|it| !is_theirs(it.0))) {
+            let id = match found.requested {
+                true => &found.tx_id,
+                false => &found.similar_tx_id,
+            };
+            if own.requested || id.is_empty() {
+                continue;
+            }
+            if row.account.is_none() {
+                // With the id that it has on another account, a row is refused here.
                 *own = found;
+            } else if *id != own.tx_id {
+                own.similar_tx_id = format!("{id} on the account {name}");
             }
         }
     }

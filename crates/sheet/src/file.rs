@@ -26,6 +26,8 @@ pub struct Sheet {
     pub warnings: Vec<(Finding, Note)>,
     /// The name of the batch, if the ids of the rows are derived from it.
     pub id_prefix: Option<String>,
+    /// The rows of all accounts, if the file has an id prefix and a column for the account.
+    pub all_rows: Arc<[Row]>,
     columns: Columns,
     labels: Arc<[Label]>,
     round_down: bool,
@@ -55,6 +57,7 @@ impl Sheet {
                             rows: Vec::new(),
                             warnings,
                             id_prefix: self.id_prefix.clone(),
+                            all_rows: self.all_rows.clone(),
                             columns: self.columns.clone(),
                             labels: self.labels.clone(),
                             round_down: self.round_down,
@@ -169,7 +172,9 @@ pub fn read(bytes: &[u8], options: &Options) -> Result<Sheet, Vec<Note>> {
     match rows::read(&layout, &unread, &mut warnings) {
         Ok((rows, labels)) => {
             accounts::compare_ids(&rows, &mut warnings);
+            let is_shared = |it: &&Row| it.account.is_some() && options.id_prefix.is_some();
             Ok(Sheet {
+                all_rows: rows.iter().filter(is_shared).cloned().collect(),
                 rows,
                 warnings,
                 id_prefix: options.id_prefix.clone(),

@@ -24,6 +24,8 @@ use crate::output::clock_ms;
 /// A backup that is being read. The databases are in `scratch`, and all other files in memory.
 pub(crate) struct Staged {
     pub(crate) manifest: Manifest,
+    /// A backup without the keys does not count as the last backup.
+    pub(crate) is_keyless: bool,
     /// The name in the backup of each file, by the path that it will have.
     names: BTreeMap<PathBuf, PathBuf>,
     contents: BTreeMap<PathBuf, Vec<u8>>,
@@ -149,6 +151,7 @@ impl Staged {
         private.permissions(fs::Permissions::from_mode(0o700));
         Ok(Self {
             manifest,
+            is_keyless: false,
             names,
             contents: BTreeMap::new(),
             scratch: private.tempdir_in(near)?,
@@ -280,8 +283,17 @@ impl Staged {
             .iter()
             .filter(|(path, _)| *path != config)
             .try_for_each(&mut put)?;
-        self.manifest.record_time()?;
+        if !self.is_keyless {
+            self.manifest.record_time()?;
+        }
         let private = Place::of(data_dir)?.with_mode(0o600);
+        // A node needs this directory, which the release e47e296 left out of its backups.
+        let claims_dir = self.setting::<PathBuf>("accounts", "claims_dir");
+        let dir = config.with_file_name("accounts");
+        if claims_dir.is_some_and(|it| whole(&it) == dir) && !dir.exists() {
+            fs::create_dir(&dir).with_context(|| cannot(&dir))?;
+            private.with_mode(0o700).apply(&File::open(&dir)?)?;
+        }
         if !data_dir.join(UNCONFIRMED).exists() {
             create(&data_dir.join(UNCONFIRMED), b"", &private)?;
         }

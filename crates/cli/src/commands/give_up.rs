@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
 use clap::{Args, ValueEnum};
+use quorate_protocol::TxId;
 use quorate_protocol::words::relation;
 use quorate_wire::v1::{
     GiveUpRequest, GiveUpResponse, RelatedChoice, RelatedPayment, ResolveRelatedRequest,
@@ -75,17 +76,29 @@ enum Related {
     Pay,
 }
 
+fn without_choice(args: &GiveUpArgs) -> ResolveRelatedRequest {
+    ResolveRelatedRequest {
+        tx_id: args.tx.tx_id(),
+        ..ResolveRelatedRequest::default()
+    }
+}
+
+/// The id under which the node lists a payment. It differs from the typed id after the first try.
+fn listed_id(related: &[RelatedPayment], typed: &str) -> String {
+    let user_id = |id: &str| TxId::new(id).ok().map(|it| it.user_id());
+    let ids = related.iter().map(|it| it.tx_id.as_str());
+    let tries = ids.filter(|it| user_id(it) == user_id(typed));
+    tries.min_by_key(|it| *it != typed).unwrap_or(typed).into()
+}
+
 /// Applies the choice at one node, if there is one. Returns the related payments as they were before, so
 /// that those which are now given up are still shown.
 async fn resolve(args: &GiveUpArgs, target: &Target) -> Outcome<ResolveRelatedResponse> {
     let client = Client::connect(target)?;
-    let mut request = ResolveRelatedRequest {
-        tx_id: args.tx.tx_id(),
-        ..ResolveRelatedRequest::default()
-    };
+    let mut request = without_choice(args);
     let mut listed = client.resolve_related(request.clone()).await?;
-    let trimmed = |all: &[String]| Vec::from_iter(all.iter().map(|it| it.trim().to_owned()));
-    (request.give_up, request.let_pay) = (trimmed(&args.also), trimmed(&args.let_pay));
+    [request.give_up, request.let_pay] = [&args.also, &args.let_pay]
+        .map(|all| Vec::from_iter(all.iter().map(|it| listed_id(&listed.related, it.trim()))));
     for it in listed
         .related
         .iter_mut()
@@ -151,7 +164,7 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         return list(&args, out).await;
     }
     let tx_id = args.tx.tx_id();
-    let unknown = OnceLock::new();
+    let (unknown, old_node) = (OnceLock::new(), OnceLock::new());
     let has_choice = args.related.is_some() || !args.also.is_empty() || !args.let_pay.is_empty();
     let targets = args.operator.targets()?;
     let account = targets.first().and_then(|it| it.context.account.as_ref());
@@ -164,7 +177,15 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
                 true => Some(resolve(&args, target).await?),
                 false => None,
             };
-            let answer = Client::connect(target)?.give_up(request).await?;
+            let client = Client::connect(target)?;
+            let answer = client.give_up(request).await?;
+            // An older node answers as if no payments were related.
+            if !has_choice && answer.related.is_empty() {
+                let listed = client.resolve_related(without_choice(&args)).await;
+                if listed.is_err_and(|it| it.code() == Some(tonic::Code::Unimplemented)) {
+                    old_node.get_or_init(|| target.name.clone());
+                }
+            }
             let related = resolved.map_or(answer.related, |it| it.related);
             Ok(GiveUpResponse { related, ..answer })
         }
@@ -206,7 +227,10 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         ));
     }
     if let Some(warning) = warning.filter(|it| !it.is_empty()) {
-        out.note(format!("warning: {warning} To choose, repeat the command with --also TX or --let-pay TX, or with --related for all"));
+        out.note(format!("warning: {warning} To choose, repeat the command with --also TX or --let-pay TX. --related give-up covers only the payments that come before {tx_id} or share its transaction"));
+    }
+    if let Some(name) = old_node.get() {
+        out.note(format!("warning: the node {name} must be upgraded to list related payments. If there are any, they can hold the cancellation up, and the cancellation can make them arrive sooner"));
     }
     if is_said {
         out.line(format!(
@@ -215,8 +239,8 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         ));
     } else if unknown.get().is_some() {
         let hint = format!(
-            "only a SUBMITTED payment can be given up. If `quorate status {tx_id}` shows a request \
-             that still waits, each trustee that has approved it can run `quorate withdraw {tx_id}`"
+            "only a SUBMITTED payment can be given up. If `quorate status {named}` shows a request \
+             that still waits, each trustee that has approved it can run `quorate withdraw {named}`"
         );
         return shown.map_err(|it| it.hint(hint));
     }

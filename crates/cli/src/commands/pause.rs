@@ -2,21 +2,23 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 
 use clap::Args;
+use futures_util::future::join_all;
+use prost::Message as _;
 use quorate_console::configs;
 use quorate_node::Config;
 use quorate_node::offline::backup::UNCONFIRMED;
-use quorate_wire::v1::{PauseRequest, ResumeRequest};
+use quorate_wire::v1::{BallotState, PauseRequest, ResumeRequest, RulesDocument};
 use serde_json::json;
 
+use crate::accounts::missed_by;
 use crate::client::{Client, current};
 use crate::failure::{Failure, Outcome};
 use crate::operator::OperatorArgs;
 use crate::output::Out;
 use crate::remote::{RemoteArgs, Target};
-use crate::rounds::each;
+use crate::rounds::{Round, each};
 
 const PAUSE: &str = "\
 Examples:
@@ -24,7 +26,8 @@ Examples:
 
 The node withdraws its trustee's approvals. It then signs no approval, no vote for a value and no
 decision until an operator runs `quorate resume`, even after a restart. Any approver may pause. If the
-trustee runs several accounts, all are paused, unless --account names one.
+trustee runs several accounts, all are paused, unless --account names one. The command warns if
+a node knows an account that it has not reached.
 
 The cluster stops only when N - t + 1 trustees have paused. A payment that already has t chain keys'
 signatures can still be sent by anybody.";
@@ -38,13 +41,16 @@ After `quorate restore`, on the node's machine:
 
 The node at once signs every payment that is SUBMITTED, whatever its policy says. So first look at
 `quorate list`, and cancel what must not be paid with `quorate give-up`, which works during a pause.
+Stay paused until `quorate status ID` shows the payment as given up, which takes t trustees. Until
+then, resuming signs the payment even if you have given it up.
+
 People must approve the open requests again, and automatic approvals start again by themselves.";
 
 /// Stop this trustee's approvals, votes and signatures at once
 #[derive(Debug, Args)]
 #[command(after_help = PAUSE)]
 pub(crate) struct PauseArgs {
-    /// The reason to show to your colleagues: one line of at most 256 bytes
+    /// The reason to show to your colleagues. The node shortens it to one line of 256 bytes
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
 
@@ -80,22 +86,77 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
     let request = PauseRequest {
         reason: args.reason.unwrap_or_default(),
     };
-    let needed = OnceLock::new();
-    let act = async |target: &Target| {
-        let client = Client::connect(target)?;
-        let answer = client.pause(request.clone()).await?;
-        // The pause has succeeded even if the rules cannot be read.
-        if let Ok(rules) = client.rules().await.and_then(|it| current(&it)) {
-            needed.get_or_init(|| format!("{} of its {}", rules.starters(), rules.total()));
-        }
-        Ok(answer)
-    };
-    let round = each(args.remote.on_every_account(args.remote.named()?)?, act).await;
+    let mut trustees = args.remote.named()?;
+    let targets = args.remote.on_every_account(trustees.clone())?;
+    let act = async |target: &Target| Client::connect(target)?.pause(request.clone()).await;
+    let round = each(targets.clone(), act).await;
     out.json_pretty(&json!({ "nodes": round.json("PauseResponse") }));
-    round.shown(out, |_| {
-        let needed = needed.get().map_or("enough", String::as_str);
-        format!("is paused. The cluster stops paying only when {needed} trustees are paused")
-    }).inspect_err(|_| out.note("warning: a node that has not confirmed the pause may still pay, also after a restart"))
+    let names_one = args.remote.account.is_some() || args.remote.cluster_id.is_some();
+    if names_one || round.good().next().is_none() {
+        trustees.clear();
+    }
+    let mut answers = Vec::new();
+    for ((name, answer), target) in round.answers.into_iter().zip(&targets) {
+        // The pause has succeeded even if the rules cannot be read.
+        let needed = match answer.is_ok() {
+            true => pauses_needed(target).await.ok(),
+            false => None,
+        };
+        answers.push((name, answer.map(|_| needed)));
+    }
+    let shown = Round { answers }.shown(out, |needed| {
+        let needed = needed.as_deref().unwrap_or("enough trustees are paused");
+        format!("is paused. The cluster stops paying only when {needed}")
+    });
+    if shown.is_err() {
+        out.note(
+            "warning: a node that has not confirmed the pause may still pay, also after a restart",
+        );
+    }
+    // This only warns, because a script that pauses one account after the other must not stop.
+    for (names, trustee) in join_all(trustees.iter().map(missed_by))
+        .await
+        .into_iter()
+        .zip(&trustees)
+    {
+        let name = &trustee.name;
+        match names.map(|it| it.join(", ")) {
+            Some(names) if names.is_empty() => {}
+            Some(names) => out.note(format!(
+                "warning: other accounts may still pay, because {name} does not reach {names}. Call \
+                 your operator now, or repeat the command with a context that has all accounts"
+            )),
+            None => out.note(format!(
+                "warning: {name} has not named its accounts. Any account that is not listed above may still pay"
+            )),
+        }
+    }
+    shown
+}
+
+/// Says how many trustees must pause this account, also under new rules that are already decided.
+async fn pauses_needed(target: &Target) -> Outcome<String> {
+    let answer = Client::connect(target)?.rules().await?;
+    let now = current(&answer)?;
+    let mut text = format!(
+        "{} of its {} trustees are paused",
+        now.starters(),
+        now.total()
+    );
+    let decided = answer.proposals.iter().find(|it| {
+        matches!(
+            it.state(),
+            BallotState::ThresholdReached | BallotState::Submitted | BallotState::Confirmed
+        )
+    });
+    if let Some(next) = decided.and_then(|it| RulesDocument::decode(&*it.document).ok()) {
+        let total = next.members.len();
+        let needed = (total + 1).saturating_sub(next.threshold as usize);
+        text += &format!(
+            ". New rules are decided, so {needed} of their {total} trustees must be paused too"
+        );
+    }
+    Ok(text)
 }
 
 fn confirm_restore(config: &Path) -> Outcome {

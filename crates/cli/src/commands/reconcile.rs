@@ -25,10 +25,13 @@ Examples:
 
 Use this command when the replicated log has forked and neither branch is held by t nodes. That
 happens when the store was restored from an older copy and a node then wrote to it.
-  1. Stop all nodes.
+  1. Stop all nodes, and back up the nodes and the stores.
   2. Run the command with --dry-run for each node, and read the conflicts that it lists.
-  3. Run it without --dry-run for each node.
-  4. Start the nodes.
+  3. Choose the right branch together. It is the one that explains every payment on the chain.
+  4. If the store holds another branch, replace it. See \"Resolve a fork\" in docs/recover/data.md.
+  5. Run the command without --dry-run for each node on the right branch.
+  6. Run it with --accept-loss for each other node.
+  7. Start the nodes.
 
 The command compares the node's copy of the log with the store, the audit store and the chain.
 If the store has only lost entries at its end, the command restores them, as running nodes do

@@ -93,7 +93,9 @@ pub(crate) fn run(args: &RestoreArgs, out: Out) -> Outcome {
                 .map(|it| format!(", once with --account {it}"));
             let left = String::from_iter(left);
             Failure::from(error).hint(format!(
-                "do not start a node. Fix the cause, and repeat the command{left}"
+                "keep the node stopped, and fix the cause. Then move any journal.db and log.db out \
+                 of {}, and repeat the command{left}",
+                it.manifest.data_dir.display()
             ))
         })?;
     }
@@ -135,7 +137,8 @@ fn next_steps(chosen: &[Staged], is_whole: bool) -> String {
          2. Add any secret that is listed as missing, and start with {start}. A restored node is \
          in quarantine, for 7 minutes by default. Do not restart it, because the wait would begin again.\n  \
          3. Check `quorate addresses --proposed`, because payees that were removed since the backup \
-         are back. Confirm: quorate resume --config {}{} --revocations-checked --policy-checked",
+         are back. If `quorate status` shows that somebody has paused an account, wait until their \
+         reason is gone, because this ends their pause too. Confirm: quorate resume --config {}{} --revocations-checked --policy-checked",
         if is_whole { "trustee" } else { "account" },
         crate::shell::word(config),
         if chosen.len() > 1 {
@@ -283,6 +286,7 @@ impl Reader<'_> {
             };
             let further = manifest.further.clone();
             if let Some(mut staged) = self.begin(manifest, name)? {
+                staged.is_keyless = true;
                 for name in staged.entries() {
                     staged.take(&name, &mut open(&path.join(&name))?)?;
                 }

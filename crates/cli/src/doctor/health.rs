@@ -8,8 +8,7 @@ use super::{Findings, Level};
 /// How many revisions the audit record may lag behind the replicated log without a warning.
 pub(super) const AUDIT_LAG: u64 = 1_000;
 
-/// The client that has paused a restored trustee. No TLS certificate can have this name.
-pub(crate) const RESTORER: &str = "`quorate restore`";
+pub(crate) const RESTORER: &str = quorate_engine::Engine::RESTORER;
 
 /// The cause of findings about TLS files that cannot be loaded.
 pub(super) const TLS_FILES: &str = "TLS files";

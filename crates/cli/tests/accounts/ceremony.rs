@@ -247,6 +247,14 @@ fn a_single_account_grows_and_a_renewal_keeps_the_operators_changes() {
 fn single_files_are_followed_by_a_new_host_a_ca_by_hand_and_a_further_account() {
     let all @ [alice, bob] = &["alice", "bob"].map(Trustee::new);
     alice.run(&format!("{INVITE} --chain-id none"));
+    let other = Trustee::new("bob");
+    alice.send("club.invitation", &other);
+    let words = format!(
+        "setup join club.invitation --name bob --address {}",
+        other.address
+    );
+    let words = Vec::from_iter(words.split(' ').chain(["--dir", "my keys"]));
+    has(&other.home.run(&words).expect(0).stdout, &["my keys'"]);
     all.iter()
         .for_each(|it| drop(it.join(alice, "--policy limits.toml")));
     finish(all);
@@ -285,9 +293,12 @@ fn single_files_are_followed_by_a_new_host_a_ca_by_hand_and_a_further_account() 
         ])
         .expect(0);
 
+    alice.write("old.cluster", &alice.read("club.cluster"));
     let moved = bob.address.replace("127.0.0.1", "localhost");
     bob.run(&format!("setup join --address {moved}"));
     conclude(all, "");
+    // An old file does not bring the old address back.
+    alice.run("setup accept old.cluster");
     for config in [CONFIG, ADDED] {
         has(&alice.read(config), &[r#"["bob@localhost:"#]);
     }
@@ -369,8 +380,15 @@ fn a_trustee_takes_over_and_replaces_the_founder_on_all_accounts() {
     fewer.save(&path).expect("saved");
     let said = says(&bob.home, 4, &format!("{change} --abstain"));
     has(&said, &["leaves out the account", "no open proposal"]);
+    has(&said, &["does not reach"]);
     whole.save(&path).expect("saved");
-    bob.run(change);
+    dave.send("dave.enrolment", alice);
+    alice.run("rules propose --remove alice --add dave.enrolment --account wills");
+    bob.until("rules diff --account wills", "proposed by alice");
+    has(
+        &bob.run(change).to_string(),
+        &["If you do not trust alice", "all accounts have changed"],
+    );
     on_each(carol, "rules diff", "voted");
     dave.send("dave.enrolment", carol);
     carol.run(change);

@@ -204,6 +204,11 @@ fn no_account_is_guessed(home: &Home, dev: &Dev) {
         }
     }
     says(home, 0, &format!("status a {}", at(&first)));
+    has(
+        &says(home, 0, &format!("pause {}", at(&first))),
+        &["does not reach bitcoin, cosmos, solana"],
+    );
+    run(home, "resume --account anvil");
     let endpoint = text(&added["nodes"][0]["endpoint"]);
     home.run(&[
         "status",
@@ -245,6 +250,10 @@ fn no_account_is_guessed(home: &Home, dev: &Dev) {
     has(&says(home, 2, &add), &["needs a name first"]);
     run(home, "config set-context own --account ether");
     run(home, &add);
+    has(
+        &says(home, 0, "addresses --proposed --all-accounts --node own"),
+        &["own does not reach bitcoin, solana"],
+    );
     home.run(&[
         "status",
         "c",
@@ -397,6 +406,34 @@ fn a_wallets_list_means_what_it_says_on_every_chain(home: &Home, ui: &Ui) {
     }
 }
 
+fn another_spelling_is_found_on_another_account(home: &Home) {
+    let book = run(home, "addresses --account solana");
+    let acme = text(&book["payees"][0]["address"]);
+    let file = format!("invoice,payee,amount,asset\n7,{acme},3,SOL");
+    write(home, "moved.csv", &file);
+    for act in [
+        "request --invoice 7 --pay acme --amount 3ATOM",
+        "approve acme::7",
+    ] {
+        says(home, 0, &format!("{act} --account cosmos --yes"));
+        has(
+            &says(home, 2, "request --file moved.csv --account solana --yes"),
+            &["DOUBTFUL_FILE", "the same as in acme::7", "account cosmos"],
+        );
+    }
+
+    // The wallet's list has paid this row on Cosmos, by address. No two accounts here share an
+    // asset, so only `approve` gets as far as the doubts.
+    let approve = "approve --file moved.csv --id-prefix list --account solana --yes";
+    for (kept, has_moved) in [("", true), ("cosmos,acme,0.02,ATOM\n", false)] {
+        let file = format!("account,payee,amount,asset\n{kept}solana,acme,0.02,ATOM");
+        write(home, "moved.csv", &file);
+        let said = try_run(home, approve).stderr;
+        let doubt = "on the account cosmos pays the same payee";
+        assert_eq!(said.contains(doubt), has_moved, "{said}");
+    }
+}
+
 fn a_stopped_account_is_named_and_stops_no_other(home: &Home, ui: &Ui) {
     run(home, "dev stop node1 --account bitcoin --data-dir cluster");
     has(
@@ -468,6 +505,18 @@ fn a_pause_on_the_pages_covers_all_accounts(home: &Home, ui: &Ui) {
     ui.post("/v1/pause", "application/json", r#"{"reason":"only one"}"#);
     assert_eq!(paused_for("only one"), [true, false, false, false]);
 
+    // The context `own` has two of the accounts, under other names.
+    let missed = ["may still pay", "does not reach bitcoin, solana"];
+    has(
+        &says(home, 0, "pause --node own --reason outdated-context"),
+        &missed,
+    );
+    says(home, 0, "pause --node own --account atom");
+    let page = Ui::start_with(home, &["--node", "own"]).submit("/act?do=pause", "reason=again");
+    has(&page, &missed);
+    has(&page, &["Not all accounts are paused"]);
+    assert_eq!(paused_for("outdated-context"), [true, false, true, false]);
+
     let [other, own] = ["cosmos", "bitcoin"].map(|it| format!("/accounts/{it}/act?do=pause"));
     has(&ui.page("/"), &["act?do=pause"]);
     has(
@@ -501,6 +550,7 @@ fn one_trustee_pays_on_four_chains() {
     let ui = &Ui::start(home);
     the_pages_show_all_accounts(ui);
     a_wallets_list_means_what_it_says_on_every_chain(home, ui);
+    another_spelling_is_found_on_another_account(home);
     a_stopped_account_is_named_and_stops_no_other(home, ui);
     a_pause_on_the_pages_covers_all_accounts(home, ui);
     every_account_starts_with_its_own_policy(home);
@@ -556,6 +606,11 @@ fn members_change_while_one_chain_stands_still() {
         &doctor(),
         &["anvil has 2 of node1, node2, node3; bitcoin has 2 of node1, node2"],
     );
+    has(
+        &says(home, 0, "pause --node node1"),
+        &["2 of its 3", "1 of their 2", "1 of its 2"],
+    );
+    run(home, "resume --all-accounts --node node1");
 
     let _: Value = chain.ask("anvil_setIntervalMining", json!([1]));
     until("the change of the Safe", || {

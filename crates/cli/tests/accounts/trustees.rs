@@ -216,6 +216,10 @@ fn trustees_add_an_account_and_pay_no_id_twice() {
         &says(&all[0].home, 1, "approve moved --account votes --yes"),
         &["quorate withdraw moved --account hub"],
     );
+    has(
+        &all[0].try_run("give-up moved --account hub").stderr,
+        &["quorate withdraw moved --account hub"],
+    );
     all[0].run("withdraw moved --account hub");
     all[0].run("approve moved --account votes --yes");
     race(&all, chain);
@@ -271,7 +275,20 @@ fn trustees_add_an_account_and_pay_no_id_twice() {
         ),
         &["dave is not a trustee"],
     );
-    all[0].run("rules change --replace-key bob.enrolment bob.hub.enrolment --yes");
+    let replace = "rules change --yes --replace-key bob.enrolment";
+    all[0].run(&format!("{replace} bob.hub.enrolment"));
+    for (more, warning) in [
+        ("", "lacks an enrolment for the account hub"),
+        (
+            "bob.hub.enrolment --account hub",
+            "only one of your accounts",
+        ),
+    ] {
+        has(
+            &says(&all[0].home, 0, &format!("{replace} {more}")),
+            &[warning],
+        );
+    }
     for it in &all {
         ["dave.enrolment", "dave.hub.enrolment"]
             .iter()
@@ -301,6 +318,11 @@ fn trustees_add_an_account_and_pay_no_id_twice() {
         "doctor --verbose",
         "3 of alice, bob, carol, dave on each account",
     );
+
+    all[0].run("setup invite --trustees carol");
+    Trustee::new("carol").join(&all[0], "");
+    let said = all[0].try_run("rules propose --replace-key carol carol.enrolment --account votes");
+    has(&said.stderr, &["only one of your accounts"]);
 
     // Bob still has the first cluster file, whose address is retired.
     bob.until_json("rules show --account hub", |it| it["epoch"] == 2);

@@ -31,6 +31,8 @@ fn start(policy: Option<&str>) -> (Anvil, Team, [Running; 3]) {
     let mut team = Team::with_safe(chain.endpoint(), 31337, &["1.4.1"]);
     team.set_up(|it| chain.set_balance(it, ETHER));
     team.execute(&team.accept("").1).expect("the handover");
+    // The token keeps its decimals in slot 5, and begins with 18.
+    chain.set_storage(team.token, &abi::number(5_u8), &abi::number(6_u8));
     chain.set_code(VAULT, &ACCEPTS);
     chain.set_code(LIAR, &ANSWERS_FALSE);
     let book = format!(

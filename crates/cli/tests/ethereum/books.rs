@@ -14,9 +14,10 @@ use crate::common::{has, until};
 
 /// A token with `balanceOf`, `transfer`, `transferFrom`, and wrapped ether's `deposit` and `withdraw`.
 /// It checks neither balances nor allowances. `transfer` deducts the fee in its storage slot 0.
+/// Its `true` has all bits set, so that the same answer to `decimals` is not a valid number of them.
 const TOKEN: &str = concat!(
     "5f3560e01c806370a0823114610044578063a9059cbb1461004f57806323b872dd14610069578063d0e30db0",
-    "146100ab57632e1a7d4d146100dc575b60015f5260205ff35b600435545f5260205ff35b61003b60fe335f54",
+    "146100ab57632e1a7d4d146100dc575b5f195f5260205ff35b600435545f5260205ff35b61003b60fe335f54",
     "610076600435335f5460243503610076565b61003b6024356004356044355b8082540382558083540183555f",
     "527fddf252ad1be2c89b69c2b068fc378daa952ba7f163c4a11628f55a4df523b3ef60205fa3565b34335401",
     "3355345f52337fe1fffcc4923d04b559f4d29a8bfc6cda04eb5b0d3c460751c2402c5c5cc9109c60205fa200",

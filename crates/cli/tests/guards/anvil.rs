@@ -34,13 +34,13 @@ rule = [
   { name = 'all', kind = 'any', result = 'RESULT' },
 ]";
 
-/// Shows a large balance, and answers every other call with `true`.
-const TOKEN: &str = "3660241460401b6001175f5260205ff3";
-const ANSWERS_FALSE: &str = "3660241460401b5f5260205ff3";
+/// Shows a large balance and no valid decimals, and answers every other call with `true`.
+const TOKEN: &str = "3660251160401b6001175f5260205ff3";
+const ANSWERS_FALSE: &str = "3660251160401b5f5260205ff3";
 const REVERTS: &str = "5f5ffd";
 
 /// Each name, the byte that its address repeats, and its code.
-const ADDRESSES: [(&str, u8, &str); 16] = [
+const ADDRESSES: [(&str, u8, &str); 18] = [
     ("zero", 0, ""),
     ("globex", 0x11, ""),
     ("limited", 0x12, ""),
@@ -58,7 +58,10 @@ const ADDRESSES: [(&str, u8, &str); 16] = [
     ("unlisted", 0x33, TOKEN),
     ("LIAR", 0x34, TOKEN),
     // It shows a balance of one unit.
-    ("POOR", 0x35, "60015f5260205ff3"),
+    ("POOR", 0x35, "3660041460401b6001175f5260205ff3"),
+    ("GONE", 0x36, TOKEN),
+    // It has nine decimals.
+    ("ODD", 0x37, "3660241460401b6009175f5260205ff3"),
 ];
 
 fn set_code(it: &Stage, name: &str, code: &str) {
@@ -133,7 +136,7 @@ fn every_entrance_has_the_same_guards_on_ethereum() {
         ("lookalike", lookalike.to_string()),
         ("account", text(&it.dev.ready()["chain"]["account"]).into()),
     ]);
-    it.write_books("acme globex limited capped mover TOK MUTE LIAR POOR");
+    it.write_books("acme globex limited capped mover TOK MUTE LIAR POOR GONE ODD");
     let flaw = flawed_endpoint(&it);
     it.policy = POLICY;
     it.install("allow", "");
@@ -152,9 +155,13 @@ fn every_entrance_has_the_same_guards_on_ethereum() {
     // The row DISSENT checks that the warning names the ban under this setting too.
     change_rules(&it.home, &["--dissent", "outvote"], "node1,node2,node3");
     it.clear();
+    it.step(|it| a_partial_simulation_does_not_erase_a_false_answer(it, &flaw));
     for scene in SCENES {
         it.check(scene, |begins| match scene {
-            "anvil" => set_code(&it, "LIAR", if begins { ANSWERS_FALSE } else { TOKEN }),
+            "anvil" => {
+                set_code(&it, "LIAR", if begins { ANSWERS_FALSE } else { TOKEN });
+                set_code(&it, "GONE", if begins { "" } else { TOKEN });
+            }
             "paused" => it.run(if begins { "pause" } else { "resume" }),
             _ => *flaw.lock().expect("a lock") = if begins { scene } else { "" },
         });
@@ -278,6 +285,27 @@ fn a_batch_is_held_until_its_simulation_succeeds(it: &Stage) {
     assert!(!it.has_voted("early"));
     set_code(it, "closed", "00");
     it.until("early", |it| it.status == "CONFIRMED");
+}
+
+fn a_partial_simulation_does_not_erase_a_false_answer(it: &Stage, flaw: &Mutex<&'static str>) {
+    let item = Sample::new(it, "pay acme 0.1# LIAR; id partial", true).item();
+    it.answer(2, RequestAct::Approve, &it.request(2, vec![item]));
+    set_code(it, "LIAR", ANSWERS_FALSE);
+    it.install("approve", "");
+    let waits = |words: &str| {
+        it.until("partial", |own| {
+            own.waits_for.contains(words) || it.has_voted("partial")
+        });
+        !it.has_voted("partial")
+    };
+    let before = waits("would do nothing");
+    *flaw.lock().expect("a lock") = "no-overrides";
+    let after = waits("state overrides");
+    set_code(it, "LIAR", TOKEN);
+    *flaw.lock().expect("a lock") = "";
+    it.until("partial", |it| it.status == "CONFIRMED");
+    it.install("allow", "");
+    assert_eq!([before, after], [true; 2]);
 }
 
 fn a_proven_abort_does_not_hold_the_same_call(it: &Stage) {

@@ -343,10 +343,13 @@ impl Probe<'_> {
     fn expected(&self) -> Response {
         // A released request stays to the end, so only one entrance of each origin checks the delay.
         let releases = self.is("grpc rule") && !self.sample.has("undelayed");
-        match (
-            self.row.responses[self.origin as usize],
-            self.sample.is_batch,
-        ) {
+        let response = match self.origin {
+            Origin::Automatic if self.sample.is_batch && self.sample.has("delayed") => {
+                Response::Delay
+            }
+            origin => self.row.responses[origin as usize],
+        };
+        match (response, self.sample.is_batch) {
             _ if self.sample.get("held").is_some_and(|it| self.is(it)) => Response::Hold,
             (Response::Refuse, _) | (Response::RefuseBatch, true) => Response::Refuse,
             (Response::Delay, _) | (Response::DelayBatch, true) if releases => Response::Delay,

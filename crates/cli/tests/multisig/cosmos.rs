@@ -313,6 +313,12 @@ fn whoever_sees_the_signatures_can_fail_a_payment_once_but_never_double_it() {
         &format!("--no-handover --yes --config {CONFIG}"),
         || (),
     );
+    // The empty account cannot pay for a handover, so none is proposed.
+    alice.run("setup invite --trustees bob");
+    Trustee::new("bob").join(alice, &format!("--rpc-url {}", chain.url()));
+    let add = format!("rules change --add bob.enrolment --threshold 2 --yes --config {CONFIG}");
+    has(&alice.try_run(&add).stderr, &["a handover costs"]);
+    assert_eq!(alice.run("rules diff")["proposals"], json!([]));
     fund(chain, &club.account(), 10);
     alice.until_ready();
     club.order("late", &pay("late", 3));

@@ -123,6 +123,8 @@ fn refuse_a_wrong_account(kind: fn(u16) -> Devnet, why: &str) {
     ] {
         has(&said, &[why, "Nothing was signed"]);
     }
+    let change = bob.try_run("rules change --threshold 3 --yes").expect(1);
+    has(&change.stderr, &[why, "quorate rules propose"]);
     has(&ui.page(&page), &["Not verified", why]);
     // Her first check may have come before the account was created.
     has(&carol.until_ready_says(why), &["destination_unverified"]);
@@ -176,6 +178,8 @@ fn refuse_a_wrong_account(kind: fn(u16) -> Devnet, why: &str) {
         &format!("rent --pay {} --amount 900{symbol}", chain.payee(1)),
     );
     club.until_state("rent", "CONFIRMED");
+    let back = club.trustees[0].try_run(&format!("request back --pay {old} --amount 1{symbol}"));
+    has(&back.stdout, &["an earlier address of this account"]);
 }
 
 #[test]

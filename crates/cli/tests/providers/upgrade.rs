@@ -14,6 +14,7 @@ use super::stage::{ALICE, BOB, Stage};
 use super::suite::Dialect;
 use super::{UNKNOWN, UNLIMITED};
 use crate::common::test_chain::start_anvil;
+use crate::common::{Run, has};
 
 const NEW: usize = ALICE;
 const OLD: usize = BOB;
@@ -136,6 +137,23 @@ fn give_up(stage: &Stage<'_>, dialect: &Dialect, id: &str) {
         let said = [OLD, NEW].map(|at| stage.trustee(at).run(&format!("give-up {id}")));
         said.iter().all(|it| it["given_up"] == true)
     });
+    // An old node cannot list related payments, and the new command says so.
+    for (flag, advice) in [
+        (None, "must be upgraded"),
+        (Some("--dry-run"), "upgrade the node"),
+    ] {
+        let mut new = stage
+            .trustee(OLD)
+            .home
+            .command_of(env!("CARGO_BIN_EXE_quorate"));
+        let said = Run::of(
+            new.args(["give-up", id])
+                .args(flag)
+                .output()
+                .expect("a run"),
+        );
+        has(&said.stderr, &[advice]);
+    }
     // A send that was under way must still be lost.
     stage
         .club

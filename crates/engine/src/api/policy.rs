@@ -204,6 +204,12 @@ pub(crate) struct Consent {
     /// The trustee has approved since the veto. The veto returns if its people's approvals are dropped.
     #[prost(bool, tag = "9")]
     pub(crate) overruled: bool,
+    /// The reason for a veto that the node has set itself.
+    #[prost(string, optional, tag = "10")]
+    pub(crate) doubt: Option<String>,
+    /// The request was made through this node, but the journal has lost its maker.
+    #[prost(bool, tag = "11")]
+    pub(crate) lacks_maker: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

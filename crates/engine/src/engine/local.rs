@@ -82,6 +82,8 @@ pub(crate) struct Local {
     pub(crate) looking: Option<(Ticket, u64)>,
     /// The acts that give the payment up, by signer.
     pub(crate) give_ups: LiteMap<NodeId, OperatorAct>,
+    /// This node's own act, which does not count until the other acts of its command are signed.
+    pub(crate) unsent_give_up: Option<Box<OperatorAct>>,
     pub(crate) handover: Handover,
     /// When it is evaluated again, on the monotonic clock: its [`super::Timer`] rings then.
     pub(crate) alarm: Option<u64>,

@@ -80,7 +80,7 @@ impl Engine {
                 acts,
             } => self.operator_unban(now, node_id, pardoned, &acts),
             OperatorAct::KeepUnbans { acts } => self.keep_unbans(now, &acts),
-            OperatorAct::GiveUp { tx_id } => self.operator_give_up(now, &tx_id),
+            OperatorAct::GiveUp { tx_id } => self.operator_give_up(now, &[tx_id]),
             OperatorAct::ResolveRelated {
                 tx_id,
                 give_up,
@@ -250,14 +250,21 @@ impl Engine {
         Ok(())
     }
 
-    /// Handles a signed act. If signing fails, the operator is not told and must repeat the
-    /// request.
-    pub(crate) fn act_signed(&mut self, now: Now, signed: SignedStatement) {
-        let Ok(Some(act)) = self.open_peer::<OperatorActBody>(&signed) else {
-            return;
-        };
-        self.take_act(now, act);
-        let operator_acts = vec![signed];
+    /// Verifies an act that this node has signed. If signing has failed, the operator must repeat
+    /// the request.
+    pub(crate) fn own_act(
+        &self,
+        result: Result<SignedStatement, String>,
+    ) -> Option<Signed<OperatorActBody>> {
+        self.open_peer::<OperatorActBody>(&result.ok()?).ok()?
+    }
+
+    /// Counts this node's own acts, and sends them to its peers in one batch.
+    pub(crate) fn publish_acts(&mut self, now: Now, acts: Vec<Signed<OperatorActBody>>) {
+        let operator_acts = Vec::from_iter(acts.iter().map(|it| it.signed.clone()));
+        for act in acts {
+            self.take_act(now, act);
+        }
         let batch = wire::Batch {
             operator_acts,
             ..wire::Batch::default()

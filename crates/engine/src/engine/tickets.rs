@@ -25,6 +25,8 @@ pub(crate) enum Pending {
         Option<std::sync::Arc<quorate_protocol::wire::Attachment>>,
     ),
     SignAct,
+    /// The payment, and all payments that the same command gives up.
+    SignGiveUp(TxId, std::sync::Arc<[TxId]>),
     SignProposal(Vec<u8>),
     SignMove,
     SignBoot,

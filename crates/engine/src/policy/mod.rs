@@ -49,6 +49,9 @@ pub struct Scope {
     pub asset: Option<Asset>,
     /// The payee must be in one of these sets. Rules share the sets of named lists.
     pub payees: Option<Vec<Arc<BTreeSet<Address>>>>,
+    /// For a limit whose payees depend on the journal, the addresses that the address book has. Any
+    /// other address may have been one of those payees before the journal was lost.
+    pub remembered: Option<Arc<BTreeSet<Address>>>,
     /// The amount must be more than this, in the asset's smallest unit.
     pub above: Option<u128>,
     /// The amount must be at most this.
@@ -263,6 +266,21 @@ impl Rule {
 }
 
 impl Limit {
+    /// Like [`Self::counts`]. If `predates_loss`, the payees that may have been forgotten count too.
+    pub(crate) fn counts_past(&self, action: &Action, predates_loss: bool) -> Option<u128> {
+        let Some(known) = self.scope.remembered.as_ref().filter(|_| predates_loss) else {
+            return self.counts(action);
+        };
+        let calls = action.batch.iter().flat_map(|it| &it.calls).chain([action]);
+        let payees = calls.filter_map(|it| it.payee.clone());
+        let unknown = BTreeSet::from_iter(payees.filter(|it| !known.contains(it)));
+        let mut wider = self.clone();
+        if let Some(lists) = &mut wider.scope.payees {
+            lists.push(Arc::new(unknown));
+        }
+        wider.counts(action)
+    }
+
     /// How much an action counts against this limit, if it falls under it. An unknown call of the
     /// token's contract could move any amount, so it counts as more than every limit.
     pub fn counts(&self, action: &Action) -> Option<u128> {

@@ -22,6 +22,9 @@ const LEAST_PAYMENTS: usize = 20;
 
 /// The first five and the last four characters of an address, in lower case. Wallets show little
 /// more, so a thief generates an address in which they are the same.
+///
+/// A prefix such as `bc1q` or `cosmos1` counts on purpose. It also fills the start that a wallet
+/// shows, so a thief may copy only the end.
 fn looks(address: &Address) -> u128 {
     let text = address.as_str().bytes();
     let ends = text.clone().take(5).chain(text.rev().take(4));

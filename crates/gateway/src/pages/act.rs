@@ -228,7 +228,8 @@ pub(super) async fn confirm(
                 @if !view.accounts.is_empty() { p { "This resumes only the account " (view.node.account) "." } }
                 p .notice.warn {
                     "The node at once signs every payment that is SUBMITTED, whatever its policy says. First "
-                    a href="./ballots" { "look at the ballots" } ", and give up what must not be paid."
+                    a href="./ballots" { "look at the ballots" } ", and give up what must not be paid. "
+                    "Stay paused until " (t) " trustees have given that payment up. Until then, resuming signs it even if you have given it up."
                 }
             };
             (format!("Resume {own}"), text, "./policy".to_owned())

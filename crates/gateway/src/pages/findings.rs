@@ -113,6 +113,7 @@ pub(super) fn title(reason: &str) -> &'static str {
         FalseFunction | DataOverrides => "Misleading description",
         PaidByEarlierCluster | PaidAlready => "Already paid",
         WrongDecimals => "Amount shown wrongly",
+        NotEther => "Not paid in ether",
         ChainMemoRequired | MisplacedMemo => "Chain memo missing",
         Declined => "Declined",
         DeclinedBefore => "Declined before",

@@ -2,13 +2,14 @@
 
 use axum::response::{IntoResponse as _, Response};
 use maud::html;
+use quorate_protocol::TxId;
 use quorate_protocol::wire::{
     GiveUpRequest, GiveUpResponse, RelatedChoice, ResolveRelatedRequest, ResolveRelatedResponse,
 };
 use quorate_protocol::words::relation;
 
+use super::View;
 use super::words::{ballot_url, choice, table};
-use super::{View, settlement_of};
 use crate::error::Problem;
 
 const RESOLVE: &str = "OperatorService/ResolveRelated";
@@ -21,11 +22,13 @@ fn without_choice(tx_id: &str) -> ResolveRelatedRequest {
 }
 
 pub(super) async fn confirm(view: &mut View, tx_id: &str) -> Result<Response, Problem> {
-    let (ballot, rules, title) = (
-        view.ballot(tx_id).await?,
-        view.summary(),
-        format!("Give up {tx_id}"),
-    );
+    let mut ballot = view.ballot(tx_id).await?;
+    // The node gives up the current try, so the page must show that try's value.
+    if !ballot.continued_as.is_empty() {
+        ballot = view.ballot(&ballot.continued_as).await?;
+    }
+    let (rules, title) = (view.summary(), format!("Give up {tx_id}"));
+    let is_rules = TxId::new(tx_id).is_ok_and(|it| it.is_rules());
     // An older node cannot list them, which must not prevent a cancellation.
     let listed = view
         .node
@@ -59,7 +62,7 @@ pub(super) async fn confirm(view: &mut View, tx_id: &str) -> Result<Response, Pr
         p .notice.warn {
             "When " (rules.threshold) " trustees have approved, a cancellation competes with the payment for its nonce. "
             "Until the ballot is FAILED the payment may still be made. "
-            @if settlement_of(&view.rules).is_some_and(|it| it.shares_markers()) { "To repeat it, use only " code { "quorate vote --again" } ", which cannot pay twice." }
+            @if is_rules { "Once it is FAILED, you can propose the change again." }
             @else { "Do not repeat it before then, and follow the advice on its page afterwards." }
         }
         @if listed.is_err() { p .notice.warn { "The node has not listed the payments that come before this one. They can hold the cancellation up." } }

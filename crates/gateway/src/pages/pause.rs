@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use futures_util::future::join_all;
 use maud::{Markup, html};
+use quorate_client::missed_accounts;
 use quorate_protocol::statement::check_memo;
 use quorate_protocol::wire::{PauseRequest, PauseResponse, PolicyMode};
 
@@ -64,6 +65,8 @@ pub(super) fn confirm(frame: &Frame, view: Option<&View>) -> Response {
         let main = html! { p { "If you suspect a theft, call a colleague who approves payments, or your operator, now." } };
         return show(frame, "Only an approver can pause", &main);
     }
+    // Proposed rules may need another number of pauses.
+    let view = view.filter(|it| it.rules.proposals.is_empty());
     let (accounts, rules) = (caller.accounts().join(", "), view.map(View::summary));
     let title = match accounts.is_empty() {
         true => "Pause approvals",
@@ -91,7 +94,7 @@ pub(super) fn confirm(frame: &Frame, view: Option<&View>) -> Response {
 /// Pauses every account at once, and names each one that has not confirmed it.
 pub(super) async fn carry_out(frame: &Frame, form: &Pairs) -> Result<Response, Problem> {
     let caller = &frame.caller;
-    // A reason that the node would refuse must not delay an emergency stop.
+    // A node of the release e47e296 refuses the pause unless the reason is a valid memo.
     let reason = field(form, "reason")
         .trim()
         .replace(|it: char| check_memo(&it.to_string()).is_err(), " ");
@@ -106,8 +109,17 @@ pub(super) async fn carry_out(frame: &Frame, form: &Pairs) -> Result<Response, P
         )
     }))
     .await;
+    let clients = Vec::from_iter(caller.nodes.iter().map(|it| it.client.clone()));
+    let is_any_paused = results.iter().any(Result::is_ok);
+    let missed = match is_any_paused {
+        true => missed_accounts(clients).await,
+        false => Some(Vec::new()),
+    };
+    let (is_checked, missed) = (missed.is_some(), missed.unwrap_or_default().join(", "));
     match &results[..] {
-        [Ok(_)] => return Ok(Redirect::to("./policy").into_response()),
+        [Ok(_)] if is_checked && missed.is_empty() => {
+            return Ok(Redirect::to("./policy").into_response());
+        }
         [Err(problem), ..] if problem.reason == "WRONG_ROLE" => return Err(problem.clone()),
         _ => {}
     }
@@ -121,6 +133,12 @@ pub(super) async fn carry_out(frame: &Frame, form: &Pairs) -> Result<Response, P
                 },
             }
         }
+        @if !missed.is_empty() {
+            p .notice.bad role="alert" { "Other accounts may still pay, because this page does not reach " (missed) ". Call your operator now to pause them." }
+        }
+        @if !is_checked {
+            p .notice.warn { "Quorate could not check whether your company has other accounts. If it has, call your operator now to pause them." }
+        }
         @if failure.is_some() {
             p { "Call your operator now. An account that is unreachable is not paused when it comes back." }
             form method="post" { input type="hidden" name="reason" value=(reason); button { "Try again" } }
@@ -128,15 +146,11 @@ pub(super) async fn carry_out(frame: &Frame, form: &Pairs) -> Result<Response, P
         p { "Tell the other trustees, because a pause stops only your own company." }
         p { a href=(frame.root) { "Back to the inbox" } }
     };
-    Ok(match failure {
-        None => (
-            StatusCode::OK,
-            show(frame, "All accounts are paused", &main),
-        ),
-        Some(problem) => (
-            problem.status,
-            show(frame, "Not all accounts are paused", &main),
-        ),
-    }
-    .into_response())
+    let (status, title) = match failure {
+        Some(problem) => (problem.status, "Not all accounts are paused"),
+        None if !missed.is_empty() => (StatusCode::CONFLICT, "Not all accounts are paused"),
+        None if is_checked => (StatusCode::OK, "All accounts are paused"),
+        None => (StatusCode::OK, "Approvals are paused"),
+    };
+    Ok((status, show(frame, title, &main)).into_response())
 }

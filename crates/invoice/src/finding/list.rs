@@ -71,9 +71,9 @@ findings! {
          and you can decline or withdraw by the id.";
     BadAddress = "BAD_ADDRESS", Decisive, [Refuse, Refuse, Hold, Refuse, Refuse],
         "Tokens would go to the zero address, where they are lost.";
-    AnswersFalse = "ANSWERS_FALSE", Decisive, [Warn, RefuseBatch, DelayBatch, Hold, Skip],
+    AnswersFalse = "ANSWERS_FALSE", Decisive, [Warn, RefuseBatch, Hold, Hold, Skip],
         "A token answers `false` instead of paying. In a batch, the other calls would take effect without \
-         this one.";
+         this one. An automatic approval of a batch is delayed instead of held.";
     FalseFunction = "FALSE_FUNCTION", Decisive, WARNS,
         "The requester has claimed a function that fits no call. Ask why.";
     BatchHeld = "BATCH_HELD", Decisive, DELAYS,
@@ -85,9 +85,9 @@ findings! {
         "The payee cannot be paid correctly on [Cosmos](../chains/cosmos.md#tokens-and-chain-memos) or \
          [Solana](../chains/solana.md#payees-and-tokens).";
     UnpayableToken = "UNPAYABLE_TOKEN", Decisive, UNPAYABLE,
-        "The token cannot be paid correctly on Cosmos or Solana.";
+        "The token has no contract on Ethereum, or cannot be paid correctly on Cosmos or Solana.";
     WrongDecimals = "WRONG_DECIMALS", Decisive, [Refuse, Warn, Hold, Warn, Skip],
-        "On Solana, your address book has the wrong decimals for the token, so **the amount is shown \
+        "On Ethereum or Solana, your address book has the wrong decimals for the token, so **the amount is shown \
          wrongly**.";
     ChainMemoRequired = "CHAIN_MEMO_REQUIRED", Decisive, UNPAYABLE,
         "Your address book has `requires_chain_memo` for the payee, but the payment has no chain memo. A policy may also refuse it.";
@@ -167,13 +167,15 @@ findings! {
         "The address is not in your book. Confirm it with the payee before you approve.";
     UnknownToken = "UNKNOWN_TOKEN", Ordinary, WARNS,
         "The token is not in your book, so the amount is shown in its smallest unit.";
+    NotEther = "NOT_ETHER", Ordinary, WARNS,
+        "The network's own coin is called ETH in Quorate, but is another coin, such as POL on Polygon.";
     PayeeIsToken = "PAYEE_IS_TOKEN", Ordinary, WARNS,
         "The payee is a token's own contract, from which money rarely comes back.";
     KeylessPayee = "KEYLESS_PAYEE", Ordinary, WARNS,
         "On Solana, no private key controls the address. That is right for the vault of a multisig, and \
          otherwise the address is mistyped.";
     OwnAddress = "OWN_ADDRESS", Ordinary, ASKS,
-        "On Bitcoin, the payee is the account itself, or its address under other rules.";
+        "The payee is the account itself, or its address under other rules.";
     SharedMarker = "SHARED_MARKER", Ordinary, WARNS,
         "The payment takes the place of another id, and only one of the two can be paid. An `approve` rule skips it.";
     ContractCall = "CONTRACT_CALL", Ordinary, WARNS,

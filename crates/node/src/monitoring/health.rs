@@ -112,8 +112,8 @@ causes! {
          embedded store, check the disk and whether a process has locked board.db. With PBFT, \
          run `quorate info` for every node. The node keeps trying.";
     AuditUnavailable, "audit_unavailable", "Check PostgreSQL, or the disk that holds \
-         embedded_dir. Votes are still accepted. Payments on a network continue and are recorded \
-         later. Submissions to the development ledger wait.";
+         embedded_dir. Votes are still accepted. Payments wait if chain.audit_first is on, which \
+         is the default on the development ledger. Otherwise they continue and are recorded later.";
     ChainUnavailable, "chain_unavailable", "Check the endpoint that the detail names, or add \
          another one. Votes are still accepted, and payments continue if t other trustees can \
          reach the chain.";

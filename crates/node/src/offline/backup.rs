@@ -5,7 +5,7 @@ use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-use quorate_engine::Record;
+use quorate_engine::{Engine, Record};
 use quorate_protocol::wire::Paused;
 use quorate_protocol::{ClusterId, NodeId};
 use rusqlite::{Connection, OpenFlags};
@@ -40,7 +40,8 @@ pub fn back_up(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
     })
 }
 
-/// Pauses the trustee in a copy of its backup, and returns the pause that the backup had.
+/// Pauses the trustee in a copy of its backup, and returns the pause that the backup had. A client's
+/// pause is kept, because its reason may outlast the restore.
 ///
 /// # Errors
 /// [`JournalError`] if the copy is damaged, belongs to another node, or is not from [`back_up`].
@@ -67,11 +68,13 @@ pub fn mark_as_restored(
         return Err(failed("journal.db".as_ref(), &why));
     }
     let earlier = journal.policy_records()?.paused;
-    journal.commit(&[Record::Pause(Some(Paused {
-        client: "`quorate restore`".to_owned(),
+    let kept = earlier.clone().filter(|it| it.client != Engine::RESTORER);
+    let paused = kept.unwrap_or_else(|| Paused {
+        client: Engine::RESTORER.to_owned(),
         reason: WHY.to_owned(),
         since_ms: now_ms,
-    }))])?;
+    });
+    journal.commit(&[Record::Pause(Some(paused))])?;
     drop(journal);
     // Closing moves the pause into the main file, but does not report a failure.
     match dir.join("journal.db-wal").exists() {

@@ -172,7 +172,8 @@ pub(crate) async fn assess(
         }
         Purpose::Vote => examine(viewer, &known, Depth::Outcome, time).await,
         Purpose::Approval => examine(viewer, &known, Depth::Batches, SIMULATING).await,
-        Purpose::Request | Purpose::Automatic => examine(viewer, &known, Depth::Payees, time).await,
+        Purpose::Request => examine(viewer, &known, Depth::Payees, time).await,
+        Purpose::Automatic => examine(viewer, &known, Depth::Tokens, time).await,
         Purpose::Callback => recent::for_callback(viewer, &known).await,
         Purpose::List => recent::for_list(viewer, &known).await,
     };

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use quorate_chain::{ChainError, Inspection};
 use quorate_invoice::Finding;
+use quorate_protocol::payment::Asset;
 use quorate_protocol::rules::batches::calls_of;
 use quorate_protocol::wire::{Effects, Warning};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -26,6 +27,8 @@ pub(super) enum Depth {
     Batches,
     /// Only payees and tokens are inspected.
     Payees,
+    /// In addition, a single call of a token is tried. A batch is simulated before its vote instead.
+    Tokens,
     /// Payees and tokens are inspected, and every value is simulated.
     Outcome,
     /// The simulation of contract calls also shows what they change.
@@ -52,12 +55,20 @@ impl Examined {
         }
     }
 
+    /// Whether it has findings that a later answer may lack.
     pub(super) fn has_findings(&self) -> bool {
-        !self.simulated.is_empty() || self.inspections.iter().any(|it| it.doubt.is_some())
+        let mut doubts = self.inspections.iter().flat_map(|it| &it.doubt);
+        !self.simulated.is_empty() || doubts.any(|it| it.reason != Finding::NotEther)
     }
 
     pub(super) fn add_to(self, book: &Book, item: &Known, row: &mut Row) {
-        row.payment.warnings.extend(self.simulated);
+        for it in self.simulated {
+            // Bitcoin finds this too, and also knows the address of the decided next rules.
+            match it.reason == Finding::OwnAddress {
+                true => row.add(it),
+                false => row.payment.warnings.push(it),
+            }
+        }
         row.payment.effects = self.effects;
         for (movement, found) in item.movements.iter().zip(self.inspections) {
             row.payment.cost = found.cost;
@@ -101,6 +112,7 @@ pub(super) async fn examine(
         let value = &items[at].value;
         let is_wanted = match depth {
             Depth::Payees => false,
+            Depth::Tokens => calls_a_token(&items[at]),
             Depth::Batches => viewer.rules.batch_rules(value).is_some(),
             _ => viewer.rules.settlement().words(value).is_some(),
         };
@@ -138,6 +150,13 @@ pub(super) async fn examine(
     all
 }
 
+fn calls_a_token(item: &Known) -> bool {
+    let moves = item.movements.iter().any(|it| it.transfer.token.is_some());
+    item.call.as_ref().is_some_and(|it| {
+        it.call.is_some() && (moves || matches!(it.asset, Some(Asset::Money(Some(_)))))
+    })
+}
+
 async fn simulate(
     viewer: &Viewer<'_>,
     item: &Known,
@@ -148,6 +167,11 @@ async fn simulate(
         viewer.node.payments.chain(),
         viewer.rules.batch_rules(&item.value).is_some(),
     );
+    if depth == Depth::Tokens {
+        let doubt = chain.contract()?.try_token(&item.value).await?;
+        found.simulated.extend(doubt.map(Warning::from));
+        return Ok(());
+    }
     if !is_batch {
         found
             .simulated

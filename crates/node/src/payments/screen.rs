@@ -78,15 +78,15 @@ impl Assessor {
         }
     }
 
-    /// Repeats the screenings that a vote waits for. Returns the payments of tokens that are still
-    /// unchecked, whose amounts a rule or a callback may have read with the wrong decimals.
+    /// Repeats some of the screenings that votes wait for, so that a rate limit does not hold up all
+    /// votes. Returns the payments that must wait longer. If the endpoints fail, those are only the
+    /// payments of tokens, whose amounts a rule or a callback may have read with the wrong decimals.
     pub(crate) async fn screen_unchecked(self: &Arc<Self>) -> Result<BTreeSet<TxId>, Gone> {
+        let before = self.mailbox.look(|it, _| unchecked(it).len()).await?;
         self.screen(|engine| unchecked(engine).into_iter().take(TOGETHER).collect())
             .await?;
-        let (left, rules) = (
-            self.mailbox.look(|it, _| unchecked(it)).await?,
-            self.rules.get(),
-        );
+        let left = self.mailbox.look(|it, _| unchecked(it)).await?;
+        let (rules, has_progressed) = (self.rules.get(), left.len() < before);
         let has_token = |it: &Item| {
             rules
                 .movements(&it.action(&rules))
@@ -95,7 +95,7 @@ impl Assessor {
         };
         Ok(left
             .into_iter()
-            .filter(has_token)
+            .filter(|it| has_progressed || has_token(it))
             .map(|it| it.tx_id)
             .collect())
     }
@@ -117,7 +117,7 @@ impl Assessor {
                     Some(it) => Screening::Held(format!("{} ({})", it.message, it.reason)),
                     None if lost_ms.is_some_and(|it| may_be_vetoed(&viewer, &row, it)) => {
                         Screening::Held(
-                            "this trustee may have declined or withdrawn from the same payment before its node was restored"
+                            "this trustee may have declined or withdrawn from the same payment before its node was restored or replaced"
                                 .into(),
                         )
                     }

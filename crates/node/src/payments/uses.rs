@@ -1,4 +1,7 @@
 //! Answers a review of ids without values, with which clients look for an id on other accounts.
+//!
+//! The memo of an invoice's id has the payee's address, a space and the payee's name on the asking
+//! account. Older nodes ignore it, whereas a value would make them review the payment.
 
 use std::collections::HashMap;
 
@@ -9,7 +12,8 @@ use quorate_protocol::wire::{FailureEvidence, ItemReview, RequestItem, ReviewRes
 
 use super::facts::{Facts, Viewer};
 use super::item::{read_id, read_item};
-use crate::record::replica::history::id_key;
+use super::known;
+use crate::record::replica::history::{Key, id_key, invoice_key};
 use crate::shared::status::ApiError;
 
 /// What is paid or can still be paid under an id.
@@ -29,7 +33,19 @@ fn use_of(engine: &Engine, tx_id: &TxId) -> Option<Facts> {
     }
 }
 
-/// Finds each id, or else one that differs from it only in letter case or leading zeros.
+/// The keys of an item's invoice, under each address that its payee has or had on this account.
+fn invoices_of(viewer: &Viewer<'_>, item: &RequestItem) -> Vec<Key> {
+    let (book, number) = (&viewer.book, id::folded_number(&item.tx_id));
+    let payees = item
+        .memo
+        .splitn(2, ' ')
+        .filter_map(|it| book.payee(it).ok());
+    let payees = payees.flat_map(|it| book.other_addresses(&it).into_iter().chain([it]));
+    payees.map(|it| invoice_key(&it, &number)).collect()
+}
+
+/// Finds each id, or else one that differs from it only in letter case, in leading zeros or in the
+/// spelling of an invoice's payee.
 pub(super) async fn find(
     mut viewer: Viewer<'_>,
     items: &[RequestItem],
@@ -42,19 +58,29 @@ pub(super) async fn find(
     };
     let (protocol, open) = viewer.node.look(open).await?;
     let open = HashMap::<_, _>::from_iter(open.into_iter().map(|it| (id::folded(it.as_str()), it)));
+    let mut pending = HashMap::<Key, Vec<TxId>>::new();
+    if items.iter().any(|it| !it.memo.is_empty()) {
+        for it in known::in_memory(&viewer, None).await? {
+            for key in &it.invoice_keys {
+                pending.entry(*key).or_default().push(it.tx_id.clone());
+            }
+        }
+    }
     viewer.catch_up().await?;
     let candidates = |item: &RequestItem| {
         let own = read_id(&item.tx_id).ok()?;
-        let (folded, decided) = (
-            id::folded(own.as_str()),
-            viewer.node.kept.decided_for(&id_key(own.as_str())),
-        );
+        let (folded, kept) = (id::folded(own.as_str()), &viewer.node.kept);
+        let mut similar = kept.decided_for(&id_key(own.as_str()));
+        for key in invoices_of(&viewer, item) {
+            similar.extend(kept.decided_for(&key));
+            similar.extend(pending.get(&key).into_iter().flatten().cloned());
+        }
         Some(Vec::from_iter(
             [own]
                 .into_iter()
                 .chain(open.get(&folded).cloned())
                 .chain(TxId::new(&folded))
-                .chain(decided),
+                .chain(similar),
         ))
     };
     let ids = Vec::from_iter(items.iter().map(candidates));

@@ -10,7 +10,8 @@
 //! A node needs a policy once it has had one, or if its configuration names the file.
 //!
 //! The policy that stays in force still follows the address book. If it cannot be read with the
-//! changed book either, it keeps its old addresses and approves nothing automatically.
+//! changed book either, it keeps its old addresses and approves nothing automatically. The
+//! removal of an added payee applies even then.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
@@ -62,6 +63,8 @@ struct InForce {
     mandate: Mandate,
     text: String,
     book: CurrentBook,
+    /// The last book with which the text could be read.
+    readable: CurrentBook,
 }
 
 type CurrentBook = Result<Arc<Book>, String>;
@@ -159,16 +162,33 @@ impl Keeper {
     /// Reads the policy in force again with a changed address book. Returns `None` if nothing changes.
     async fn follow_book(&mut self, book: &CurrentBook) -> Option<(Mandate, Option<Loaded>)> {
         let identity = |it: &CurrentBook| it.as_ref().ok().map(|it| Arc::as_ptr(it).addr());
-        let in_force = self
-            .in_force
-            .as_mut()
-            .filter(|it| identity(&it.book) != identity(book))?;
+        let in_force = self.in_force.as_mut()?;
+        let reduced = self
+            .desk
+            .book
+            .after_removals(in_force.readable.as_ref().ok()?);
+        if reduced.is_none() && identity(&in_force.book) == identity(book) {
+            return None;
+        }
         in_force.book = book.clone();
         let (mut mandate, text) = (in_force.mandate.clone(), in_force.text.clone());
-        let (path, book) = (self.file.path.clone(), book.clone());
-        if let Ok(Ok(loaded)) = spawn_blocking(move || load_with(&path, book, Some(text))).await {
+        let path = self.file.path.clone();
+        let read = |book: CurrentBook| {
+            let (path, text) = (path.clone(), text.clone());
+            spawn_blocking(move || load_with(&path, book, Some(text)))
+        };
+        if let Ok(Ok(loaded)) = read(book.clone()).await {
             let loaded = Ok(Some(loaded));
             return Some((self.mandate(&loaded), loaded.ok()?));
+        }
+        if let Some(reduced) = reduced {
+            let Ok(Ok(loaded)) = read(Ok(reduced.clone())).await else {
+                let why = "a payee was removed, and the previous policy cannot be read again";
+                return Some((self.mandate(&Err(why.to_owned())), None));
+            };
+            mandate = self.mandate(&Ok(Some(loaded)));
+            let in_force = self.in_force.as_mut()?;
+            (in_force.mandate, in_force.readable) = (mandate.clone(), Ok(reduced));
         }
         let rules = &mut Arc::make_mut(mandate.policy.as_mut().ok()?.as_mut()?).rules;
         for rule in rules.iter_mut().filter(|it| it.verdict == Verdict::Approve) {
@@ -184,6 +204,7 @@ impl Keeper {
         self.in_force = Some(InForce {
             mandate: mandate.clone(),
             text: loaded.text,
+            readable: book.clone(),
             book,
         });
         self.others = loaded.files;

@@ -462,9 +462,10 @@ fn held_by_findings(engine: &Engine) -> Option<String> {
     let mut all = engine
         .doubted()
         .filter_map(|((tx_id, _), it)| match it {
-            Screening::Held(why) => Some((tx_id, why)),
+            Screening::Held(why) => Some((tx_id, why.as_str())),
             _ => None,
         })
+        .chain(engine.left_to_people())
         .peekable();
     let (first, why) = *all.peek()?;
     let ids = quorate_invoice::listed(all.map(|it| it.0), 10);

@@ -2,13 +2,14 @@
 //! wait. The chain is asked only while a released request is not known to be covered.
 
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 use quorate_chain::ChainError;
 use quorate_engine::{Claims, Engine, Event, Funding};
+use quorate_invoice::Finding;
 use quorate_protocol::TxId;
 use quorate_protocol::payment::Token;
 use tokio::sync::watch;
@@ -39,6 +40,7 @@ pub(crate) struct Funds {
 impl Funds {
     pub(crate) async fn run(mut self) -> Result<(), Gone> {
         let (mut known, mut since, mut next) = (None, Instant::now(), Instant::now());
+        let mut answered_false = BTreeSet::new();
         loop {
             let next_nonce = self.payments.chain().report().map_or(0, |it| it.next_nonce);
             let look = move |engine: &Engine, _| {
@@ -57,15 +59,17 @@ impl Funds {
                 None => self.report(&BTreeMap::new()),
                 Some(claims) if next <= Instant::now() => {
                     let balances = self.balances(claims, count).await;
-                    let mut funding = claims.allot(&balances, &self.doubts(claims).await);
+                    let doubts = self.doubts(claims, &mut answered_false).await;
+                    let mut funding = claims.allot(&balances, &doubts);
                     // A node whose endpoints answer nothing relies on another approver's checks.
-                    if balances.values().any(Result::is_ok) {
+                    if balances.values().filter(|it| it.is_err()).count() < claims.tokens().len() {
                         let unchecked = self.assessor.screen_unchecked().await?;
                         for (_, it) in funding
                             .iter_mut()
+                            .filter(|it| matches!(it.1, Funding::Covered { .. }))
                             .filter(|it| unchecked.contains(&it.0.user_id()))
                         {
-                            *it = Funding::Unknown("no endpoint has described the token".into());
+                            *it = Funding::Unknown("no endpoint has checked the payment".into());
                         }
                     }
                     self.report(&funding);
@@ -89,8 +93,13 @@ impl Funds {
         self.payments.funded(|it| book.asset_of(it), funding);
     }
 
-    /// The batches that have not passed their simulation.
-    async fn doubts(&self, claims: &Claims) -> BTreeMap<TxId, Funding> {
+    /// The batches that have not passed their simulation. `answered_false` has the ids that only a
+    /// complete simulation can pass, because a partial one does not see a token's answer.
+    async fn doubts(
+        &self,
+        claims: &Claims,
+        answered_false: &mut BTreeSet<TxId>,
+    ) -> BTreeMap<TxId, Funding> {
         let all = Vec::from_iter(
             claims
                 .batches()
@@ -98,20 +107,33 @@ impl Funds {
         );
         let tried = stream::iter(all).map(|(ballot, (value, attachment))| async move {
             let chain = self.payments.chain();
-            let doubt = match timeout(ANSWER, chain.try_calls(&value, &attachment.calls, None))
-                .await
-            {
-                Ok(Ok(trial)) => Funding::Fails(trial.failure?.detail),
+            let trial = timeout(ANSWER, chain.try_calls(&value, &attachment.calls, None)).await;
+            (ballot, trial)
+        });
+        let all: Vec<_> = tried.buffer_unordered(AT_ONCE).collect().await;
+        let (before, mut doubts) = (std::mem::take(answered_false), BTreeMap::new());
+        for (ballot, trial) in all {
+            let mut is_false = before.contains(&ballot.user_id());
+            let doubt = match trial {
+                Ok(Ok(trial)) => {
+                    let partial = (trial.warnings.into_iter())
+                        .find(|it| is_false && it.reason == Finding::PartlySimulated);
+                    let Some(failure) = trial.failure.or(partial) else {
+                        continue;
+                    };
+                    is_false |= failure.reason == Finding::AnswersFalse;
+                    Funding::Fails(failure.detail)
+                }
                 Ok(Err(error)) => Funding::Unknown(format!("the batch was not simulated: {error}")),
                 Err(_) => Funding::Unknown(format!(
                     "the batch was not simulated within {} s",
                     ANSWER.as_secs()
                 )),
             };
-            Some((ballot, doubt))
-        });
-        let all: Vec<_> = tried.buffer_unordered(AT_ONCE).collect().await;
-        all.into_iter().flatten().collect()
+            answered_false.extend(is_false.then(|| ballot.user_id()));
+            doubts.insert(ballot, doubt);
+        }
+        doubts
     }
 
     /// A contract without `balanceOf` is left out, because no wait would make it readable.

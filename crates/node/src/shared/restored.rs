@@ -12,7 +12,8 @@ pub const UNCONFIRMED: &str = "restore-unconfirmed";
 
 /// Why the trustee is paused, and how the pause ends.
 pub(crate) const WHY: &str = "this trustee was restored from a backup, which can revive a revoked \
-    TLS certificate or a looser policy. Check both, and then run `quorate resume --config FILE \
+    TLS certificate, a gateway's old token, a looser policy or a removed payee (see `quorate \
+    addresses --proposed`). Check these, and then run `quorate resume --config FILE \
     --revocations-checked --policy-checked` on the node's machine";
 
 /// Whether the act would end the pause of an unconfirmed restore.

@@ -65,6 +65,21 @@ async fn a_node_answers_and_keeps_approvals_while_claims_and_people_are_locked()
     // Each warning has taken a wait of 5 s.
     let stall = Samples::of(&node).await.value("longest_stall_seconds");
     assert!(stall > 0.0 && stall < 4.8, "{stall}");
+
+    // An automatic approval that meets another account's claim is left to a person.
+    let name = site.request("both").await;
+    let change = |sql: &str| lock("claims.db").execute_batch(sql).unwrap();
+    change(
+        "INSERT INTO account (number, cluster_id, name) VALUES (9, 'b', 'b');
+         INSERT INTO claim VALUES ('both', 9, 0, 'both'); COMMIT",
+    );
+    let automatic = "rule = [{ name = 'all', kind = 'number', up_to = 100, result = 'approve' }]";
+    std::fs::write(site.0.home(0).join("policy.toml"), automatic).unwrap();
+    let warning = warned(&node, "approval_held", true).await.unwrap();
+    assert!(warning.contains("another account"), "{warning}");
+    change("DELETE FROM claim WHERE account = 9; COMMIT");
+    assert_eq!(site.approve(&ann, &name).await.error, None);
+    ballot_in(&node, "both", &[BallotState::Confirmed]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,6 +23,32 @@ fn payee(name: &str, address: &str) -> PayeeProposal {
     }
 }
 
+fn dollars(payee: &str, amount: &str) -> wire::RequestItem {
+    let order = wire::PaymentOrder {
+        payee: payee.into(),
+        amount: amount.into(),
+        asset: "USD".into(),
+        ..Default::default()
+    };
+    wire::RequestItem {
+        tx_id: "x".into(),
+        what: Some(wire::request_item::What::Order(order)),
+        memo: String::new(),
+    }
+}
+
+fn with_dollars() -> Site {
+    let assets = vec![wire::LedgerAsset {
+        symbol: "USD".into(),
+        decimals: 2,
+        balance: "1000".into(),
+    }];
+    let mut site = Site(Cluster::with(1, 1, |it| it.chain.ledger_assets = assets).without_pbft());
+    site.0.settings.push(("node.pages_url".into(), URL.into()));
+    issue(&site.0, "reader", "gateway");
+    site
+}
+
 impl Site {
     fn write(&self, file: &str, text: &str) {
         std::fs::write(self.0.home(0).join("data").join(file), text).unwrap();
@@ -120,19 +146,8 @@ impl Site {
 
     /// Waits until this rule decides a payment, which the limit over the address book must count.
     async fn is_ruled(&self, payee: &str, amount: &str, rule: &str) {
-        let order = wire::PaymentOrder {
-            payee: payee.into(),
-            amount: amount.into(),
-            asset: "USD".into(),
-            ..Default::default()
-        };
-        let item = wire::RequestItem {
-            tx_id: "x".into(),
-            what: Some(wire::request_item::What::Order(order)),
-            memo: String::new(),
-        };
         let wanted = wire::ExplainPolicyRequest {
-            item: Some(item),
+            item: Some(dollars(payee, amount)),
             client: String::new(),
         };
         let found = again_while(
@@ -166,14 +181,7 @@ async fn hears(hook: &Receiver, kind: &str, it: &PayeeProposal, answer: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_payee_needs_two_passkeys_an_announcement_and_a_delay_in_which_nothing_stops_it() {
     use PayeeState::{Added, Announced, Confirmed, Stopped};
-    let assets = vec![wire::LedgerAsset {
-        symbol: "USD".into(),
-        decimals: 2,
-        balance: "1000".into(),
-    }];
-    let mut site = Site(Cluster::with(1, 1, |it| it.chain.ledger_assets = assets).without_pbft());
-    site.0.settings.push(("node.pages_url".into(), URL.into()));
-    issue(&site.0, "reader", "gateway");
+    let mut site = with_dollars();
     let (node, hook, [ann, ben, dana]) = (
         site.0.start(0).await,
         Receiver::start().await,
@@ -422,7 +430,14 @@ async fn a_payee_needs_two_passkeys_an_announcement_and_a_delay_in_which_nothing
     let node = hook.node(&mut site.0, "json", later).await;
     site.reaches(slow, Stopped, "A restore").await;
     site.is_ruled(&first.name, "10", "new").await;
+    // A removal applies even if the policy cannot be read with the book.
+    site.write("address-book.toml", "payees.blocked = 'dev:clash'");
+    site.listed(|it| it.obstacle.contains("corrected").then_some(()))
+        .await;
     site.stop(None, first).await.unwrap();
+    site.is_ruled(&first.address, "10", "").await;
+    site.write("address-book.toml", "");
+    site.listed(|it| it.obstacle.is_empty().then_some(())).await;
     site.is_ruled(&first.address, "10", "").await;
     fails(site.vouch(ann, &new).await, "PAYEE_EXISTS", "");
 
@@ -440,5 +455,49 @@ async fn a_payee_needs_two_passkeys_an_announcement_and_a_delay_in_which_nothing
         );
         recorded.await.unwrap();
     }
+    node.kill().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limit_still_counts_a_payee_that_was_lost_with_the_journal() {
+    let mut site = with_dollars();
+    let node = site.0.start(0).await;
+    takes_requests(&[&node]).await;
+    site.write("address-book.toml", "payees.Brief = 'dev:brief'");
+    site.lets_add(&["ann", "ben"], 1).await;
+    let mut at = requests(&site.0, 0, "client");
+    let wanted = wire::CreateRequestsRequest {
+        items: vec![dollars("Brief", "7")],
+        lifetime_ms: 0,
+    };
+    let made = again_while(|_| true, async || at.create_requests(wanted.clone()).await);
+    let made = made.await.unwrap().into_inner().payments.remove(0);
+    let name = RequestName {
+        tx_id: made.tx_id,
+        digest: made.digest,
+        shown: None,
+    };
+    crate::notify::approve(at, &name).await.unwrap();
+    ballot_in(&node, "x", &[BallotState::Confirmed]).await;
+
+    node.kill().await;
+    site.write("address-book.toml", "");
+    for name in DATABASES {
+        for end in ["", "-wal", "-shm"] {
+            let _ = std::fs::remove_file(site.0.home(0).join(format!("data/{name}{end}")));
+        }
+    }
+    let node = site.0.start(0).await;
+    let limit = again_while(
+        |_| true,
+        async || {
+            let policy = site.policy().get_policy(wire::GetPolicyRequest {}).await;
+            policy
+                .ok()
+                .and_then(|it| it.into_inner().limits.pop())
+                .ok_or("no limit is counted")
+        },
+    );
+    assert_eq!(limit.await.unwrap().paid.parse::<f64>(), Ok(7.0));
     node.kill().await;
 }

@@ -141,6 +141,10 @@ pub trait ContractAccount: Sync {
         tokens: Option<&[Address]>,
     ) -> Result<Trial, ChainError>;
 
+    /// Says why a single call of a token would succeed and do nothing. This normally takes one request,
+    /// whereas a full simulation takes five.
+    async fn try_token(&self, value: &Value) -> Result<Option<Doubt>, ChainError>;
+
     /// Whether an earlier cluster that owned the account has used the payment marker of this id.
     async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError>;
 

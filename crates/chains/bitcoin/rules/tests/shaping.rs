@@ -28,6 +28,16 @@ fn finish(rig: &mut Rig, nonce: u64) -> usize {
 }
 
 #[test]
+fn two_equal_payments_to_one_payee_have_two_outputs() {
+    let mut rig = Rig::new(BTC);
+    rig.pay(1_000_000);
+    rig.pay(1_000_000);
+    let outputs = unsigned(&rig.send()).output;
+    let paid = outputs.iter().filter(|it| it.value.to_sat() == 1_000_000);
+    assert_eq!(paid.count(), 2);
+}
+
+#[test]
 fn deposits_are_gathered_only_while_fees_are_low() {
     let mut rig = crowded(5 * BTC);
     rig.pay(1_000_000);

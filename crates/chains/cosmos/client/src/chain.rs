@@ -225,6 +225,12 @@ impl Follower for Cosmos {
         {
             frozen.extend(self.node.is_frozen(denom).await?.then_some(denom));
         }
+        // The follower may not have read them yet.
+        let lacks_modules = self.state.lock().modules.is_empty();
+        if lacks_modules {
+            let modules = self.node.modules().await?;
+            self.state.lock().modules = modules;
+        }
         let state = self.state.lock();
         let inspect = |Transfer { payee, token, .. }: &Transfer| {
             let denom = format.denom(token.as_ref());

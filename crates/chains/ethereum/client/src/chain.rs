@@ -29,6 +29,7 @@ use crate::follower::pace::{Demand, SLOW};
 use crate::follower::{Follower, View};
 use crate::network::Network;
 use crate::outcome::{Outcomes, Question};
+use crate::tokens::Tokens;
 use crate::wallet::GasWallet;
 use crate::{
     Endpoints, Options, RpcError, balance, gas_to_send, history, invalid, movements, simulate_call,
@@ -45,6 +46,7 @@ pub struct Ethereum {
     approver: Option<AccountKey>,
     outcomes: Outcomes,
     sent: movements::Sent,
+    tokens: Tokens,
     demand: Arc<Demand>,
     /// It was opened by a command that only looks, and not by a node.
     is_command: bool,
@@ -115,6 +117,7 @@ impl Ethereum {
         tasks.spawn(follower.run());
         Ok(Self {
             sent: movements::Sent::new(endpoints.clone(), safe.account),
+            tokens: Tokens::default(),
             outcomes: Outcomes::new(endpoints.clone(), safe.clone()),
             endpoints,
             safe,
@@ -306,8 +309,10 @@ impl Monitor for Ethereum {
 
 #[async_trait]
 impl Preview for Ethereum {
-    async fn inspect(&self, _: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
-        Ok(Vec::new())
+    async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
+        self.tokens
+            .inspect(&self.endpoints, self.safe.chain_id, transfers)
+            .await
     }
 
     async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
@@ -373,6 +378,12 @@ impl ContractAccount for Ethereum {
         });
         let tried = trial::try_calls(&self.endpoints, safe, (&calls, gas), tokens).await;
         tried.map_err(|error| ChainError::Unavailable(error.to_string()))
+    }
+
+    async fn try_token(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
+        let call = &self.safe.call(value).map_err(invalid)?;
+        let tried = self.tokens.try_call(&self.endpoints, &self.safe, call);
+        Ok(tried.await?)
     }
 
     async fn was_paid_earlier(&self, marker: &TxId) -> Result<bool, ChainError> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_crypto::EthereumKey;
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::contracts::{FACTORY, FALLBACK, MULTI_SEND, SAFE};
-use quorate_ethereum_rules::network::{network_name, unsupported};
+use quorate_ethereum_rules::network::{network_name, other_coin, unsupported};
 use quorate_ethereum_rules::{Amount, Safe};
 use quorate_http::Endpoint;
 use quorate_signer::AccountKey;
@@ -87,6 +87,7 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
     }
     let money = money(&endpoints, safe).await.map_err(|e| e.to_string());
     findings.push(Finding::new("money", money));
+    findings.extend(other_coin(safe.chain_id).map(|why| Finding::warning("coin", why)));
     let network = Network::of(safe.chain_id, &latest);
     let first = simulation::first_payment(&endpoints, network, safe, rules.threshold()).await;
     findings.extend(of_first_payment(safe, &first));

@@ -6,6 +6,7 @@
 //! | `rpc` | talk to Ethereum nodes, within their rate limits |
 //! | `blocks`, `follower`, `account` | follow the final block, and check the account there |
 //! | `balance`, `history` | read what the account holds, and what it held and received earlier |
+//! | `tokens` | check that a token exists, has the expected decimals, and pays |
 //! | `outcome`, `events` | find out what became of a payment |
 //! | `deliverer`, `courier`, `gas`, `fees`, `refusal`, `wallet` | send approved payments in bundles |
 //! | `settings` | read the configuration, and open the chain with it |
@@ -48,6 +49,7 @@ mod source;
 mod survivors;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod trial;
 mod wallet;
 

@@ -4,7 +4,6 @@
 use quorate_crypto::EthereumKey;
 use quorate_engine::Delivery;
 use quorate_ethereum_rules::contracts::{COURIER, FACTORY};
-use quorate_ethereum_rules::erc20::STANDARD;
 use quorate_ethereum_rules::{Call, ChainAddress, Safe, abi};
 use quorate_invoice::Finding;
 use quorate_protocol::wire::Reservation;
@@ -17,6 +16,7 @@ use super::encoding::{Data, data, quantity};
 use super::gas::{self, GasError, Simulator, floor, state_diff, unused};
 use super::network::Network;
 use super::rpc::{Endpoints, RpcError};
+use super::tokens::answers_false;
 use quorate_chain::Doubt;
 
 pub(super) async fn network(endpoints: &Endpoints, safe: &Safe) -> Result<Network, RpcError> {
@@ -96,14 +96,8 @@ pub async fn simulate_call(
             _ => return Err(error),
         },
     };
-    let is_token_call = STANDARD
-        .iter()
-        .any(|it| call.data.starts_with(&it.selector));
-    if is_token_call && returned == [0; 32] {
-        return doubt(
-            Finding::AnswersFalse,
-            format!("{} answers \"false\": nothing would be paid", call.to),
-        );
+    if let Some(found) = answers_false(call, &returned) {
+        return Ok(Some(found));
     }
     if needs <= signed_gas(safe) {
         return Ok(None);

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_chain::rpc::Meaning;
 use quorate_chain::{Change, Doubt, Trial};
 use quorate_ethereum_rules::abi::{self, Arg};
 use quorate_ethereum_rules::batch::SPLIT_ADVICE;
@@ -117,7 +118,7 @@ async fn run(
         .call((chain.safe.account, 0, &input), chain.network.max_gas)
         .await
     {
-        Err(error @ RpcError::Refused { .. }) if !error.is_verdict() => return Ok(None),
+        Err(error) if error.meaning() == Some(Meaning::NotUnderstood) => return Ok(None),
         returned => returned?,
     };
     // The answer is an offset, a length, and the records.

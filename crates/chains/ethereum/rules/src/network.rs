@@ -61,6 +61,23 @@ pub fn address_prefix(chain_id: u64) -> Option<&'static str> {
     })
 }
 
+/// A warning if a network's own coin is not ether. The coin keeps the symbol ETH, because derived ids
+/// and policies contain that symbol.
+pub fn other_coin(chain_id: u64) -> Option<String> {
+    let coin = match chain_id {
+        56 => "BNB",
+        100 => "xDAI",
+        137 => "POL",
+        42220 => "CELO",
+        43114 => "AVAX",
+        _ => return None,
+    };
+    Some(format!(
+        "on {}, \"1 ETH\" pays 1 {coin}, and not ether. Check that amounts in ETH are meant as {coin}",
+        network_name(chain_id)
+    ))
+}
+
 /// Why a network is not supported, if its chain id alone shows that.
 pub fn unsupported(chain_id: u64) -> Option<&'static str> {
     let (_, stack) = known(chain_id)?;

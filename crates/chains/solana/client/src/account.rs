@@ -242,7 +242,10 @@ pub(crate) async fn create(
         }
         found.push(Finding::new(
             "token account",
-            Ok(format!("{own} takes deposits of {address}")),
+            Ok(format!(
+                "{own} holds the account's {address}. Give this token account to no exchange, \
+                 because a sender that takes it for a wallet loses the money"
+            )),
         ));
     }
     // Each new account takes up to seven of a transaction's 64 instructions.

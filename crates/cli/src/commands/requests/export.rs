@@ -135,7 +135,8 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
     let mut source = Source {
         clients: args
             .nodes
-            .targets()?
+            .targets(out)
+            .await?
             .iter()
             .map(Client::connect)
             .collect::<Outcome<_>>()?,

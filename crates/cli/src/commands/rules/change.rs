@@ -14,7 +14,8 @@ use quorate_protocol::rules::{Member, Settings};
 use quorate_protocol::{NodeId, Rules, TxId};
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{
-    InfoRequest, PeersRequest, ProposeRulesRequest, SignedMemberRecord, SubmitRequest, WaitFor,
+    InfoRequest, PeersRequest, ProposeRulesRequest, RulesProposal, SignedMemberRecord,
+    SubmitRequest, WaitFor,
 };
 use serde_json::json;
 
@@ -332,6 +333,26 @@ pub(super) async fn with_new_start(
     amended(now, terms, (&format!("{epoch}/{number}"), &assets))
 }
 
+/// Creates the new account if necessary, and proposes the rules unless the chain contradicts them.
+/// Returns the proposal, the protocol in force, and the warnings that only the proposer gets.
+pub(super) async fn check_and_propose(
+    node: &Client,
+    next: &Arc<Rules>,
+    access: &Access,
+    out: Out,
+) -> Outcome<(RulesProposal, u32, Vec<String>)> {
+    start::create(access, next, out).await?;
+    let mut warnings = Vec::from_iter(start::check(access, next).await?);
+    let info = node.info(InfoRequest {}).await?;
+    let peers = node.peers(PeersRequest {}).await?.peers;
+    let document = next.document().to_vec();
+    let answer = node.propose_rules(ProposeRulesRequest { document }).await?;
+    let connected = peers.iter().filter(|it| it.connected);
+    let running = Vec::from_iter(connected.map(|it| &*it.node_id).chain([&*info.node_id]));
+    warnings.extend(at_present(next, &info, &running));
+    Ok((answer.proposal.unwrap_or_default(), info.protocol, warnings))
+}
+
 pub(super) async fn propose(mut args: ProposeArgs, out: Out) -> Outcome {
     args.remote.pair(&mut args.access.config)?;
     let target = as_operator(args.remote.target()?)?;
@@ -348,35 +369,15 @@ pub(super) async fn propose(mut args: ProposeArgs, out: Out) -> Outcome {
         return Ok(());
     }
     confirm_threshold(&next, args.yes, out)?;
-    let names = |it: &Rules| (it.threshold(), Vec::from_iter(it.records().into_keys()));
-    if !target.context.accounts.is_empty() && names(&next) != names(&now) {
+    let owners = |it: &Rules| (it.threshold(), it.records());
+    if !target.context.accounts.is_empty() && owners(&next) != owners(&now) {
         out.note("warning: this changes only one of your accounts. `quorate rules change` changes the members on all");
     }
-    start::create(&access, &next, out).await?;
-    let about_root = start::check(&access, &next).await?;
-    let document = next.document().to_vec();
     let node = Client::connect(&target)?;
-    let (info, peers) = (
-        node.info(InfoRequest {}).await?,
-        node.peers(PeersRequest {}).await?.peers,
-    );
-    let answer = node.propose_rules(ProposeRulesRequest { document }).await?;
-    let mut review = Review::new(
-        &node,
-        &now,
-        in_force.protocol.max(info.protocol),
-        answer.proposal.unwrap_or_default(),
-    )?;
-    review.warnings.extend(about_root);
+    let (proposal, protocol, warnings) = check_and_propose(&node, &next, &access, out).await?;
+    let mut review = Review::new(&node, &now, in_force.protocol.max(protocol), proposal)?;
+    review.warnings.extend(warnings);
     review.voter(&args.remote.target()?).await?;
-    let running = peers
-        .iter()
-        .filter(|peer| peer.connected)
-        .map(|peer| &*peer.node_id);
-    let running: Vec<_> = running.chain([&*info.node_id]).collect();
-    review
-        .warnings
-        .extend(at_present(&review.next, &info, &running));
     out.json_pretty(&review.json());
     review.print(out);
     Ok(())

@@ -153,7 +153,8 @@ impl Protocol {
 pub(crate) enum Dissent {
     /// The ballot is aborted. The dissenter is banned if t is above N/2
     Abort,
-    /// The ballot continues without the dissenting vote. The dissenter is still banned
+    /// The ballot continues without the dissenting vote. The dissenter is still banned if t is
+    /// above N/2
     Outvote,
 }
 

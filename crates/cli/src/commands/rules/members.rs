@@ -9,17 +9,15 @@ use clap::{ArgGroup, Args};
 use quorate_console::configs;
 use quorate_protocol::statement::{VoteBody, parse};
 use quorate_protocol::{NodeId, Rules, TxId};
-use quorate_wire::v1::{
-    BallotState, GetRulesResponse, InfoRequest, PeersRequest, ProposeRulesRequest,
-};
+use quorate_wire::v1::{BallotState, GetRulesResponse};
 use serde_json::{Value, json};
 
-use super::change::{Terms, amended, member_in, reviews, with_new_start};
-use super::review::{Review, at_present};
+use super::change::{Terms, amended, check_and_propose, member_in, reviews, with_new_start};
+use super::review::Review;
 use super::start::Access;
 use super::voter::{Voter, answer_late, request};
 use super::{advised, start};
-use crate::accounts::Results;
+use crate::accounts::{Results, warn_of_missed};
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::as_operator;
@@ -27,6 +25,10 @@ use crate::output::Out;
 use crate::prompt;
 use crate::remote::{RemoteArgs, Target};
 use crate::setup_files::Enrolment;
+
+/// The way past a proposal that this command would make or choose again each time.
+const BY_NAME: &str = "one trustee runs `quorate rules propose`, and all vote for that proposal \
+    with `quorate rules vote TX`";
 
 /// Change the trustees or t on all of your accounts: propose the change, and vote for it
 #[derive(Debug, Args)]
@@ -117,6 +119,16 @@ impl ChangeArgs {
                 )));
             }
         }
+        // This is no error, because a trustee can lose the keys of only one account.
+        let replaced = |it: &Target| files_for(&self.replace_key, it).count();
+        let most = all.iter().map(replaced).max();
+        for it in all.iter().filter(|it| Some(replaced(it)) < most) {
+            out.note(format!(
+                "warning: --replace-key lacks an enrolment for the account {}. The old keys stay \
+                 valid there, even if that account is shown as done",
+                it.context.account.as_deref().unwrap_or_default()
+            ));
+        }
         let count = |it| files_for(&self.add, it).count();
         let most = all
             .iter()
@@ -176,6 +188,9 @@ impl ChangeArgs {
         loop {
             let failure = match self.step(&client, &answer, (target, access), out).await {
                 Ok(stage) => return Ok(stage),
+                Err(failure) if failure.reason() == Some("BAD_ROOT") => failure.hint(format!(
+                    "nothing was signed. For another starting point or handover, {BY_NAME}"
+                )),
                 Err(failure) => failure,
             };
             // A step takes several calls, and fails if the handover ends between two of them.
@@ -228,6 +243,18 @@ impl ChangeArgs {
         let is_due = review.is_open() && !self.abstain && !review.proposal.voters.contains(own);
         if is_due {
             review.warnings.extend(review.check_start(access).await?);
+            // Skipping such a proposal would split the votes whenever an honest trustee leaves.
+            let by = &review.proposal.node_id;
+            if by != own
+                && now
+                    .members_not_in(&review.next)
+                    .any(|it| it.node_id.as_str() == by)
+            {
+                review.warnings.push(format!(
+                    "{by} proposes to remove its own keys, and can replace this proposal until it \
+                     is decided. If you do not trust {by}, {BY_NAME}"
+                ));
+            }
         }
         review.print_for_vote(out);
         if is_due {
@@ -292,30 +319,13 @@ impl ChangeArgs {
             &format!("With this change, {}. Propose it?", next.changes_in_words()),
             self.yes,
         )?;
-        start::create(access, &next, out).await?;
-        let (info, peers) = (
-            client.info(InfoRequest {}).await?,
-            client.peers(PeersRequest {}).await?.peers,
-        );
-        client
-            .propose_rules(ProposeRulesRequest {
-                document: next.document().to_vec(),
-            })
-            .await?;
+        let (.., warnings) = check_and_propose(client, &next, access, out).await?;
         // Another trustee may have proposed at the same moment, and all must vote in one ballot.
         let review = proposal(client, now, terms).await?;
         let mut review = review.ok_or_else(|| {
             Failure::failed("the proposal is no longer open").hint("repeat the command")
         })?;
-        let running = peers
-            .iter()
-            .filter(|it| it.connected)
-            .map(|it| &*it.node_id);
-        review.warnings.extend(at_present(
-            &review.next,
-            &info,
-            &Vec::from_iter(running.chain([&*info.node_id])),
-        ));
+        review.warnings.extend(warnings);
         Ok(review)
     }
 }
@@ -357,7 +367,13 @@ pub(super) async fn run(args: ChangeArgs, out: Out) -> Outcome {
     args.check(&trustee, out)?;
     let configs = args.config.as_deref().map(configs::all).unwrap_or_default();
     let mut results = Results::new(true);
-    for target in args.remote.on_every_account(vec![trustee])? {
+    let targets = args.remote.on_every_account(vec![trustee.clone()])?;
+    if targets.len() < trustee.each_account().len() {
+        out.note("warning: this changes only one of your accounts");
+    } else {
+        warn_of_missed(&trustee, out).await;
+    }
+    for target in targets {
         let account = &target.context.account;
         let access = Access {
             config: configs

@@ -22,6 +22,10 @@ use crate::output::{Out, Tone};
 use crate::prompt;
 use crate::remote::Target;
 
+/// What becomes of the ballots that a change ends.
+const REPEAT: &str = "The nodes try an approved request again by themselves. Repeat a direct vote \
+    as `quorate status TX` advises";
+
 /// A proposal that was checked against the rules in force.
 pub(super) struct Review {
     pub(super) proposal: RulesProposal,
@@ -60,13 +64,9 @@ pub(super) fn at_present(next: &Rules, info: &InfoResponse, running: &[&str]) ->
     };
     let open: u64 = info.ballots.iter().filter(is_open).map(|it| it.count).sum();
     let fails = (open > 0 && now.settlement().has_owners()).then(|| {
-        let how = match now.settlement().attempts() {
-            Some(_) => "as `quorate status` advises",
-            None => "with `quorate vote --again`",
-        };
         format!(
             "{open} ballots are open. Each one that has no nonce when the change is decided ends \
-             FAILED, and must be repeated {how}"
+             FAILED. {REPEAT}"
         )
     });
     stops.into_iter().chain(fails).collect()
@@ -219,12 +219,10 @@ impl Review {
                 .into(),
             );
         } else if now.settlement().has_owners() {
-            steps.push(
+            steps.push(format!(
                 "payments pause until the change of the account's owners is final. Ballots \
-                 without a nonce then end FAILED. Repeat them with `quorate vote --again TX`, \
-                 which cannot pay twice"
-                    .to_owned(),
-            );
+                 without a nonce then end FAILED. {REPEAT}"
+            ));
         }
         for member in next.members_not_in(now) {
             steps.push(format!(
@@ -233,9 +231,14 @@ impl Review {
                 member.node_id
             ));
         }
+        // All accounts of a trustee share its TLS certificates.
+        let when = match self.account {
+            Some(_) => "when all accounts have changed,",
+            None => "then",
+        };
         for member in now.members_not_in(next) {
             steps.push(format!(
-                "then revoke the old TLS certificates of {}, and its old access to the stores",
+                "{when} revoke the old TLS certificates of {}, and its old access to the stores",
                 member.node_id
             ));
         }

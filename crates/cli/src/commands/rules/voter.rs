@@ -111,9 +111,11 @@ impl Voter {
                 "{} has paused this trustee, so it votes for no change",
                 it.client
             );
-            return Err(
-                refused("PAUSED", why).hint("an operator can end the pause with `quorate resume`")
-            );
+            return Err(refused("PAUSED", why).hint(
+                "an operator can end the pause with `quorate resume`. The node then signs all \
+                 SUBMITTED payments, and its policy can approve open requests. So first decline \
+                 the unwanted requests, and have t trustees give up the unwanted payments",
+            ));
         }
         if state.mode() == PolicyMode::Unusable || !state.error.is_empty() && self.refusal.is_some()
         {

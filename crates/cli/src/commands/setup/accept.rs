@@ -267,9 +267,9 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
         .as_deref()
         .filter(|it| !was_set_up || !home.trusts(it));
     let replaces_ca = was_set_up && new_ca.is_some();
-    let mut is_outdated = all.iter().any(|it| it.offered.epoch() < it.rules.epoch());
+    let has_old_rules = all.iter().any(|it| it.offered.epoch() < it.rules.epoch());
     if let Some(ca) = new_ca.filter(|_| replaces_ca) {
-        args.check_is_later(ca, is_outdated)?;
+        args.check_is_later(ca, has_old_rules)?;
     }
     if let Some(found) = fingerprint {
         let adds = all
@@ -293,7 +293,7 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
             ));
         }
     }
-    let mut renews = false;
+    let (mut renews, mut is_outdated) = (false, false);
     if let Some(first) = file.accounts.iter().find(|it| it.account.is_none()) {
         let identity = Identity::node(&all[0].invitation.cluster, own);
         let staged = tls::Staged::check(scratch.path(), home, (first, new_ca), &identity);
@@ -302,7 +302,7 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
                 "your node's TLS certificate or the revocation list is unusable: {why}"
             ))
         })?;
-        is_outdated |= staged.is_outdated;
+        is_outdated = staged.is_outdated;
         renews = staged.renews;
         let ends = quorate_date::Style::Plain
             .format(staged.ends_ms)
@@ -312,12 +312,13 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
             "Your node's TLS certificate expires at {ends} UTC."
         ));
     }
-    if is_outdated {
+    if has_old_rules || is_outdated {
         out.note(format!("warning: {} is outdated. Where your rules, TLS certificate or revocation list are newer, you keep them", args.file.display()));
     }
     let was_single = was_set_up && home.list("accounts.all").is_empty();
     for it in &mut all {
-        it.install(out).map_err(|why| why.on_account(it.name))?;
+        it.install(is_outdated, out)
+            .map_err(|why| why.on_account(it.name))?;
     }
     if !unfit.is_empty() {
         return Err(Failure::failed(format!("your TLS certificate was installed, but no new account and none of these: {}", unfit.join("; ")))
@@ -339,7 +340,8 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
 }
 
 impl Account<'_> {
-    fn install(&mut self, out: Out) -> Outcome {
+    /// `is_outdated` says that the trustee has already accepted a later cluster file.
+    fn install(&mut self, is_outdated: bool, out: Out) -> Outcome {
         let (home, id) = (&self.home, self.rules.cluster_id());
         let file = home.file("cluster.rules");
         let (names, is_first_time) = (
@@ -357,7 +359,7 @@ impl Account<'_> {
         files::write_atomically(&file, &kept.file().encode_to_vec())?;
         self.invitation.ca = files::read_text(&home.first().file("ca.crt"))?;
         self.invitation.write(&home.invitation())?;
-        self.update_peers(out)?;
+        self.update_peers(is_outdated, out)?;
         if self.is_new {
             self.got_policy = self.write_policy(out)?;
             let pins = [
@@ -399,7 +401,7 @@ impl Account<'_> {
 
     /// Follows the members and their addresses, but keeps what the operator has entered by hand. The
     /// file `peers.txt` tells the two apart, because it has the entries of the previous cluster file.
-    fn update_peers(&self, out: Out) -> Outcome {
+    fn update_peers(&self, is_outdated: bool, out: Out) -> Outcome {
         const KEY: &str = "network.bootstrap_peers";
         let name = |entry: &str| entry.split_once('@')?.0.parse::<NodeId>().ok();
         let (record, before) = (self.home.file("peers.txt"), self.home.list(KEY));
@@ -407,7 +409,8 @@ impl Account<'_> {
         let was_sent = |entry: &str| earlier.lines().any(|it| it == entry);
         let mut now = before.clone();
         now.retain(|it| !self.is_new && name(it).is_none_or(|it| self.rules.is_member(&it)));
-        let (is_empty, is_old) = (now.is_empty(), self.offered.epoch() < self.rules.epoch());
+        let is_empty = now.is_empty();
+        let is_old = is_outdated && !is_empty || self.offered.epoch() < self.rules.epoch();
         for new in self.peers.iter().filter(|_| is_empty || !is_old) {
             match now.iter_mut().find(|it| name(it) == name(new)) {
                 None if was_sent(new) && !is_empty => {}

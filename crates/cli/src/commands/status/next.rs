@@ -65,8 +65,9 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
             on(it)
         };
         return run(
-            "The restore may have revived a revoked TLS certificate, a gateway's old token or a looser \
-             policy. The node also signs all SUBMITTED payments when it resumes. Check these, and then confirm:",
+            "The restore may have revived a revoked TLS certificate, a gateway's old token, a looser \
+             policy or a removed payee (see `quorate addresses --proposed`). \
+             The node also signs all SUBMITTED payments when it resumes. Check these, and then confirm:",
             &format!(
                 "resume --config {}{scope} --revocations-checked --policy-checked",
                 word(config)

@@ -6,6 +6,7 @@
 //! | The store ends before this node's copy of the log. | The store was rolled back. | Raise STORE_ROLLBACK and restore the missing segments. |
 //! | The log has a higher generation than the journal. | The journal was lost or restored. | Quarantine: sign no votes or outcomes for the longest vote timeout + 4 × skew, adopt the votes in the log, and withdraw all approvals. |
 //! | The journal's acknowledged generation is higher than the one in use. | The node stopped during a quarantine, or the journal is a backup. | Quarantine, whatever the log shows. |
+//! | The journal is new, and the trustee had other keys before. | The journal was lost with those keys. | Start without waiting, but assume that vetoes and payees were lost. |
 //! | None of these. | This is a normal restart. | Start without waiting. |
 
 use std::sync::Arc;
@@ -96,6 +97,9 @@ impl Engine {
             return;
         }
         self.stop_if_removed();
+        if self.durable.generation == 0 && self.had_other_keys() {
+            self.forget_approvals(now);
+        }
         let in_log = self
             .state
             .member(&self.config.node_id)

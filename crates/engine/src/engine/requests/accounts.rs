@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
+use quorate_protocol::statement::RequestBody;
 use quorate_protocol::{TxId, Value};
 
-use crate::api::{Now, Reject};
+use crate::api::{Consents, Now, Reject};
 use crate::engine::Engine;
 
 /// How soon an automatic approval is tried again if the claims cannot be used.
@@ -37,6 +38,31 @@ impl Engine {
     pub fn claiming(mut self, ids: Option<Arc<dyn ClaimedIds>>) -> Self {
         self.gate.claimed = ids;
         self
+    }
+
+    /// Signs a statement whose refusal no person would see. If another account has the id, a person
+    /// must approve, because otherwise a withdrawal or a decline there would lead to a payment here.
+    pub(super) fn say_unattended(
+        &mut self,
+        now: Now,
+        said: RequestBody,
+        digest: [u8; 32],
+        consents: Consents,
+    ) -> Result<(), Reject> {
+        let (tx_id, expires_ms) = (said.tx_id.clone(), said.expires_ms);
+        let result = self.say_request(now, said, consents);
+        if let Err(Reject::Policy {
+            reason: "OTHER_ACCOUNT",
+            ..
+        }) = &result
+        {
+            let mut consents = self.consents(&tx_id);
+            let why = "this trustee had approved or paid the same id on another account";
+            consents.of(digest, expires_ms).leave_to_person(Some(why));
+            self.keep_consents(&tx_id, Some(consents));
+            self.rule_on(now, "approval", &tx_id, &digest);
+        }
+        result
     }
 
     pub(crate) fn claim(

@@ -48,6 +48,8 @@ pub(crate) struct Approvals {
     pub(crate) checks_funds: bool,
     /// Whether the account can pay each try.
     pub(crate) funding: BTreeMap<TxId, Funding>,
+    /// The released ids that the last complete check has found short of money or failing.
+    pub(crate) unpayable: BTreeSet<TxId>,
 }
 
 /// Why this node does not vote for a released request yet.
@@ -272,6 +274,7 @@ impl Engine {
         }
         self.gate.kept.outdated_ms = Some(now.wall_ms);
         self.persist(Record::Outdated(now.wall_ms));
+        self.gate.counted = None;
         self.drop_approvers(true);
         self.review_requests(now);
     }

@@ -39,6 +39,11 @@ pub(crate) fn is_program(client: &str) -> bool {
     client.contains(':')
 }
 
+/// Whether a person's approval can count towards a hold.
+fn counts_people(hold: &Hold) -> bool {
+    hold.approvers.is_empty() || !hold.approvers.iter().all(|it| is_program(it))
+}
+
 impl Consents {
     pub(crate) fn of(&mut self, digest: [u8; 32], expires_ms: u64) -> &mut Consent {
         let at = self.each.iter().position(|it| it.digest == digest);
@@ -58,6 +63,7 @@ impl Consents {
             }
             (consent.approvers, consent.revoked, consent.overruled) =
                 (Vec::new(), Vec::new(), false);
+            consent.lacks_maker = false;
         }
         consent
     }
@@ -94,6 +100,16 @@ impl Consent {
         }
     }
 
+    /// How many approvals a hold needs. Any one person may be the maker that the journal has lost,
+    /// unless a watcher approves, because a watcher makes its requests itself.
+    pub(crate) fn needed(&self, hold: &Hold) -> usize {
+        let is_watched = self
+            .approvers
+            .iter()
+            .any(|it| it.name.starts_with("watcher:"));
+        hold.needed + usize::from(self.lacks_maker && counts_people(hold) && !is_watched)
+    }
+
     /// How far a held request has come, and the same in words.
     fn held(&self, hold: &Hold, now_ms: u64) -> (Grant, String) {
         let counted: Vec<_> = self
@@ -111,7 +127,13 @@ impl Consent {
                 words += &format!(". The approval of {name}, {who}, does not count");
             }
         }
-        let last = counted.get(hold.needed.saturating_sub(1));
+        let needed = self.needed(hold);
+        let last = counted.get(needed.saturating_sub(1));
+        if last.is_none() && needed > hold.needed {
+            words += ". It needs one approval more than usual, because this node was restored and \
+                      does not know who made the request. If too few people can approve, ask your \
+                      operator to cancel it, and request it again with the same id";
+        }
         match last.map(|last| last.time_ms.saturating_add(hold.delay_ms)) {
             None => (Grant::Wanting, words),
             Some(at_ms) if at_ms <= now_ms || hold.delay_ms == 0 => {
@@ -140,9 +162,11 @@ impl Engine {
             .cloned()
             .unwrap_or_default();
         let own = &self.config.node_id;
-        if let Some(requested) = self.state.requested(tx_id)
-            && requested.counter_of(own) > consents.counter
-        {
+        let Some(requested) = self.state.requested(tx_id) else {
+            return consents;
+        };
+        self.note_losses(requested, &mut consents);
+        if requested.counter_of(own) > consents.counter {
             consents.counter = requested.counter_of(own);
             for request in requested
                 .all
@@ -150,9 +174,7 @@ impl Engine {
                 .filter(|it| it.answers.contains_key(own))
             {
                 let consent = consents.of(request.digest, request.expires_ms);
-                (consent.approvers, consent.vetoed) = (Vec::new(), true);
-                consent.decliner.take_if(|it| is_program(it));
-                consent.overruled = false;
+                consent.leave_to_person(None);
             }
         }
         consents
@@ -269,7 +291,10 @@ impl Engine {
             view.message += ". It replaces a failed payment, so a person must approve it";
             return Some((Grant::Wanting, view));
         }
-        if grant == Grant::Yes && consent.needs_person() {
+        if let Some(why) = consent.open_doubt().filter(|_| grant < Grant::No) {
+            view.result = "hold".into();
+            view.message += &format!(". A person must approve it now, because {why}");
+        } else if grant == Grant::Yes && consent.needs_person() {
             view.message += ", but after a decline, a withdrawal or a restore of this node, \
                  only a person can approve it";
         } else if grant == Grant::Yes
@@ -340,6 +365,7 @@ impl Engine {
         let digest = request_digest(self.state.rules().cluster_id(), &said.tx_id, &said.value);
         let mut consents = self.consents(&said.tx_id);
         let consent = consents.of(digest, said.expires_ms);
+        let is_attended = !is_program(&client.name);
         match said.act {
             RequestAct::Request if is_program(&client.name) && self.enforces() => {}
             // A program's answer can be on its way while the policy changes or a person declines.
@@ -367,8 +393,11 @@ impl Engine {
             }
             _ => consent.veto(&said, client.name),
         }
-        self.say_request(now, said, consents)
-            .map(|()| Accepted::Done)
+        let result = match is_attended {
+            true => self.say_request(now, said, consents),
+            false => self.say_unattended(now, said, digest, consents),
+        };
+        result.map(|()| Accepted::Done)
     }
 
     /// Whether this trustee's decline is in the replicated log, or may be on its way there.
@@ -397,9 +426,7 @@ impl Engine {
         let rulings = self.with_case(now_ms, &action, Some(&clients), |it| policy.rulings(it));
         // Only a person can end a veto, even if the hold names only programs.
         let is_excluded = |hold: &Hold| {
-            let names_people =
-                hold.approvers.is_empty() || !hold.approvers.iter().all(|it| is_program(it));
-            consent.excludes(hold, client).is_some() && (names_people || !consent.vetoed)
+            consent.excludes(hold, client).is_some() && (counts_people(hold) || !consent.vetoed)
         };
         rulings.iter().all(|ruling| {
             let rule = policy.rules.iter().find(|it| it.name == ruling.rule);
@@ -546,8 +573,9 @@ impl Engine {
                 request.value.clone(),
                 request.expires_ms,
             );
+            let (said, consents) = (RequestBody { memo, ..said }, self.consents(tx_id));
             if self
-                .say_request(now, RequestBody { memo, ..said }, self.consents(tx_id))
+                .say_unattended(now, said, request.digest, consents)
                 .is_ok()
             {
                 return self.report_ruling("approval", asked, consent.clients().join(","), ruling);

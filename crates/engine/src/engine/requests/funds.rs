@@ -47,7 +47,8 @@ struct Claim {
     is_due: bool,
     /// Whether this node may already be signing its vote.
     is_promised: bool,
-    has_votes: bool,
+    /// Whether another trustee has voted, and this node's last complete check has not failed.
+    may_follow: bool,
 }
 
 /// The payments that compete for the account's money.
@@ -99,10 +100,12 @@ impl Claims {
                 }
             };
             let lacks = claim.needs.iter().filter_map(lack);
+            let is_unknown = |it: &Funding| matches!(it, Funding::Unknown(_));
             // One approver's broken endpoint must not stop what another approver has checked.
             let found = lacks
                 .chain(doubts.get(&claim.ballot).cloned())
-                .find(|it| !(claim.has_votes && matches!(it, Funding::Unknown(_))));
+                .min_by_key(is_unknown)
+                .filter(|it| !(claim.may_follow && is_unknown(it)));
             let funding = found.filter(|_| !claim.is_promised).unwrap_or_else(|| {
                 for (token, units) in &claim.needs {
                     let taken = taken.entry(token.clone()).or_default();
@@ -137,6 +140,13 @@ impl Engine {
     }
 
     pub(crate) fn set_funding(&mut self, now: Now, funding: BTreeMap<TxId, Funding>) {
+        // An endpoint that fails must not erase what it has shown before.
+        let unpayable = funding.iter().filter(|(ballot, it)| match it {
+            Funding::Covered { .. } => false,
+            Funding::Short { .. } | Funding::Fails(_) => true,
+            Funding::Unknown(_) => self.approvals.unpayable.contains(&ballot.user_id()),
+        });
+        self.approvals.unpayable = unpayable.map(|it| it.0.user_id()).collect();
         self.approvals.funding = funding;
         self.timers.wake_by(Timer::Requests, now.mono_ms);
     }
@@ -197,7 +207,7 @@ impl Engine {
                         may_earn: calls.is_some() && action.transfers().is_none(),
                         is_due,
                         is_promised,
-                        has_votes,
+                        may_follow: has_votes && !self.approvals.unpayable.contains(tx_id),
                     },
                 ));
             }

@@ -37,9 +37,9 @@ pub(crate) struct Counted {
 }
 
 impl Counted {
-    fn spend(&mut self, action: &Action, at_ms: u64) {
+    fn spend(&mut self, action: &Action, at_ms: u64, predates_loss: bool) {
         for usage in &mut self.usages {
-            if let Some(units) = usage.limit.counts(action) {
+            if let Some(units) = usage.limit.counts_past(action, predates_loss) {
                 usage.spend(units, at_ms);
             }
         }
@@ -52,6 +52,7 @@ struct Paid {
     action: Action,
     /// The log's time of its confirmation.
     time_ms: u64,
+    predates_loss: bool,
 }
 
 impl Engine {
@@ -78,6 +79,7 @@ impl Engine {
             tx_id: tx_id.user_id(),
             action: self.state.action(tx_id, &value),
             time_ms: view.since_ms,
+            predates_loss: self.predates_loss(view.opened_ms),
         })
     }
 
@@ -149,7 +151,7 @@ impl Engine {
                 counted.unread = 0..0;
                 break;
             }
-            counted.spend(&paid.action, at_ms);
+            counted.spend(&paid.action, at_ms, paid.predates_loss);
         }
         self.gate.counted = Some(counted);
         if self.counted().is_none() {
@@ -167,13 +169,18 @@ impl Engine {
 
     /// Counts what can still be paid under an id: its released request, or else its own ballot.
     pub(crate) fn count_pending(&mut self, tx_id: &TxId) {
-        let Some(counted) = &mut self.gate.counted else {
-            return;
-        };
         let release = self
             .state
             .requested(tx_id)
             .and_then(|it| it.release.as_ref());
+        let predates_loss = self.outdated_ms().is_some()
+            && self
+                .state
+                .ballot(release.map_or(tx_id, |it| &it.ballot))
+                .is_some_and(|it| self.predates_loss(it.opened_ms));
+        let Some(counted) = &mut self.gate.counted else {
+            return;
+        };
         let pending = release.map(|it| (it.segment, &it.value)).or_else(|| {
             let ballot = self
                 .state
@@ -192,7 +199,8 @@ impl Engine {
         if let Some((segment, value)) = pending {
             let action = self.state.action(tx_id, value);
             for usage in &mut counted.usages {
-                usage.set_pending((segment, tx_id.clone()), usage.limit.counts(&action));
+                let units = usage.limit.counts_past(&action, predates_loss);
+                usage.set_pending((segment, tx_id.clone()), units);
             }
             counted.places.insert(tx_id.clone(), segment);
             counted.new.insert(tx_id.clone());
@@ -215,10 +223,13 @@ impl Engine {
         };
         let (action, nonce) = (self.state.action(tx_id, value), reserved.nonce);
         let is_paid = changed.to() == BallotState::Confirmed;
+        let predates_loss = self.predates_loss(ballot.opened_ms);
+        // A node learns of a loss only when it has caught up.
+        let may_predate = predates_loss || !self.is_live();
         if self
             .limits()
             .iter()
-            .any(|limit| limit.counts(&action).is_some())
+            .any(|limit| limit.counts_past(&action, may_predate).is_some())
         {
             if is_paid {
                 let seems_old = self.paid_by(nonce, ballot.since_ms) < now.wall_ms;
@@ -228,7 +239,7 @@ impl Engine {
             match &mut self.gate.counted {
                 // A later step of the count will find the ballot as it is then.
                 Some(counted) if counted.unread.contains(&nonce) => {}
-                Some(counted) if is_paid => counted.spend(&action, at_ms),
+                Some(counted) if is_paid => counted.spend(&action, at_ms, predates_loss),
                 // The chain has undone the payment, which must not count twice when it is repeated.
                 counted if changed.from() == BallotState::Confirmed => *counted = None,
                 _ => {}

@@ -72,7 +72,7 @@ impl Engine {
                         && consent.excludes(hold, name).is_none()
                 };
                 let counted = consent.approvers.iter().filter(|it| counts(&it.name));
-                let needed = hold.needed.saturating_sub(counted.count());
+                let needed = consent.needed(hold).saturating_sub(counted.count());
                 if needed > staff.needed {
                     let is_awaited =
                         |it: &&String| !counts(it) && consent.maker.as_ref() != Some(it);

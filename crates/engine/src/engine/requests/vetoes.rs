@@ -12,7 +12,7 @@ use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct;
 
 use super::consent::is_program;
-use crate::api::{Consent, Now, Record, Veto};
+use crate::api::{Consent, Consents, Now, Record, Veto};
 use crate::engine::Engine;
 
 /// Reads [`Record::Veto`] from the journal.
@@ -37,6 +37,19 @@ impl Consent {
             self.reason.clone_from(&said.memo);
         }
         (self.approvers, self.vetoed, self.overruled) = (Vec::new(), true, false);
+        self.doubt = None;
+    }
+
+    /// Sets a veto that lasts like a person's withdrawal.
+    pub(crate) fn leave_to_person(&mut self, doubt: Option<&str>) {
+        (self.approvers, self.vetoed, self.overruled) = (Vec::new(), true, false);
+        self.decliner.take_if(|it| is_program(it));
+        self.doubt = doubt.map(str::to_owned);
+    }
+
+    /// Why the node has left the request to a person, until a person answers.
+    pub(crate) fn open_doubt(&self) -> Option<&str> {
+        self.doubt.as_deref().filter(|_| self.needs_person())
     }
 }
 
@@ -51,6 +64,55 @@ impl Engine {
     /// The time before which the journal may lack vetoes, if it was ever lost or restored.
     pub fn outdated_ms(&self) -> Option<u64> {
         self.gate.kept.outdated_ms
+    }
+
+    /// Whether the journal may have lost what happened at this time.
+    pub(crate) fn predates_loss(&self, time_ms: u64) -> bool {
+        self.outdated_ms().is_some_and(|lost_ms| time_ms < lost_ms)
+    }
+
+    /// Whether this trustee had other keys in an earlier epoch.
+    pub(crate) fn had_other_keys(&self) -> bool {
+        let (own, rules) = (&self.config.node_id, self.state.rules());
+        rules.is_member(own)
+            && rules
+                .history()
+                .any(|it| it.is_member(own) && !it.keeps(rules, own))
+    }
+
+    /// Marks the requests whose maker or whose decline may have been lost with the journal.
+    pub(super) fn note_losses(&self, requested: &Requested, consents: &mut Consents) {
+        for request in requested
+            .all
+            .iter()
+            .filter(|it| self.predates_loss(it.opened_ms))
+        {
+            let is_kept =
+                |it: &Consent| it.digest == request.digest && it.expires_ms == request.expires_ms;
+            let is_lost = !consents.each.iter().any(is_kept);
+            if is_lost && request.by == self.config.node_id {
+                let consent = consents.of(request.digest, request.expires_ms);
+                (consent.maker, consent.lacks_maker) = (None, true);
+            }
+            // The log has dropped the answers of the earlier keys.
+            if self.had_other_keys() {
+                let consent = consents.of(request.digest, request.expires_ms);
+                if !consent.vetoed && !consent.has_person() {
+                    consent.leave_to_person(Some(
+                        "this trustee may have declined it before its keys were replaced",
+                    ));
+                }
+            }
+        }
+    }
+
+    /// The undecided requests that the node has left to a person, each with the reason.
+    pub fn left_to_people(&self) -> impl Iterator<Item = (&TxId, &str)> {
+        self.gate.kept.consents.iter().filter_map(|(tx_id, all)| {
+            let why = all.each.iter().find_map(Consent::open_doubt)?;
+            let is_open = self.state.requested(tx_id).is_some() && !self.state.is_used(tx_id);
+            (is_open && self.enforces()).then_some((tx_id, why))
+        })
     }
 
     /// Identifies the decline or withdrawal that no person has answered with an approval yet.

@@ -1,9 +1,14 @@
 //! Signs and collects the acts with which operators give a payment up.
+//!
+//! The acts of one command count together or not at all. Otherwise the first cancellation could
+//! release a later payment whose act is still being signed.
+
+use std::sync::Arc;
 
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::{OperatorActBody, Signed, parse};
 use quorate_protocol::wire::log_message::Said;
-use quorate_protocol::wire::{BallotState, OperatorActKind, Reservation, SignedStatement};
+use quorate_protocol::wire::{BallotState, OperatorActKind, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
 
 use crate::api::{Now, Reject};
@@ -11,45 +16,84 @@ use crate::engine::peers::mesh::Worth;
 use crate::engine::{Engine, Pending};
 
 impl Engine {
-    /// Signs this operator's act to give up a submission.
-    pub(crate) fn operator_give_up(&mut self, now: Now, tx_id: &TxId) -> Result<(), Reject> {
+    /// Signs this operator's acts to give up these submissions. A repeated command keeps the acts
+    /// that are signed but not sent, so that even a slow signer gets through a long list.
+    pub(crate) fn operator_give_up(&mut self, now: Now, command: &[TxId]) -> Result<(), Reject> {
         self.check_live()?;
-        let invalid = |detail: String| {
-            let field = "tx_id";
-            Err(Reject::Invalid { field, detail })
-        };
-        let Some(ballot) = self.state.ballot(tx_id) else {
-            return invalid(format!("there is no ballot {tx_id}"));
-        };
-        let rules = ballot.rules.clone();
-        if !rules.settlement().has_cancellations() {
-            return invalid(
-                "a transaction cannot get stuck on this chain, so there is nothing to give up"
-                    .into(),
-            );
+        let mut open = Vec::new();
+        for tx_id in command {
+            if let Some((ballot, nonce)) = self.cancellable(tx_id) {
+                open.push((tx_id, nonce, ballot.rules.clone()));
+            } else if self.state.ballot(tx_id).is_none_or(|it| !it.given_up) {
+                return Err(Reject::Invalid {
+                    field: "tx_id",
+                    detail: format!(
+                        "{tx_id} has no transaction that waits for the chain, so it cannot be cancelled"
+                    ),
+                });
+            }
         }
-        if ballot.given_up {
-            return Ok(());
+        let all = Arc::<[TxId]>::from(command);
+        for (tx_id, nonce, rules) in open {
+            self.attempts.let_pay.remove(&nonce);
+            if self.has_unsent_give_up(tx_id, nonce) {
+                continue;
+            }
+            let body = OperatorActBody {
+                kind: OperatorActKind::GiveUp,
+                subject: tx_id.to_string(),
+                pardoned: Vec::new(),
+                time_ms: now.wall_ms,
+                nonce,
+            };
+            let pending = Pending::SignGiveUp(tx_id.clone(), all.clone());
+            self.sign(now, |_| pending, &rules, &body);
         }
-        let reservation = ballot.reservation.as_ref();
-        let Some(Reservation { nonce, .. }) =
-            reservation.filter(|_| ballot.state == BallotState::Submitted)
-        else {
-            return invalid(format!(
-                "{tx_id} is {}, but only a SUBMITTED ballot can be given up",
-                quorate_protocol::ballot::state_name(ballot.state)
-            ));
-        };
-        self.attempts.let_pay.remove(nonce);
-        let body = OperatorActBody {
-            kind: OperatorActKind::GiveUp,
-            subject: tx_id.to_string(),
-            pardoned: Vec::new(),
-            time_ms: now.wall_ms,
-            nonce: *nonce,
-        };
-        self.sign(now, |_| Pending::SignAct, &rules, &body);
+        self.publish_give_ups(now, command);
         Ok(())
+    }
+
+    /// A ballot with its nonce, if it can still be given up.
+    fn cancellable(&self, tx_id: &TxId) -> Option<(&Ballot, u64)> {
+        let ballot = self.state.ballot(tx_id)?;
+        let nonce = ballot.reservation.as_ref()?.nonce;
+        let is_open = ballot.state == BallotState::Submitted && !ballot.given_up;
+        (is_open && ballot.rules.settlement().has_cancellations()).then_some((ballot, nonce))
+    }
+
+    fn has_unsent_give_up(&self, tx_id: &TxId, nonce: u64) -> bool {
+        let local = self.locals.get(tx_id);
+        let act = local.and_then(|it| it.unsent_give_up.as_ref());
+        act.is_some_and(|it| it.body.nonce == nonce)
+    }
+
+    pub(crate) fn give_up_signed(
+        &mut self,
+        now: Now,
+        tx_id: &TxId,
+        command: &[TxId],
+        act: Signed<OperatorActBody>,
+    ) {
+        if let Some(local) = self.locals.get_mut(tx_id) {
+            local.unsent_give_up = Some(Box::new(act));
+        }
+        self.publish_give_ups(now, command);
+    }
+
+    /// Publishes the acts of a command, unless one of them is not signed yet.
+    fn publish_give_ups(&mut self, now: Now, command: &[TxId]) {
+        // The last act is usually signed last, so the search begins there.
+        let mut open = command.iter().rev().filter_map(|it| self.cancellable(it));
+        if !open
+            .all(|(it, nonce)| self.has_unsent_give_up(&it.tx_id, nonce) || self.has_given_up(it))
+        {
+            return;
+        }
+        let take = |it: &TxId| Some(*self.locals.get_mut(it)?.unsent_give_up.take()?);
+        let acts = Vec::from_iter(command.iter().filter_map(take));
+        if !acts.is_empty() {
+            self.publish_acts(now, acts);
+        }
     }
 
     /// Keeps an act that gives a submission up, for as long as that can be done.

@@ -71,13 +71,13 @@ impl Engine {
         all
     }
 
-    fn has_given_up(&self, ballot: &Ballot) -> bool {
+    pub(super) fn has_given_up(&self, ballot: &Ballot) -> bool {
         self.give_up_acts(ballot)
             .iter()
             .any(|it| it.0 == self.node_id())
     }
 
-    /// Carries out all choices or none. The acts are signed together, because each replacement of a
+    /// Carries out all choices or none. The acts are sent together, because each replacement of a
     /// shared transaction raises its fee.
     pub(crate) fn resolve_related(
         &mut self,
@@ -113,9 +113,8 @@ impl Engine {
             }
             allowed.push((it.nonce, id.clone()));
         }
-        for id in std::iter::once(tx_id).chain(give_up) {
-            self.operator_give_up(now, id)?;
-        }
+        let command = Vec::from_iter(std::iter::once(tx_id).chain(give_up).cloned());
+        self.operator_give_up(now, &command)?;
         self.attempts.let_pay.extend(allowed);
         Ok(())
     }

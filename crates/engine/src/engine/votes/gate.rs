@@ -50,6 +50,9 @@ pub(crate) struct Gate {
 }
 
 impl Engine {
+    /// The client that has paused a restored trustee. No TLS certificate can have this name.
+    pub const RESTORER: &str = "`quorate restore`";
+
     /// Sets the policy that the engine starts with, and loads its records from the journal.
     #[must_use]
     pub fn governed(mut self, mandate: Mandate, kept: PolicyRecords) -> Self {
@@ -140,7 +143,10 @@ impl Engine {
     pub(crate) fn set_paused(&mut self, now: Now, paused: Option<Paused>) {
         // Whoever pauses again may know more than the operator who has let a payment be paid.
         self.attempts.let_pay.clear();
-        if paused.is_some() == self.paused().is_some() {
+        // The first reason stays, so that a thief cannot overwrite it. But a restore's pause gives
+        // way, because operators end it as a matter of routine.
+        let is_routine = self.paused().is_some_and(|it| it.client == Self::RESTORER);
+        if paused.is_some() == self.paused().is_some() && !is_routine {
             return;
         }
         if paused.is_some() {

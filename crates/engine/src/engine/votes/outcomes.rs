@@ -76,15 +76,14 @@ impl Engine {
         let Some(local) = self.locals.get(tx_id) else {
             return;
         };
+        if self.withholds_decision(local, ballot) {
+            return self.forget_own_decision(tx_id);
+        }
         // Check what was already signed first, because building the statement costs more.
         if !local.is_ready_to_say()
             || self.signing_stopped(now).is_some()
             || self.has_said(local, ballot)
-            || ballot.given_up && !local.is_spent(ballot)
         {
-            return;
-        }
-        if self.paused().is_some() && ballot.is_decided() && !local.is_spent(ballot) {
             return;
         }
         if self.awaits_start(ballot) && !local.is_spent(ballot) {
@@ -166,6 +165,21 @@ impl Engine {
             && nonce.and_then(|nonce| self.state.reserved_for(nonce)) == Some(tx_id)
     }
 
+    /// Whether this node's decision could cause a payment that is given up, or that its pause stops.
+    fn withholds_decision(&self, local: &Local, ballot: &Ballot) -> bool {
+        let is_paused = self.paused().is_some() && ballot.is_decided();
+        (is_paused || ballot.given_up) && !local.is_spent(ballot)
+    }
+
+    /// Discards this node's signature, so that the node neither resends it nor completes a
+    /// certificate with it. The node can sign the same statement again later, as after a restart.
+    fn forget_own_decision(&mut self, tx_id: &TxId) {
+        if let Some(local) = self.locals.get_mut(tx_id) {
+            local.own_outcome.take_if(|it| it.0 == Domain::Decision);
+            local.decisions.remove(&self.config.node_id);
+        }
+    }
+
     /// The signed outcome that this node has signed is the one that the ballot justifies.
     fn has_said(&self, local: &Local, ballot: &Ballot) -> bool {
         let own = &self.config.node_id;
@@ -195,6 +209,9 @@ impl Engine {
             .map_or(self.state.rules(), Ballot::signers)
             .clone();
         let verifier = self.verifier.clone();
+        // Signing takes time, in which the trustee may have paused or the payment been given up.
+        let known = self.locals.get(tx_id).zip(self.state.ballot(tx_id));
+        let is_withheld = known.is_some_and(|(local, it)| self.withholds_decision(local, it));
         let Some(local) = self.locals.get_mut(tx_id) else {
             return;
         };
@@ -204,7 +221,7 @@ impl Engine {
             self.touched.insert(tx_id.clone());
         }
         let domain = match &local.outcome {
-            Some((domain, current)) if *current == statement => *domain,
+            Some((domain, current)) if *current == statement && !is_withheld => *domain,
             _ => return,
         };
         // Verify the signature before sending it, because peers accuse the sender of an invalid
@@ -501,8 +518,13 @@ impl Engine {
                 }
             }
             Pending::SignAct => {
-                if let Ok(act) = result {
-                    self.act_signed(now, act);
+                if let Some(act) = self.own_act(result) {
+                    self.publish_acts(now, vec![act]);
+                }
+            }
+            Pending::SignGiveUp(tx_id, command) => {
+                if let Some(act) = self.own_act(result) {
+                    self.give_up_signed(now, &tx_id, &command, act);
                 }
             }
             Pending::SignMove => {

@@ -50,6 +50,16 @@ impl Book {
 }
 
 impl AddressBook {
+    /// An earlier book without the added payees that were removed since, if there are any.
+    pub(crate) fn after_removals(&self, earlier: &Arc<Book>) -> Option<Arc<Book>> {
+        let all = self.added.borrow().clone();
+        let is_removed = |it: &PayeeProposal| {
+            it.state() != PayeeState::Added && earlier.is_added(&Address::canonical(&it.address))
+        };
+        let rebuild = || Arc::new(Book::clone(earlier.of_file()).with_added(&all, &self.seen()));
+        all.iter().any(is_removed).then(rebuild)
+    }
+
     /// Replaces the payees that people have added, including those that were removed since.
     pub(crate) fn set_added(&self, all: Vec<PayeeProposal>) {
         let mut last = self.last.lock();

@@ -18,6 +18,19 @@ pub(crate) fn burnt(rules: &Rules, transfer: &Transfer) -> Option<Warning> {
     Some(Finding::BadAddress.warning(why))
 }
 
+/// Finds a payment to the account's present address, or to one of its earlier addresses.
+fn own_address(rules: &Rules, payee: &Address) -> Option<Warning> {
+    let mut all = std::iter::successors(Some(rules), |it| it.previous().map(|it| &**it));
+    let age = all.position(|it| it.settlement().account().as_deref() == Some(payee.as_str()))?;
+    Some(Finding::OwnAddress.warning(match age {
+        0 => "the payee is the paying account itself",
+        _ => {
+            "the payee is an earlier address of this account. The cluster no longer pays from it, \
+             and keys that have been removed may spend from it"
+        }
+    }))
+}
+
 impl Book {
     pub(super) fn movement(&self, transfer: &Transfer) -> wire::Movement {
         let asset = self.asset_of(&transfer.token);
@@ -79,6 +92,7 @@ impl Book {
         let transfer @ Transfer { payee, token, .. } = &movement.transfer;
         let mut all = Vec::from_iter(burnt(rules, transfer));
         all.extend(self.missing_memo(transfer));
+        all.extend(own_address(rules, payee));
         if let Some(token) = token.as_ref().filter(|it| !self.has_token(it)) {
             all.push(Finding::UnknownToken.warning(format!(
                 "the token {token} is not in your address book, so the amount is shown in its \

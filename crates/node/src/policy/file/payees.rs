@@ -59,7 +59,9 @@ impl Reader<'_> {
                 "[add_payees] needs the name added-payees, which a list or the address book uses";
             return table.map_or(Ok(()), |it| wrong(&it.people, why));
         }
-        let (current, former): (BTreeSet<_>, _) = ever().partition(|it| whole.is_added(it));
+        // The operator has verified a payee that the file has now.
+        let unverified = ever().filter(|it| self.book.name(it).is_none());
+        let (current, former): (BTreeSet<_>, _) = unverified.partition(|it| whole.is_added(it));
         let (current, former) = (current.into(), former.into());
         self.lists
             .insert(ADDED.to_owned(), Payees { current, former });

@@ -147,6 +147,7 @@ impl Reader<'_> {
             Scope {
                 asset,
                 payees,
+                remembered: None,
                 above,
                 up_to,
             },
@@ -162,6 +163,15 @@ impl Reader<'_> {
             [&table.above, &table.up_to],
         )?;
         widen(&mut scope, former);
+        let has_name = |list: &List| {
+            list.as_ref()
+                .iter()
+                .any(|it| self.book.format.address(it.as_ref()).is_err())
+        };
+        if table.payees.as_ref().is_some_and(has_name) {
+            let book = self.wide_book.as_ref().unwrap_or(&self.lists[BOOK]);
+            scope.remembered = Some(book.current.clone());
+        }
         Ok(Limit {
             name: self.name(&table.name)?,
             scope,

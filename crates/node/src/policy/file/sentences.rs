@@ -134,6 +134,7 @@ impl Reader<'_> {
             payees,
             above,
             up_to,
+            ..
         } = scope;
         let money = |it: &u128| self.say_money(asset.as_ref(), *it);
         let amount = match (above, up_to, asset) {

@@ -428,9 +428,13 @@ fn a_rule_over_the_address_book_restricts_an_added_payee_and_never_permits_it() 
 fn the_operators_files_win_over_an_added_payee() {
     let rule = "rule = [{ name = 'r', payees = ['added-payees'], result = 'allow' }]";
     let pays = |books: &[&str], text: &str, to| {
-        ruling_of(with_added(books, text).unwrap(), ether(to, 1)) != "refuse"
+        !ruling_of(with_added(books, text).unwrap(), ether(to, 1)).starts_with("refuse")
     };
     assert!(pays(&[], rule, THIEF));
+    let refusal = "rule = [{ name = 'r', payees = ['added-payees'], result = 'refuse' },
+                           { name = 'rest', kind = 'any', result = 'allow' }]";
+    let verified = format!("payees.new = '{THIEF}'");
+    assert!(pays(&[&verified], refusal, THIEF) && !pays(&[&verified, ""], refusal, THIEF));
     for book in [
         format!("payees.new = '{ACME}'"),
         format!("payees.x = '{THIEF}'"),

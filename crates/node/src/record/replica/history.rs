@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 
 use prost::Message as _;
 use quorate_invoice::id;
-use quorate_protocol::payment::{Action, Asset, Kind, PaymentFormat};
+use quorate_protocol::payment::{Action, Address, Asset, Kind, PaymentFormat};
 use quorate_protocol::state::ListCursor;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{Ballot, BallotState, BoardEvent, Choice, Request, RequestState};
@@ -70,16 +70,13 @@ pub(crate) fn id_key(id: &str) -> Key {
 pub(crate) fn invoice_keys(format: &dyn PaymentFormat, id: &str, action: &Action) -> Vec<Key> {
     let number = id::folded_number(id);
     let debits = action.parts().iter().flat_map(|it| format.debits(it, None));
-    debits
-        .map(|it| {
-            hash(&[
-                b"invoice ",
-                it.payee.as_str().as_bytes(),
-                b" ",
-                number.as_bytes(),
-            ])
-        })
-        .collect()
+    debits.map(|it| invoice_key(&it.payee, &number)).collect()
+}
+
+/// The same for one payee. `number` is from [`id::folded_number`].
+pub(crate) fn invoice_key(payee: &Address, number: &str) -> Key {
+    let payee = payee.as_str().as_bytes();
+    hash(&[b"invoice ", payee, b" ", number.as_bytes()])
 }
 
 /// The keys under which a decided action is stored.

@@ -21,7 +21,7 @@ pub(super) async fn give_up(
     by: &str,
     tx_id: TxId,
 ) -> Result<GiveUpResponse, ApiError> {
-    check(node, tx_id.clone()).await?;
+    let tx_id = checked_try(node, tx_id).await?;
     let next = next_nonce(node);
     let act = OperatorAct::GiveUp {
         tx_id: tx_id.clone(),
@@ -51,14 +51,33 @@ pub(super) async fn give_up(
 fn not_signed() -> ApiError {
     unavailable(
         "CHAIN_KEY_AWAY",
-        "the act was not signed by the node key and the chain key: see /ready for the reason",
+        "the node has not signed this request yet, but may still do so. If a key is unavailable, \
+         /ready says why. Repeat the same request until it succeeds",
     )
 }
 
-async fn check(node: &Operators, tx_id: TxId) -> Result<(), ApiError> {
-    node.look(move |engine| no_giving_up(engine, tx_id))
-        .await?
-        .map_or(Ok(()), Err)
+/// The ballot that an operator means by an id, because a request can have several tries. An earlier
+/// try is SUBMITTED again if the chain has undone its failure.
+fn current_try(engine: &Engine, tx_id: &TxId) -> TxId {
+    let state = engine.state();
+    let is_submitted = |it: &&TxId| {
+        state
+            .ballot(it)
+            .is_some_and(|it| it.state == BallotState::Submitted)
+    };
+    let tries = state.ballots_of(&tx_id.user_id());
+    let submitted = std::iter::once(tx_id).chain(&tries).find(is_submitted);
+    submitted.or(tries.last()).unwrap_or(tx_id).clone()
+}
+
+/// The [`current_try`], if it can be given up.
+async fn checked_try(node: &Operators, tx_id: TxId) -> Result<TxId, ApiError> {
+    let look = move |engine: &Engine| {
+        let current = current_try(engine, &tx_id);
+        (no_giving_up(engine, current.clone()), current)
+    };
+    let (refusal, current) = node.look(look).await?;
+    refusal.map_or(Ok(current), Err)
 }
 
 /// Why this transaction cannot be given up, if it cannot.
@@ -87,6 +106,10 @@ fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
     let state_name = state_name(state);
     match state {
         BallotState::Submitted => None,
+        _ if log_state.requested(&tx_id.user_id()).is_some() => refused(format!(
+            "{tx_id} is not SUBMITTED, so it cannot be given up, but an open request can still pay \
+             it. To stop that request, its approvers must withdraw their approvals"
+        )),
         _ => refused(format!(
             "{tx_id} is {state_name}: only a SUBMITTED ballot can be given up"
         )),
@@ -180,14 +203,18 @@ pub(super) async fn resolve_related(
         read("give_up", &request.give_up)?,
         read("let_pay", &request.let_pay)?,
     );
-    check(node, tx_id.clone()).await?;
+    let tx_id = checked_try(node, tx_id).await?;
     let next = next_nonce(node);
+    let tries = move |engine: &Engine| {
+        [give_up, let_pay].map(|all| Vec::from_iter(all.iter().map(|it| current_try(engine, it))))
+    };
+    let [give_up, let_pay] = node.look(tries).await?;
     let has_choice = !give_up.is_empty() || !let_pay.is_empty();
     if has_choice {
         node.act(
             OperatorAct::ResolveRelated {
                 tx_id: tx_id.clone(),
-                give_up,
+                give_up: give_up.clone(),
                 let_pay,
             },
             SHOWN_WITHIN,
@@ -198,7 +225,7 @@ pub(super) async fn resolve_related(
     let signed = move |engine: &Engine| {
         let answer = given_up(engine, &tx_id, next);
         let is_missing = |it: &RelatedPayment| {
-            it.choice() != RelatedChoice::GiveUp && request.give_up.contains(&it.tx_id)
+            it.choice() != RelatedChoice::GiveUp && give_up.iter().any(|id| id.as_str() == it.tx_id)
         };
         let is_done =
             (answer.given_up || answer.act.is_some()) && !answer.related.iter().any(is_missing);

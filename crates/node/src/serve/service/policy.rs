@@ -4,7 +4,7 @@ use quorate_engine::policy::Usage;
 use quorate_engine::{Engine, OperatorAct};
 use quorate_grpc::v1::policy_service_server::PolicyService;
 use quorate_invoice::amount;
-use quorate_protocol::statement::check_memo;
+use quorate_protocol::statement::{MAX_MEMO_LEN, check_memo};
 use quorate_protocol::wire::{
     DescribePolicyRequest, DescribePolicyResponse, ExplainPolicyRequest, ExplainPolicyResponse,
     GetPolicyRequest, GetPolicyResponse, LimitUse, PauseRequest, PauseResponse, Paused, PolicyMode,
@@ -144,7 +144,9 @@ impl PolicyService for Api {
             name_of(request.extensions().get()),
             request.into_inner().reason,
         );
-        check_memo(&reason).map_err(|detail| invalid("reason", detail))?;
+        // A badly written reason must not delay an emergency stop.
+        let reason = reason[..reason.floor_char_boundary(MAX_MEMO_LEN)]
+            .replace(|it: char| check_memo(&it.to_string()).is_err(), " ");
         // Manual: A client paused this trustee. The event gives the client and its reason.
         tracing::warn!(client, reason, "policy.paused");
         self.people.challenges.cancel_all();

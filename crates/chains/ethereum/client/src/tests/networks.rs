@@ -8,6 +8,7 @@ use quorate_engine::{ChainAnswer, ChainAsk, LookHint, Sighting};
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::contracts::{FACTORY, SAFE_L2};
 use quorate_ethereum_rules::{ChainAddress, abi};
+use quorate_protocol::payment::{Address, Transfer};
 use quorate_protocol::wire::ChainOutcome::{Confirmed, Reverted};
 use quorate_protocol::wire::Reservation;
 use quorate_testkit::servers::{
@@ -20,7 +21,7 @@ use super::super::{Ethereum, Requests, check_chain, check_network};
 use super::follower::{EAGER, look, until};
 use super::rig::{ETHER, Rig, eventually, fresh, outcome, pay, wrong};
 use quorate_chain::{
-    Books as _, Chain, ChainError, ContractAccount as _, Monitor as _, TroubleKind,
+    Books as _, Chain, ChainError, ContractAccount as _, Monitor as _, Preview as _, TroubleKind,
 };
 
 /// A payee that always reverts.
@@ -346,6 +347,42 @@ async fn a_rate_limit_on_sending_is_shown_and_does_not_stop_payments() {
     .await;
     net.proxy.set(|it| it.refuses.clear());
     assert_eq!(outcome(&ethereum, &reservation, || {}).await.0, Confirmed);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
+async fn the_coin_of_polygon_is_not_taken_for_ether() {
+    let options = AnvilOptions {
+        chain_id: 137,
+        ..AnvilOptions::default()
+    };
+    let (anvil, rig) = (Anvil::start(&options), Rig::new(137, 100_000));
+    let options = rig.options(&anvil.endpoint());
+    let said = wrong(&check_chain(&options).await.unwrap()).concat();
+    assert!(said.contains("pays 1 POL"), "{said}");
+    let transfer = Transfer {
+        payee: Address::canonical(&fresh().to_string()),
+        token: None,
+        units: 1,
+        memo: String::new(),
+    };
+    let ethereum = Ethereum::open(options).await.unwrap();
+    let found = ethereum.inspect(&[transfer]).await.unwrap().remove(0);
+    assert_eq!(found.doubt.unwrap().reason.reason(), "NOT_ETHER");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
+async fn a_missing_state_is_not_taken_for_a_lack_of_state_overrides() {
+    let net = Net::start(Profile::LOCAL, Blocks::OnDemand);
+    let ethereum = net.open().await;
+    let value = quorate_testkit::data(&pay(fresh()).to_value());
+    for (message, is_tried) in [("too many arguments", true), ("missing trie node", false)] {
+        net.proxy
+            .set(|it| it.refuses = [("eth_call", Complaint { message, ..LACKS })].into());
+        let trial = ethereum.try_calls(&value, &[], None).await;
+        assert_eq!(trial.is_ok(), is_tried, "{trial:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

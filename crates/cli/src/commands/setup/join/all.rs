@@ -14,6 +14,7 @@ use crate::keys::KeyArgs;
 use crate::output::Out;
 use crate::setup_dirs::Home;
 use crate::setup_files::{Envelope, Invitation, SetupFile as _};
+use crate::shell;
 
 /// What the command line says about one account.
 pub(super) struct Given<'a> {
@@ -165,10 +166,10 @@ pub(in crate::commands::setup) async fn run(args: JoinArgs, out: Out) -> Outcome
     let who = match first.terms.is_some() || home.of(first.account())?.pinned().is_some() {
         true => format!("the founder, who runs `quorate setup finish {file} …`"),
         false => format!(
-            "all trustees, who run `quorate rules change --add {file} --allow`, adding --remove NAME if you replace a trustee"
+            "all trustees, who run `quorate rules change --add {file} --allow`, adding --remove NAME if you replace a trustee. If you are a trustee with new keys, they give --replace-key instead of --add"
         ),
     };
-    let dir = (!home.is_system()).then(|| format!(" --dir {}", home.dir.display()));
+    let dir = (!home.is_system()).then(|| format!(" --dir {}", shell::word(&home.dir)));
     out.line(format!(
         "Next, send {file} to {who}.\nYou will get {0} back. Then run:\n  quorate setup accept {0}{1}",
         all.file_name(&first.cluster, "cluster"),

@@ -23,7 +23,7 @@ use crate::payments::assess::{Purpose, Row, assess};
 use crate::payments::facts::{Facts, UnderId, Viewer};
 use crate::payments::item::Item;
 use crate::record::replica::history::is_untried;
-use crate::serve::service::Api;
+use crate::serve::service::{Api, MAX_RESPONSE};
 use crate::shared::status::ApiError;
 
 /// How many entries of the history one call searches.
@@ -31,9 +31,6 @@ const SEARCHED: usize = 20_000;
 
 /// A page ends after so long, so that a slow endpoint makes short pages and no timeouts.
 const PAGE_TIME: Duration = Duration::from_secs(3);
-
-/// A page ends once its batches have so many bytes, so that it fits into one answer.
-const PAGE_LEN: usize = 8 << 20;
 
 /// The most payments of which one step asks an endpoint for details.
 const DETAILED: usize = 4 * AT_ONCE;
@@ -174,7 +171,7 @@ pub(super) async fn page(
     let count = |page: &ListPaymentsResponse| page.payments.len() + page.undone.len();
     let mut len = 0;
     while count(&page) < size
-        && len < PAGE_LEN
+        && len < MAX_RESPONSE
         && searched < SEARCHED
         && began.elapsed() < PAGE_TIME
     {
@@ -186,7 +183,7 @@ pub(super) async fn page(
         let (mut found, mut is_cut) = (Vec::new(), false);
         for (place, facts) in places.into_iter().zip(ballots) {
             if count(&page) + found.len() >= size
-                || len >= PAGE_LEN
+                || len >= MAX_RESPONSE
                 || asks_endpoints && found.len() >= DETAILED
             {
                 is_cut = true;
@@ -194,13 +191,10 @@ pub(super) async fn page(
             }
             for it in at(viewer, filter, &place, facts) {
                 if filter.reports_undone(&it.payment) && filter.matches(viewer, &it.payment) {
+                    len += it.payment.encoded_len();
                     page.undone.push(it.payment.clone());
                 }
-                len += it
-                    .payment
-                    .attachment
-                    .as_ref()
-                    .map_or(0, |_| it.payment.encoded_len());
+                len += it.payment.encoded_len();
                 found.extend(filter.has_state(&it.payment).then_some(it));
             }
             (after, searched) = (Some(place), searched + 1);
@@ -229,6 +223,7 @@ pub(super) async fn page(
         if is_last && !is_cut {
             return Ok((page, None));
         }
+        len = page.encoded_len();
     }
     Ok((page, after))
 }

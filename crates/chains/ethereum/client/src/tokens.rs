@@ -1,0 +1,125 @@
+//! Finds the payments that would succeed on the chain without paying what they show.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use parking_lot::Mutex;
+use quorate_chain::{ChainError, Doubt, Inspection};
+use quorate_ethereum_rules::erc20::STANDARD;
+use quorate_ethereum_rules::network::other_coin;
+use quorate_ethereum_rules::{Call, ChainAddress, Safe, abi};
+use quorate_invoice::Finding;
+use quorate_protocol::payment::Transfer;
+use serde_json::{Value, json};
+
+use super::encoding::{Data, data, quantity};
+use super::invalid;
+use super::rpc::{Endpoints, RpcError};
+
+/// The most tokens that are remembered.
+const MOST: usize = 4_096;
+
+/// The decimals of the tokens that have stated them, so that each token costs one request.
+#[derive(Default)]
+pub(super) struct Tokens(Mutex<BTreeMap<ChainAddress, u32>>);
+
+/// What a call returns, or `None` if it reverts.
+async fn answer(endpoints: &Endpoints, call: Value) -> Result<Option<Vec<u8>>, RpcError> {
+    match endpoints.ask("eth_call", json!([call, "latest"])).await {
+        Ok(Data(returned)) => Ok(Some(returned)),
+        Err(error) if error.is_verdict() => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Finds a token that reports a failure without reverting.
+pub(super) fn answers_false(call: &Call, returned: &[u8]) -> Option<Doubt> {
+    let is_standard = STANDARD
+        .iter()
+        .any(|it| call.data.starts_with(&it.selector));
+    (is_standard && returned == [0; 32]).then(|| {
+        let why = format!("{} answers \"false\": nothing would be paid", call.to);
+        Doubt::new(Finding::AnswersFalse, why)
+    })
+}
+
+impl Tokens {
+    async fn describe(
+        &self,
+        endpoints: &Endpoints,
+        token: ChainAddress,
+    ) -> Result<Inspection, RpcError> {
+        let decimals = self.0.lock().get(&token).copied();
+        let mut found = Inspection {
+            decimals,
+            ..Inspection::default()
+        };
+        if decimals.is_some() {
+            return Ok(found);
+        }
+        let call = json!({"to": token.to_lower(), "data": data(&abi::selector("decimals()"))});
+        // ERC-20 does not require this function.
+        let Some(returned) = answer(endpoints, call).await? else {
+            return Ok(found);
+        };
+        if returned.is_empty() && endpoints.code(&token, &json!("latest")).await?.is_empty() {
+            let why = format!(
+                "the token {token} has no contract on this network, so nothing would be paid. \
+                 Check whether its address belongs to another network"
+            );
+            found.doubt = Some(Doubt::new(Finding::UnpayableToken, why));
+        }
+        let number = returned.first_chunk().and_then(abi::read_number);
+        found.decimals = number.and_then(|it| u8::try_from(it).ok()).map(u32::from);
+        let mut known = self.0.lock();
+        if known.len() < MOST {
+            known.extend(found.decimals.map(|it| (token, it)));
+        }
+        Ok(found)
+    }
+
+    /// Describes the asset of each transfer.
+    pub(super) async fn inspect(
+        &self,
+        endpoints: &Endpoints,
+        chain_id: u64,
+        transfers: &[Transfer],
+    ) -> Result<Vec<Inspection>, ChainError> {
+        let assets = BTreeSet::from_iter(transfers.iter().map(|it| it.token.clone()));
+        let mut all = BTreeMap::new();
+        for asset in assets {
+            let found = match &asset {
+                Some(token) => {
+                    let token: ChainAddress = token.as_str().parse().map_err(invalid)?;
+                    self.describe(endpoints, token).await?
+                }
+                None => Inspection {
+                    doubt: other_coin(chain_id).map(|why| Doubt::new(Finding::NotEther, why)),
+                    ..Inspection::default()
+                },
+            };
+            all.insert(asset, found);
+        }
+        let each = transfers.iter().filter_map(|it| all.get(&it.token));
+        Ok(each.cloned().collect())
+    }
+
+    /// Says why a call of a token would succeed and do nothing.
+    pub(super) async fn try_call(
+        &self,
+        endpoints: &Endpoints,
+        safe: &Safe,
+        call: &Call,
+    ) -> Result<Option<Doubt>, RpcError> {
+        let asked = json!({
+            "from": safe.account.to_lower(),
+            "to": call.to.to_lower(),
+            "value": quantity(call.amount.0),
+            "data": data(&call.data),
+        });
+        Ok(match answer(endpoints, asked).await? {
+            // USDT returns nothing, and so does an address without a contract.
+            Some(it) if it.is_empty() => self.describe(endpoints, call.to).await?.doubt,
+            returned => returned.and_then(|it| answers_false(call, &it)),
+        })
+    }
+}
