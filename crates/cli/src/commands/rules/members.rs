@@ -119,7 +119,7 @@ impl ChangeArgs {
                 )));
             }
         }
-        // This is no error, because a trustee can lose the keys of only one account.
+        // This only warns, because a trustee can lose the keys of only one account.
         let replaced = |it: &Target| files_for(&self.replace_key, it).count();
         let most = all.iter().map(replaced).max();
         for it in all.iter().filter(|it| Some(replaced(it)) < most) {
