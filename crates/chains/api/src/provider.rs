@@ -12,7 +12,7 @@ use quorate_protocol::{NodeId, Rules};
 use quorate_settings::{ConfigError, Key, Settings};
 use quorate_signer::{AccountKey, KeySource};
 
-use crate::api::{Chain, ChainError};
+use crate::api::{Chain, ChainError, Trouble};
 use crate::none::NoChain;
 use crate::recovery::Recovery;
 use crate::remote::Remote;
@@ -289,6 +289,13 @@ impl Finding {
             is_warning: true,
             ..Self::new(what, Err(why))
         }
+    }
+
+    /// A failure for each endpoint that is left out, and one if the others show different blocks.
+    pub fn of_endpoints(pool: &Pool, compared: Result<(), Trouble>) -> Vec<Self> {
+        let left_out = pool.left_out().into_iter().map(String::from);
+        let wrong = left_out.chain(compared.err().map(|it| it.detail));
+        wrong.map(|why| Self::new("endpoints", Err(why))).collect()
     }
 
     /// A warning for each rate limit that has delayed the pool's requests lately.

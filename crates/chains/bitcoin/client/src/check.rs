@@ -92,10 +92,8 @@ async fn check_endpoints(
     all: &mut Vec<Finding>,
 ) -> Result<(), RpcError> {
     let tip = rpc.tip().await?;
-    let left_out = rpc.pool.left_out().into_iter().map(String::from);
-    let differs = rpc.compare(final_height(rules, tip.height)).await.err();
-    let wrong = left_out.chain(differs.map(|it| it.detail));
-    all.extend(wrong.map(|why| Finding::new("endpoints", Err(why))));
+    let compared = rpc.compare(final_height(rules, tip.height)).await;
+    all.extend(Finding::of_endpoints(&rpc.pool, compared));
     all.push(Finding::new("network", Ok(rules.chain().chain_id.clone())));
     let (latest, ()) = rpc.fold_block(tip.hash, (), |(), _| ()).await?;
     all.push(Finding::new(

@@ -221,7 +221,7 @@ impl Rpc {
         })
     }
 
-    async fn call<T>(
+    pub(crate) async fn call<T>(
         &self,
         method: &str,
         params: Value,

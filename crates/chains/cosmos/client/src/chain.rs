@@ -21,8 +21,7 @@ use quorate_protocol::{Rules, Value};
 use quorate_signer::{AccountKey, SignError};
 
 use crate::check::payment;
-pub(crate) use crate::follower::Cosmos;
-use crate::follower::{Outgoing, USUAL_GAS};
+use crate::follower::{Cosmos, Outgoing, USUAL_GAS};
 use crate::history::Past;
 use crate::rpc::time_at;
 

@@ -2,29 +2,23 @@
 
 use quorate_chain::polled::stale;
 use quorate_chain::{ChainError, Finding, Setup};
-use quorate_cosmos_rules::{Payments, Transaction, coin, fee_for, tag_of};
+use quorate_cosmos_rules::{Payments, Transaction, fee_for, tag_of};
 use quorate_protocol::Rules;
 use quorate_protocol::multisig::start_number;
 use quorate_protocol::payment::{Address, Transfer};
 
 use crate::follower::USUAL_GAS;
 use crate::results::in_block;
-use crate::rpc::{Node, broadcast};
+use crate::rpc::{Node, broadcast, probe};
 use crate::settings::CosmosSettings;
 
 /// A payment for a simulation.
 pub(crate) fn payment(rules: &Rules, it: &Transfer) -> Transaction {
+    let format = Payments::of(rules.chain());
     Transaction {
-        to: it.payee.to_string(),
-        coins: vec![coin(
-            Payments::of(rules.chain()).denom(it.token.as_ref()),
-            it.units,
-        )],
         memo: it.memo.clone(),
         tag: tag_of(&[], false),
-        gas: 1,
-        fee: 1,
-        ..Transaction::default()
+        ..probe(it.payee.as_str(), format.denom(it.token.as_ref()), it.units)
     }
 }
 
@@ -57,13 +51,7 @@ pub(crate) async fn check_start(
             node.balance(&old.chain().account, denom, 0).await?,
             handover_fee(params.byte_gas, price),
         );
-        let tx = Transaction {
-            to: account.clone(),
-            coins: vec![coin(denom, 1)],
-            gas: 1,
-            fee: 1,
-            ..Transaction::default()
-        };
+        let tx = probe(account, denom, 1);
         if *denom == format.network.denom && has <= fee.into() {
             is = Err(format!(
                 "a handover costs about {}, but the account has {}: send a deposit, or add --no-handover",
@@ -120,18 +108,8 @@ pub(crate) async fn check_chain(
     let (chain, format) = (rules.chain(), Payments::of(rules.chain()));
     let node = Node::new(&settings.remote, &chain.chain_id)?;
     let tip = node.tip().await?;
-    all.extend(
-        node.endpoints
-            .left_out()
-            .into_iter()
-            .map(|why| Finding::new("endpoints", Err(why.into()))),
-    );
-    all.extend(
-        node.compare(tip)
-            .await
-            .err()
-            .map(|it| Finding::new("endpoints", Err(it.detail))),
-    );
+    let compared = node.compare(tip).await;
+    all.extend(Finding::of_endpoints(&node.endpoints, compared));
     all.push(Finding::new("network", Ok(chain.chain_id.clone())));
     all.push(Finding::new(
         "latest block",

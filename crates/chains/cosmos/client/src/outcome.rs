@@ -18,6 +18,10 @@ const REMEMBERED: usize = 4_096;
 const SEARCH_AGAIN: Duration = Duration::from_secs(10);
 
 impl History {
+    fn get(&self, account: &str, sequence: u64) -> Option<Used> {
+        self.used.get(&(account.to_owned(), sequence)).cloned()
+    }
+
     fn add(&mut self, account: &str, found: Found) {
         if self.used.len() >= REMEMBERED {
             let mut heights = Vec::from_iter(self.used.values().map(|it| it.height));
@@ -40,13 +44,7 @@ impl Cosmos {
         nonce: u64,
         sequence: u64,
     ) -> Result<Used, String> {
-        let known = || {
-            self.history
-                .lock()
-                .used
-                .get(&(account.into(), sequence))
-                .cloned()
-        };
+        let known = || self.history.lock().get(account, sequence);
         if let Some(used) = known() {
             return Ok(used);
         }
@@ -147,13 +145,7 @@ impl Cosmos {
             [false, true].map(|it| tag_of(&payload, it)),
             sequence_of(work, nonce),
         );
-        let known = sequence.and_then(|it| {
-            self.history
-                .lock()
-                .used
-                .get(&(account.clone(), it))
-                .cloned()
-        });
+        let known = sequence.and_then(|it| self.history.lock().get(&account, it));
         let used = match (sequence, hint.concluded) {
             // Otherwise a mistyped start would block every payment and change of rules for ever.
             (Some(_), None)

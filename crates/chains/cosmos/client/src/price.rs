@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use prost::Message;
 use quorate_chain::rpc::RpcError;
 use quorate_cosmos_rules::Payments;
-use quorate_cosmos_rules::sdk::{One, one};
+use quorate_cosmos_rules::sdk::one;
 use quorate_protocol::Rules;
 use quorate_protocol::wire::CosmosCoin;
 
 use crate::networks::least_price;
-use crate::rpc::{Node, inner};
+use crate::rpc::{Node, inner, text};
 
 /// The price if nothing says another.
 const GUESS: u64 = 5_000;
@@ -57,10 +57,6 @@ pub(crate) struct Prices {
     unsurveyed: Option<RpcError>,
     /// At which height and when the market was asked.
     asked: Option<(u64, Instant)>,
-}
-
-fn text(bytes: &[u8]) -> Option<String> {
-    String::from_utf8(One::decode(bytes).ok()?.value).ok()
 }
 
 /// Protobuf carries the SDK's decimals as whole numbers of 10⁻¹⁸. The result is rounded up, and one

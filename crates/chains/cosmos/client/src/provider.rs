@@ -15,7 +15,7 @@ use quorate_protocol::payment::Address;
 use quorate_protocol::wire::{ChainKind, ChainTarget, PayloadEncoding};
 use quorate_settings::{ConfigError, Key, Kind};
 
-use crate::chain::Cosmos;
+use crate::follower::Cosmos;
 use crate::recovery::BankRecovery;
 use crate::rpc::Node;
 use crate::settings::CosmosSettings;

@@ -130,6 +130,10 @@ pub(crate) fn inner<M: Message + Default>(bytes: &[u8]) -> Option<M> {
     M::decode(&*One::decode(bytes).ok()?.value).ok()
 }
 
+pub(crate) fn text(bytes: &[u8]) -> Option<String> {
+    String::from_utf8(One::decode(bytes).ok()?.value).ok()
+}
+
 /// Every kind of account has its base account in field 1, at some depth. Anybody can create a
 /// vesting account at an unused address.
 fn account_in(any: &[u8]) -> Option<BaseAccount> {
@@ -152,6 +156,17 @@ fn account_in(any: &[u8]) -> Option<BaseAccount> {
 pub(crate) fn units(coin: &CosmosCoin) -> Option<u128> {
     let is_number = coin.amount.bytes().all(|it| it.is_ascii_digit()) && !coin.amount.is_empty();
     is_number.then(|| coin.amount.parse().unwrap_or(u128::MAX))
+}
+
+/// A transfer that is only simulated, and so needs no real gas limit or fee.
+pub(crate) fn probe(to: &str, denom: &str, units: u128) -> Transaction {
+    Transaction {
+        to: to.to_owned(),
+        coins: vec![coin(denom, units)],
+        gas: 1,
+        fee: 1,
+        ..Transaction::default()
+    }
 }
 
 /// The first number after "expected" in the SDK's message about a wrong sequence.
@@ -388,8 +403,7 @@ impl Node {
     }
 
     pub(crate) async fn prefix(&self) -> Result<String, RpcError> {
-        let read = |it: &[u8]| String::from_utf8(One::decode(it).ok()?.value).ok();
-        self.ask("auth.v1beta1.Query/Bech32Prefix", &[], 0, read)
+        self.ask("auth.v1beta1.Query/Bech32Prefix", &[], 0, text)
             .await
     }
 
@@ -462,13 +476,7 @@ impl Node {
     /// Why the account cannot even send itself one unit of the fee asset, although it has that.
     pub(crate) async fn frozen_fee_asset(&self, rules: &Rules) -> Result<Option<String>, RpcError> {
         let denom = Payments::of(rules.chain()).network.denom;
-        let tx = Transaction {
-            to: rules.chain().account.clone(),
-            coins: vec![coin(&denom, 1)],
-            gas: 1,
-            fee: 1,
-            ..Transaction::default()
-        };
+        let tx = probe(&rules.chain().account, &denom, 1);
         let failure = self.simulate(rules, tx).await?.err();
         let Some(why) = failure.filter(|it| !mentions(it, &["insufficient funds"])) else {
             return Ok(None);

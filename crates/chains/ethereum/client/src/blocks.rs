@@ -65,15 +65,17 @@ pub(super) fn stale(latest: &Header) -> Option<Trouble> {
          clock, and add or switch to another endpoint",
         latest.number.0
     );
-    Some(trouble(TroubleKind::Stale, detail))
-}
-
-pub(super) fn trouble(kind: TroubleKind, detail: String) -> Trouble {
-    Trouble { kind, detail }
+    Some(Trouble::new(TroubleKind::Stale, detail))
 }
 
 pub(super) fn away(error: RpcError) -> Trouble {
-    trouble(TroubleKind::Away, error.advised())
+    Trouble::new(TroubleKind::Away, error.advised())
+}
+
+/// The latest block of the first endpoint that answers.
+pub(super) async fn tip(endpoints: &Endpoints) -> Result<Header, RpcError> {
+    let params = json!(["latest", false]);
+    endpoints.ask("eth_getBlockByNumber", params).await
 }
 
 /// The latest block that any endpoint shows, and which one.
@@ -94,7 +96,7 @@ pub(super) async fn latest(
     let latest = all.iter().rev().max_by_key(|(_, _, block)| block.number.0);
     let Some((of, _, latest)) = latest.cloned() else {
         let all = Vec::from_iter(std::mem::take(left_out).into_values());
-        return Err(trouble(TroubleKind::Away, all.join("; ")));
+        return Err(Trouble::new(TroubleKind::Away, all.join("; ")));
     };
     for (of, host, block) in all {
         let behind = latest.number.0 - block.number.0;
@@ -150,7 +152,7 @@ pub(super) async fn last_final(
         return if is_old {
             Ok(None)
         } else {
-            Err(trouble(TroubleKind::Away, why))
+            Err(Trouble::new(TroubleKind::Away, why))
         };
     };
     let height = lowest.number.0;

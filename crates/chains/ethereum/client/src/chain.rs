@@ -9,7 +9,7 @@ use quorate_chain::history::{History, Kept};
 use quorate_chain::rpc::NODE_PATIENCE;
 use quorate_chain::{
     Block, Books, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Doubt, Inspection,
-    Monitor, Parts, Preview, Report, Trial, TroubleKind, check_keys,
+    Monitor, Parts, Preview, Report, Trial, Trouble, TroubleKind, check_keys,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
 use quorate_ethereum_rules::SafeRules as _;
@@ -22,7 +22,7 @@ use quorate_signer::AccountKey;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::blocks::{Header, trouble};
+use crate::blocks::Header;
 use crate::deliverer::Deliverer;
 use crate::deliverer::terms::Terms;
 use crate::follower::pace::{Demand, SLOW};
@@ -252,11 +252,11 @@ impl Monitor for Ethereum {
             .account
             .as_ref()
             .and_then(|account| account.as_ref().err());
-        let account = account.map(|why| trouble(TroubleKind::AccountWrong, why.clone()));
+        let account = account.map(|why| Trouble::new(TroubleKind::AccountWrong, why));
         // A node that has not checked its account yet must not appear ready.
         let unread = view.looked.is_none().then(|| {
             let why = "the chain has not been read since this node started: wait";
-            trouble(TroubleKind::Away, why.into())
+            Trouble::new(TroubleKind::Away, why)
         });
         let troubles = view.unsure.clone().or(unread).into_iter().chain(account);
         let mut troubles: Vec<_> = troubles.chain(view.troubles.clone()).collect();

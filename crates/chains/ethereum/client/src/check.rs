@@ -44,8 +44,7 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
             "the rules have no Ethereum account, so there is nothing to check".into(),
         )
     })?;
-    let endpoints = Endpoints::new(options.endpoints.clone(), options.ca_path.as_deref())?;
-    let endpoints = Arc::new(endpoints.of_chain(safe.chain_id));
+    let endpoints = Arc::new(options.connect(safe)?);
     let mut left_out = LeftOut::new();
     let latest = match blocks::latest(&endpoints, &mut left_out).await {
         Ok((_, latest)) => latest,
@@ -178,11 +177,8 @@ async fn state(endpoints: &Endpoints, safe: &Safe, last: &Header) -> (Finding, V
         Ok(_) => (Ok("available".into()), at),
         Err(error) if error.meaning().is_none() => (Err(unchecked(&error)), at),
         Err(error) => {
-            let latest = json!("latest");
             let fresh = async {
-                let tip: Header = endpoints
-                    .ask("eth_getBlockByNumber", json!([latest, false]))
-                    .await?;
+                let tip = blocks::tip(endpoints).await?;
                 account::nonce(endpoints, &safe.account, &by_hash(&tip.hash.0)).await
             };
             let is = match fresh.await {
@@ -200,7 +196,7 @@ async fn state(endpoints: &Endpoints, safe: &Safe, last: &Header) -> (Finding, V
                     "no state can be read by its block's hash (EIP-1898): {error}. Use another endpoint"
                 )),
             };
-            (is, latest)
+            (is, json!("latest"))
         }
     };
     (Finding::new("state at the final block", is), at)

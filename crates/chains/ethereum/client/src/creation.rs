@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::account::{self, code_of};
-use super::blocks::Header;
+use super::blocks;
 use super::courier::{self, DEPLOYER};
 use super::fees::{Fees, words};
 use super::network::Network;
@@ -308,11 +308,7 @@ impl Maker {
         sent: Option<Sent>,
     ) -> Result<Sent, CreateError> {
         let latest = json!("latest");
-        let head = self
-            .wallet
-            .endpoints
-            .ask("eth_getBlockByNumber", json!([latest, false]));
-        let head: Header = head.await?;
+        let head = blocks::tip(&self.wallet.endpoints).await?;
         let block = head.number.0;
         let wallet = self.wallet.standing(&latest).await?;
         let is_young =

@@ -17,7 +17,6 @@ use self::books::Books;
 use self::queue::{Next, Queue, Refused, UnderWay};
 use self::terms::{Terms, low};
 use super::Head;
-use super::blocks::trouble;
 use super::courier::Bundle;
 use super::encoding::quantity;
 use super::fees::{Fees, cap_for, words};
@@ -253,7 +252,7 @@ impl Worker {
                     None
                 }
                 Next::TooDear => Some(self.terms.too_dear(&wallet)),
-                Next::Stuck(fees) => Some(trouble(
+                Next::Stuck(fees) => Some(Trouble::new(
                     TroubleKind::FeeTooHigh,
                     format!(
                         "payments wait: their transaction offers {} for a unit of gas and is in no \
@@ -507,7 +506,7 @@ impl Worker {
                  with nonce {nonce}. Give each node its own wallet",
                 self.terms.wallet.address()
             );
-            troubles.push(trouble(TroubleKind::WalletShared, detail));
+            troubles.push(Trouble::new(TroubleKind::WalletShared, detail));
         }
         self.says.send_replace(Status {
             head: Some(*head),
@@ -518,11 +517,11 @@ impl Worker {
 }
 
 fn blocked(detail: String) -> Trouble {
-    trouble(TroubleKind::NonceBlocked, detail)
+    Trouble::new(TroubleKind::NonceBlocked, detail)
 }
 
 fn refused(detail: String) -> Trouble {
-    trouble(TroubleKind::Refused, detail)
+    Trouble::new(TroubleKind::Refused, detail)
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ use self::pace::{Demand, Steps};
 use self::trail::{Reading, Trail};
 use super::Head;
 use super::account::{self, NOT_FINAL, REWOUND, nonce_slot, number_in};
-use super::blocks::{self, Header, LeftOut, away, by_hash, trouble};
+use super::blocks::{self, Header, LeftOut, away, by_hash};
 use super::encoding::{Bytes, Quantity, data};
 use super::network::Network;
 use super::rpc::{Endpoints, RpcError};
@@ -251,7 +251,7 @@ impl Follower {
         let left_out = left_out.into_iter().map(|(host, why)| {
             let why = why.trim_start_matches(&format!("endpoint {host}: "));
             let detail = format!("{host} is left out: {why}");
-            trouble(TroubleKind::EndpointLeftOut, detail)
+            Trouble::new(TroubleKind::EndpointLeftOut, detail)
         });
         let stale = view.latest.as_ref().and_then(blocks::stale);
         let stale = stale.filter(|_| !view.is_away());
@@ -407,7 +407,7 @@ impl Follower {
                      reconcile`",
                     last.number
                 );
-                return Err(trouble(TroubleKind::FinalityBroken, why));
+                return Err(Trouble::new(TroubleKind::FinalityBroken, why));
             }
             if block.number.0 == last.number {
                 return Ok(());
@@ -418,7 +418,7 @@ impl Follower {
         };
         // The block must be on disk before anything is signed that depends on it.
         let kept = self.keep(next).await;
-        kept.map_err(|why| trouble(TroubleKind::Away, why))?;
+        kept.map_err(|why| Trouble::new(TroubleKind::Away, why))?;
         view.finals.note(next);
         view.last = Some(next);
         self.endpoints.servers().for_each(|it| it.doubt());
@@ -512,7 +512,7 @@ impl Follower {
                  payments continue, but take longer to be confirmed",
                 self.depth
             );
-            trouble(TroubleKind::FinalityLate, detail)
+            Trouble::new(TroubleKind::FinalityLate, detail)
         })
     }
 

@@ -27,7 +27,7 @@ use serde_json::json;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-use super::blocks::{Header, by_hash, trouble};
+use super::blocks::{self, Header, by_hash};
 use super::encoding::quantity;
 use super::events::{Event, Events, RANGES};
 use super::follower::trail::Reading;
@@ -142,7 +142,7 @@ impl Outcomes {
     /// Why outcomes cannot be read, if that is so.
     pub(super) fn trouble(&self) -> Option<Trouble> {
         let (at, why) = self.reader.failed.lock().clone()?;
-        (at.elapsed() < REPORTED).then(|| trouble(TroubleKind::Refused, why))
+        (at.elapsed() < REPORTED).then(|| Trouble::new(TroubleKind::Refused, why))
     }
 
     pub(super) async fn of(&self, question: Question) -> Result<Sighting, RpcError> {
@@ -361,8 +361,7 @@ impl Reader {
         if let Ok(word) = read(question.last.at()).await {
             return Ok(mark.read(&word));
         }
-        let params = json!(["latest", false]);
-        let latest: Header = self.endpoints.ask("eth_getBlockByNumber", params).await?;
+        let latest = blocks::tip(&self.endpoints).await?;
         if latest.number.0 < question.last.number {
             return Err(RpcError::Unavailable(
                 "the endpoint is behind the final block".into(),

@@ -5,9 +5,9 @@ use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::contracts::MULTI_SEND;
 use quorate_ethereum_rules::repair::SafeState;
 use quorate_protocol::Rules;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::blocks::{Header, by_hash};
+use super::blocks::{self, by_hash};
 use super::creation::{CreateError, Maker};
 use super::rpc::{Endpoints, RpcError};
 use super::wallet::Call;
@@ -28,9 +28,7 @@ pub async fn read_safe(options: &Options, rules: &Rules) -> Result<SafeState, Cr
 
 /// Names the latest block by its hash, so that several requests read the same state.
 pub(super) async fn latest_block(endpoints: &Endpoints) -> Result<Value, RpcError> {
-    let latest: Header = endpoints
-        .ask("eth_getBlockByNumber", json!(["latest", false]))
-        .await?;
+    let latest = blocks::tip(endpoints).await?;
     Ok(by_hash(&latest.hash.0))
 }
 

@@ -10,7 +10,7 @@ use quorate_protocol::wire::Reservation;
 use serde_json::{Value, json};
 
 use super::account::{self, nonce_slot};
-use super::blocks::Header;
+use super::blocks;
 use super::courier::{self, Bundle};
 use super::encoding::{Data, data, quantity};
 use super::gas::{self, GasError, Simulator, floor, state_diff, unused};
@@ -20,9 +20,7 @@ use super::tokens::answers_false;
 use quorate_chain::Doubt;
 
 pub(super) async fn network(endpoints: &Endpoints, safe: &Safe) -> Result<Network, RpcError> {
-    let latest: Header = endpoints
-        .ask("eth_getBlockByNumber", json!(["latest", false]))
-        .await?;
+    let latest = blocks::tip(endpoints).await?;
     Ok(Network::of(safe.chain_id, &latest))
 }
 

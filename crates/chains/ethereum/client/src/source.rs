@@ -10,15 +10,14 @@ mod receipts;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_chain::contracts::Watch;
 use quorate_chain::rpc::{Dialect, Pool};
 use quorate_chain::source::{SourceError, SourcePlace};
 use quorate_ethereum_rules::{ChainAddress, Word};
-use quorate_http::Endpoint;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -101,18 +100,14 @@ struct Source {
 }
 
 impl Source {
-    /// Prepares to read the events of `contract` that have these topics. Nothing is sent yet.
-    fn new(
-        (endpoints, ca_path): (Vec<Endpoint>, Option<&Path>),
-        (chain_id, agree): (u64, usize),
-        contract: ChainAddress,
-        topics: Vec<Option<Word>>,
-    ) -> Result<Self, ChainError> {
-        let open = |dialect| Pool::new(dialect, &endpoints, ca_path);
+    /// Prepares to read the watched contract's events that have these topics. Nothing is sent yet.
+    fn new(watch: &Watch, topics: Vec<Option<Word>>) -> Result<Self, ChainError> {
+        let contract = watch.contract.as_str().parse().map_err(crate::invalid)?;
+        let open = |dialect| Pool::new(dialect, &watch.endpoints, watch.ca_path.as_deref());
         Ok(Self {
-            endpoints: Arc::new(Endpoints(open(DIALECT)?).of_chain(chain_id)),
-            patient: Arc::new(Endpoints(open(LARGE)?.one_at_a_time()).of_chain(chain_id)),
-            agree: agree.max(1),
+            endpoints: Arc::new(Endpoints(open(DIALECT)?).of_chain(watch.chain_id)),
+            patient: Arc::new(Endpoints(open(LARGE)?.one_at_a_time()).of_chain(watch.chain_id)),
+            agree: watch.agree.max(1),
             contract,
             topics,
             last: 0,

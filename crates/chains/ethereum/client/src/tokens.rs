@@ -31,12 +31,16 @@ async fn answer(endpoints: &Endpoints, call: Value) -> Result<Option<Vec<u8>>, R
     }
 }
 
+/// Whether a call is of one of the standard functions of a token.
+pub(super) fn is_standard(call: &Call) -> bool {
+    STANDARD
+        .iter()
+        .any(|it| call.data.starts_with(&it.selector))
+}
+
 /// Finds a token that reports a failure without reverting.
 pub(super) fn answers_false(call: &Call, returned: &[u8]) -> Option<Doubt> {
-    let is_standard = STANDARD
-        .iter()
-        .any(|it| call.data.starts_with(&it.selector));
-    (is_standard && returned == [0; 32]).then(|| {
+    (is_standard(call) && returned == [0; 32]).then(|| {
         let why = format!("{} answers \"false\": nothing would be paid", call.to);
         Doubt::new(Finding::AnswersFalse, why)
     })

@@ -11,7 +11,7 @@ use quorate_chain::rpc::Meaning;
 use quorate_chain::{Change, Doubt, Trial};
 use quorate_ethereum_rules::abi::{self, Arg};
 use quorate_ethereum_rules::batch::SPLIT_ADVICE;
-use quorate_ethereum_rules::erc20::{STANDARD, TRANSFER};
+use quorate_ethereum_rules::erc20::TRANSFER;
 use quorate_ethereum_rules::safe::signed_gas;
 use quorate_ethereum_rules::{Amount, CALL_GAS, Call, ChainAddress, Mark, Safe, Word};
 use quorate_invoice::Finding;
@@ -22,6 +22,7 @@ use super::encoding::data;
 use super::gas::{Simulator, unused};
 use super::rpc::{Endpoints, RpcError};
 use super::simulation::network;
+use super::tokens::is_standard;
 
 /// The most balances and the most allowances that are compared. Each reading can burn 60,000 gas.
 const COMPARED: usize = 48;
@@ -188,12 +189,7 @@ pub(super) async fn try_calls(
         return Ok(trial);
     };
     for (number, (call, record)) in (1..).zip(calls.iter().zip(&records)) {
-        let (to, is_of_token) = (
-            call.to,
-            STANDARD
-                .iter()
-                .any(|it| call.data.starts_with(&it.selector)),
-        );
+        let to = call.to;
         if !record.succeeded {
             let lacks_ether = call.amount.0 > record.ether;
             let why = if lacks_ether {
@@ -203,7 +199,7 @@ pub(super) async fn try_calls(
             };
             trial.failure = reverts(format!("call {number} fails, because {why}"));
             return Ok(trial);
-        } else if is_of_token && record.number() == Some(0) {
+        } else if is_standard(call) && record.number() == Some(0) {
             let why = format!(
                 "call {number}: {to} answers \"false\", so this call would do nothing while the others take effect"
             );

@@ -22,8 +22,7 @@ use quorate_solana_rules::steps::TOKEN_ACCOUNT_BYTES;
 use quorate_solana_rules::{Account, Message, Payment, Payments, Pubkey, sol};
 
 use crate::account::{Fault, account_of};
-use crate::follower::Outgoing;
-pub(crate) use crate::follower::Solana;
+use crate::follower::{Outgoing, Solana};
 use crate::history::Past;
 use crate::inspect::Payable;
 use crate::preparing::is_wanted;

@@ -20,18 +20,8 @@ pub(crate) async fn check_chain(
     let rules = setup.rules;
     let node = settings.connect(rules).await?;
     let (slot, account) = (node.final_slot().await?, account_of(rules)?);
-    all.extend(
-        node.endpoints
-            .left_out()
-            .into_iter()
-            .map(|why| Finding::new("endpoints", Err(why.into()))),
-    );
-    all.extend(
-        node.compare(slot)
-            .await
-            .err()
-            .map(|it| Finding::new("endpoints", Err(it.detail))),
-    );
+    let compared = node.compare(slot).await;
+    all.extend(Finding::of_endpoints(&node.endpoints, compared));
     all.push(Finding::new("network", Ok(rules.chain().chain_id.clone())));
     let payer = setup.wallet.as_ref().map(key_of);
     let [clock, wallet] = node

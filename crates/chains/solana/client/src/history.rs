@@ -17,7 +17,7 @@ use quorate_protocol::payment::Token;
 use quorate_solana_rules::{Account, Pubkey, Stored, TOKEN, TOKEN_2022, WRAPPED_SOL};
 use serde_json::{Value, json};
 
-use crate::rpc::{Commitment, Node, SKIPPED};
+use crate::rpc::{Commitment, Node, SKIPPED, transaction};
 
 /// After so many slots without a block, the endpoint is taken to lack them.
 const MOST_SKIPPED: u64 = 32;
@@ -69,17 +69,6 @@ fn held(tx: &Value, address: &str, when: &str) -> Option<Held> {
             })
         });
     Some((meta[format!("{when}Balances")][at].as_u64()?, units))
-}
-
-async fn transaction<T>(
-    server: Server<'_>,
-    signature: &str,
-    read: impl Fn(Value) -> Option<T>,
-) -> Result<T, RpcError> {
-    let options = json!({ "encoding": "json", "commitment": "finalized", "maxSupportedTransactionVersion": 1 });
-    server
-        .call("getTransaction", json!([signature, options]), read)
-        .await
 }
 
 /// What these addresses have gained or lost of an asset in a transaction.

@@ -18,7 +18,7 @@ use quorate_solana_rules::NETWORKS;
 use quorate_solana_rules::Pubkey;
 
 use crate::account::Checked;
-use crate::chain::Solana;
+use crate::follower::Solana;
 use crate::recovery::NonceRecovery;
 use crate::rpc::Node;
 use crate::settings::{SolanaSettings, random};

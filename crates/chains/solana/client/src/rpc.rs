@@ -137,6 +137,17 @@ async fn signatures(
         .await
 }
 
+pub(crate) async fn transaction<T>(
+    server: Server<'_>,
+    signature: &str,
+    read: impl Fn(Value) -> Option<T>,
+) -> Result<T, RpcError> {
+    let options = json!({ "encoding": "json", "commitment": "finalized", "maxSupportedTransactionVersion": 1 });
+    server
+        .call("getTransaction", json!([signature, options]), read)
+        .await
+}
+
 /// Whether a transaction itself has called a program with this data and this first account.
 pub(crate) async fn has_called(
     server: Server<'_>,
@@ -161,10 +172,7 @@ pub(crate) async fn has_called(
         };
         Some(message["instructions"].as_array()?.iter().any(fits))
     };
-    let options = json!({ "encoding": "json", "commitment": "finalized", "maxSupportedTransactionVersion": 1 });
-    server
-        .call("getTransaction", json!([signature, options]), read)
-        .await
+    transaction(server, signature, read).await
 }
 
 impl Node {
@@ -294,10 +302,7 @@ impl Node {
             )
         };
         let params = json!([Vec::from_iter(written.iter().map(Pubkey::to_string))]);
-        let asked = self
-            .endpoints
-            .in_order(|it| it.call("getRecentPrioritizationFees", params.clone(), read));
-        match asked.await.map_err(RpcError::combined) {
+        match self.ask("getRecentPrioritizationFees", params, read).await {
             Err(why) if why.meaning().is_some() => {
                 let why = format!(
                     "no endpoint estimates fees ({why}), so transactions start at the lowest priority \

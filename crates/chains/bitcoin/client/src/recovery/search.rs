@@ -57,12 +57,9 @@ pub(super) fn scripts(scope: Scope<'_>) -> Vec<ScriptBuf> {
 
 impl Rpc {
     async fn height_of(&self, block: BlockHash) -> Result<u64, RpcError> {
-        let (params, read) = (json!([block.to_string(), true]), |it: Value| {
-            it["height"].as_u64()
-        });
-        self.pool
-            .first(|it| it.call("getblockheader", params.clone(), read))
-            .await
+        let params = json!([block.to_string(), true]);
+        let read = |it: Value| it["height"].as_u64();
+        self.call("getblockheader", params, read).await
     }
 
     /// Those of some coins that are unspent. This needs none of their blocks.
@@ -129,8 +126,7 @@ impl Rpc {
             all.filter(|it| it["type"] == "receive").map(one).collect()
         };
         let wanted = Vec::from_iter(scripts.iter().map(|it| format!("raw({it:x})")));
-        self.pool
-            .first(|it| it.call("getdescriptoractivity", json!([[], wanted, true]), read))
+        self.call("getdescriptoractivity", json!([[], wanted, true]), read)
             .await
     }
 }

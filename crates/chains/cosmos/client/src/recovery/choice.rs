@@ -1,10 +1,10 @@
 //! Chooses the denominations, the gas and the fee of a recovery.
 
 use quorate_chain::recovery::{Left, Plan, RecoveryError, Rest, Scope};
-use quorate_cosmos_rules::{MAX_DENOMS, Payments, Transaction, coin, fee_for};
+use quorate_cosmos_rules::{MAX_DENOMS, Payments, fee_for};
 use quorate_protocol::payment::Token;
 
-use crate::rpc::Node;
+use crate::rpc::{Node, probe};
 use crate::settings::CosmosSettings;
 
 /// Each denomination costs two requests, so only so many of the unknown ones are tried.
@@ -16,16 +16,8 @@ async fn gas_for(
     plan: &Plan,
     token: &Token,
 ) -> Result<Result<u64, String>, RecoveryError> {
-    let tx = Transaction {
-        to: plan.to.to_string(),
-        coins: vec![coin(
-            Payments::of(plan.rules.chain()).denom(token.as_ref()),
-            1,
-        )],
-        gas: 1,
-        fee: 1,
-        ..Transaction::default()
-    };
+    let format = Payments::of(plan.rules.chain());
+    let tx = probe(plan.to.as_str(), format.denom(token.as_ref()), 1);
     let why = match node.simulate(&plan.rules, tx).await? {
         Ok(used) => return Ok(Ok(used.saturating_add(used / 2))),
         Err(why) => format!("its transfer would fail: {why}"),

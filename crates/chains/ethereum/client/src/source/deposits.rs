@@ -28,10 +28,8 @@ impl Deposits {
             topics.resize(topics.len().max(parameter.at + 1), None);
             topics[parameter.at] = Some(*word);
         }
-        let endpoints = (watch.endpoints.clone(), watch.ca_path.as_deref());
-        let contract = watch.contract.as_str().parse().map_err(crate::invalid)?;
         Ok(Self {
-            source: Source::new(endpoints, (watch.chain_id, watch.agree), contract, topics)?,
+            source: Source::new(&watch, topics)?,
             mapping: Arc::new(Mapping(watch)),
         })
     }
