@@ -132,6 +132,11 @@ impl Link {
         self.with_breaker(|breaker| breaker.state())
     }
 
+    /// Closes the connections that no call is using. Later calls open new ones.
+    pub(super) fn close_idle(&self) {
+        self.pool.retain(|_, _| false);
+    }
+
     /// Runs `work` with a pooled connection. Returns within `limit`, and fails at once while the
     /// circuit breaker is open.
     pub(super) async fn run_within<T>(

@@ -86,6 +86,8 @@ struct Shared {
     /// Whether the tables exist and belong to this cluster. Some errors reset this flag, because
     /// the database may have been replaced with an empty one.
     prepared: AtomicBool,
+    /// Whether this handle held the projection lease when it last asked for it.
+    leased: AtomicBool,
 }
 
 impl PostgresAudit {
@@ -106,6 +108,7 @@ impl PostgresAudit {
                 writes: options.writes,
                 lineage: lineage.into(),
                 prepared: AtomicBool::new(false),
+                leased: AtomicBool::new(false),
             }),
         })
     }
@@ -306,8 +309,14 @@ impl AuditStore for PostgresAudit {
     }
 
     async fn lease(&self, holder: &NodeId, ttl: Duration) -> Result<bool, AuditError> {
-        self.run(async |client| write::lease(client, holder.as_str(), ttl).await)
-            .await
+        let asked = self.run(async |client| write::lease(client, holder.as_str(), ttl).await);
+        let granted = asked.await?;
+        let holds = granted && !ttl.is_zero();
+        // A connection's buffers grow to fit the largest batch that it has sent, and never shrink.
+        if self.shared.leased.swap(holds, Ordering::Relaxed) && !holds {
+            self.shared.link.close_idle();
+        }
+        Ok(granted)
     }
 
     async fn project(&self, from: Mark, entries: &[BoardEntry]) -> Result<u64, AuditError> {

@@ -390,6 +390,31 @@ async fn a_call_that_was_given_up_keeps_nobody_waiting() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
+async fn connections_are_closed_once_when_the_lease_is_lost_or_given_back() {
+    let database = Postgres::shared().database();
+    let store = open(&database.url(), rules()).await.expect("it opens");
+    let (holder, long) = (NodeId::new("node1").unwrap(), Duration::from_secs(3_600));
+    let connection_after = async |ttl: Duration, is_granted: bool| {
+        assert_eq!(store.lease(&holder, ttl).await.unwrap(), is_granted);
+        let sql = "SELECT pg_backend_pid()";
+        let row = store.run(async |client| client.query_one(sql, &[]).await.map_err(away));
+        row.await.unwrap().get::<_, i32>(0)
+    };
+    let first = connection_after(long, true).await;
+    let second = connection_after(Duration::ZERO, true).await;
+    assert_ne!(second, first);
+    for _ in 0..2 {
+        assert_eq!(connection_after(long, true).await, second);
+    }
+    let take = "UPDATE projector_lease SET holder = 'node2'";
+    database.sql(take).unwrap();
+    let third = connection_after(long, false).await;
+    assert_ne!(third, second);
+    assert_eq!(connection_after(long, false).await, third);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn whoever_may_only_read_can_read() {
     let database = Postgres::shared().database();
     open(&database.url(), rules()).await.expect("it opens");
