@@ -13,9 +13,9 @@ use quorate_protocol::state::WITH_ATTACHMENTS;
 use quorate_protocol::wire::{Attachment, CallsOrder, ItemError, Warning};
 use quorate_protocol::{TxId, Value};
 
-use super::Assessor;
 use super::facts::Viewer;
 use super::item::{Item, busy};
+use super::{Assessor, answer_within};
 
 /// How long one simulation may take.
 const TRYING: Duration = Duration::from_secs(10);
@@ -23,16 +23,6 @@ const TRYING: Duration = Duration::from_secs(10);
 /// The gas that a batch can have.
 const LEAST_GAS: u64 = 100_000;
 const MOST_GAS: u64 = 10_000_000;
-
-async fn try_calls(node: &Assessor, value: &Value, calls: &[u8]) -> Result<Trial, String> {
-    match tokio::time::timeout(TRYING, node.payments.chain().try_calls(value, calls, None)).await {
-        Ok(trial) => trial.map_err(|error| error.to_string()),
-        Err(_) => Err(format!(
-            "no endpoint answered within {} s",
-            TRYING.as_secs()
-        )),
-    }
-}
 
 /// The gas of the batch with these calls that is decided under an id, or else of the open request
 /// for them that has the most approvals.
@@ -141,7 +131,8 @@ pub(super) async fn item(
 }
 
 async fn estimate(node: &Assessor, value: &Value, calls: &[u8]) -> Result<u64, ItemError> {
-    let (reason, why) = match try_calls(node, value, calls).await {
+    let trial = node.payments.chain().try_calls(value, calls, None);
+    let (reason, why) = match answer_within(TRYING, trial).await {
         Ok(Trial {
             gas: Some(gas @ ..=MOST_GAS),
             ..

@@ -12,7 +12,7 @@ use quorate_protocol::wire::BallotState;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Assessor;
+use super::{Assessor, answer_within};
 use crate::shared::mailbox::{Gone, Pulse};
 
 /// How long the endpoints may take for one check.
@@ -35,15 +35,11 @@ pub(crate) struct Destinations {
 impl Destinations {
     async fn verify(&self, it: &Destination) -> Verification {
         let check = async { self.provider.starts()?.check_destination(&it.rules).await };
-        match timeout(ANSWER, check).await {
-            Ok(Ok(found)) => found
+        match answer_within(ANSWER, check).await {
+            Ok(found) => found
                 .is
                 .map_or_else(Verification::Wrong, |_| Verification::Right(None)),
-            Ok(Err(error)) => Verification::Unknown(error.to_string()),
-            Err(_) => Verification::Unknown(format!(
-                "no endpoint answered within {} s",
-                ANSWER.as_secs()
-            )),
+            Err(why) => Verification::Unknown(why),
         }
     }
 

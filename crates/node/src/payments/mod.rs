@@ -29,7 +29,9 @@ mod uses;
 pub(crate) mod view;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use quorate_chain::ChainError;
 use quorate_engine::Engine;
 use quorate_protocol::NodeId;
 
@@ -49,6 +51,17 @@ pub(crate) const MOST_ITEMS: usize = 1_000;
 
 /// How many questions one call puts to the chain at once.
 pub(crate) const AT_ONCE: usize = 8;
+
+/// The chain's answer to a question, or why there was none within `limit`.
+pub(crate) async fn answer_within<T>(
+    limit: Duration,
+    question: impl Future<Output = Result<T, ChainError>>,
+) -> Result<T, String> {
+    match tokio::time::timeout(limit, question).await {
+        Ok(answer) => answer.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("no endpoint answered within {} s", limit.as_secs())),
+    }
+}
 
 /// Everything that the checks read.
 pub(crate) struct Assessor {

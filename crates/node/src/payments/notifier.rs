@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_crypto::file;
-use quorate_protocol::NodeId;
 use quorate_protocol::wire::BoardEntry;
 use rand::Rng as _;
 use serde::{Deserialize, Serialize};
@@ -20,13 +19,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::monitoring::notify::{Batch, Format, Message, Notices, Webhook};
-use crate::payments::book::AddressBook;
-use crate::record::feed::Feed;
-use crate::record::replica::Replica;
+use crate::payments::Assessor;
 use crate::shared::clock::wall_ms;
-use crate::shared::mailbox::{Mailbox, Pulse};
+use crate::shared::mailbox::Pulse;
 use crate::shared::pages::PagesUrl;
-use crate::shared::rules::InForce;
 
 /// The name of the file in the data directory.
 const CURSOR: &str = "notify.cursor";
@@ -76,15 +72,10 @@ pub(crate) struct Notifier {
     /// The pages of this node's account, to which messages link.
     pub(crate) pages: Option<PagesUrl>,
     pub(crate) notices: Notices,
-    pub(crate) own: NodeId,
+    pub(crate) node: Arc<Assessor>,
     /// Whether the node holds the vote key. If it does not, the trustee is told when to vote.
     pub(crate) signs_votes: bool,
     pub(crate) data_dir: PathBuf,
-    pub(crate) feed: Arc<Feed>,
-    pub(crate) kept: Arc<Replica>,
-    pub(crate) mailbox: Mailbox,
-    pub(crate) rules: InForce,
-    pub(crate) book: Arc<AddressBook>,
     pub(crate) pulse: watch::Receiver<Pulse>,
     /// Why notifications are delayed, for `/ready`.
     pub(crate) trouble: watch::Sender<Option<String>>,
@@ -102,7 +93,7 @@ impl Notifier {
         // A cursor is ahead of the log if the log was restored from a backup.
         let mut cursor = cursor.min(present);
         self.save(cursor, &aside).await;
-        let (mut saved, mut heads) = (cursor, self.feed.heads());
+        let (mut saved, mut heads) = (cursor, self.node.feed.heads());
         let (mut pause, mut retry_at) = (PAUSES.0, Instant::now());
         loop {
             self.report(None, &aside);
@@ -144,8 +135,8 @@ impl Notifier {
         let (mut parts, mut tries) = (vec![batch], if aside.is_empty() { TRIES } else { 1 });
         while let Some(mut part) = parts.pop() {
             let Some(message) = part.message(
-                self.rules.get().cluster_name(),
-                self.own.as_str(),
+                self.node.rules.get().cluster_name(),
+                self.node.own.as_str(),
                 self.pages.as_ref(),
             ) else {
                 continue;
@@ -198,7 +189,7 @@ impl Notifier {
     /// Reads on from `cursor`. If it finds events, it waits for those that follow closely.
     /// Returns `None` if the node is stopping.
     async fn gather(&self, cursor: &mut u64, aside: &[Aside]) -> Option<Batch> {
-        let mut heads = self.feed.heads();
+        let mut heads = self.node.feed.heads();
         let mut batch = Batch::new(self.webhook.format);
         let mut quiet_at = Instant::now();
         let latest = quiet_at
@@ -234,7 +225,7 @@ impl Notifier {
 
     async fn read(&self, after: u64, aside: &[Aside]) -> Vec<Arc<BoardEntry>> {
         loop {
-            match self.feed.read(after, PAGE).await {
+            match self.node.feed.read(after, PAGE).await {
                 Ok(entries) => {
                     self.report(None, aside);
                     return entries;

@@ -11,13 +11,13 @@ use quorate_protocol::payment::Token;
 use quorate_protocol::wire::PaymentSum;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Assessor;
 use super::assess::{SIMULATING, SIMULATING_MANY};
 use super::book::Book;
 use super::examine::{Depth, Examined, examine};
 use super::facts::Viewer;
 use super::item::Item;
 use super::known::{Decoded, Known, Stage};
+use super::{Assessor, answer_within};
 
 /// How long an answer waits for a balance, and after how long a list has it read again.
 const BALANCE: Duration = Duration::from_secs(3);
@@ -109,13 +109,7 @@ impl Assessor {
 
     /// Reads a balance of the account from the chain.
     pub(crate) async fn balance(&self, token: Token) -> Balance {
-        let balance = match timeout(BALANCE, self.payments.chain().balance(token.clone())).await {
-            Ok(balance) => balance.map_err(|error| error.to_string()),
-            Err(_) => Err(format!(
-                "no endpoint answered within {} s",
-                BALANCE.as_secs()
-            )),
-        };
+        let balance = answer_within(BALANCE, self.payments.chain().balance(token.clone())).await;
         let read = (Instant::now(), balance.clone());
         self.recent.answers().balances.insert(token, read);
         balance

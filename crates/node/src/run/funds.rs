@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::monitoring::payments::Payments;
-use crate::payments::Assessor;
+use crate::payments::{Assessor, answer_within};
 use crate::shared::mailbox::{Gone, Mailbox, Pulse};
 
 /// The bounds of the pause between two readings for the same claims. It grows with their age.
@@ -153,15 +153,13 @@ impl Funds {
                 .cost(count)
                 .filter(|_| token.is_none());
             let kept = cost.map_or(0, |it| it.fee + it.reserve);
-            let balance = match timeout(ANSWER, self.payments.chain().balance(token.clone())).await
-            {
-                Ok(Err(ChainError::Settings(_))) => return None,
-                Ok(balance) => balance.map_err(|error| error.to_string()),
-                Err(_) => Err(format!(
-                    "no endpoint answered within {} s",
-                    ANSWER.as_secs()
-                )),
+            let question = async {
+                match self.payments.chain().balance(token.clone()).await {
+                    Err(ChainError::Settings(_)) => Ok(None),
+                    balance => balance.map(Some),
+                }
             };
+            let balance = answer_within(ANSWER, question).await.transpose()?;
             Some((token, balance.map(|it| it.saturating_sub(kept))))
         });
         let all: Vec<_> = read.buffer_unordered(AT_ONCE).collect().await;

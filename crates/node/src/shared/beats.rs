@@ -6,6 +6,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use super::clock::millis;
+
 /// A loop of the node that must never stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Loop {
@@ -69,10 +71,6 @@ impl Beats {
         let all = Loop::ALL.into_iter().map(|which| (which, late(&which)));
         all.filter(|(_, late)| *late > self.silence).collect()
     }
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -48,6 +48,6 @@ pub(crate) fn wall_ms() -> u64 {
         .map_or(0, millis)
 }
 
-fn millis(duration: Duration) -> u64 {
+pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

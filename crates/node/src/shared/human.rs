@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Formats a duration in the unit that suits its length, such as `24 h`. It rounds down.
 pub(crate) fn duration(duration: Duration) -> String {
-    quorate_protocol::words::span(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+    quorate_protocol::words::span(super::clock::millis(duration))
 }
 
 /// Formats milliseconds since the Unix epoch as a date, such as `2026-12-27 10:01:05 UTC`.

@@ -32,7 +32,7 @@ fn own_address(rules: &Rules, payee: &Address) -> Option<Warning> {
 }
 
 impl Book {
-    pub(super) fn movement(&self, transfer: &Transfer) -> wire::Movement {
+    pub(crate) fn movement(&self, transfer: &Transfer) -> wire::Movement {
         let asset = self.asset_of(&transfer.token);
         wire::Movement {
             call: 0,

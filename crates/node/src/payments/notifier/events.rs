@@ -57,7 +57,7 @@ impl Notifier {
         }
         let look =
             move |engine: &Engine, _| ids.iter().filter_map(|it| troubled(engine, it)).collect();
-        self.mailbox.look(look).await
+        self.node.mailbox.look(look).await
     }
 
     pub(super) fn add(&self, entry: &BoardEntry, troubled: &Troubled, batch: &mut Batch) {
@@ -141,9 +141,9 @@ impl Notifier {
     /// The ended request of a ballot. Without one, only the id, the value and the try are set.
     fn request_of(&self, ballot: &Ballot) -> Option<Request> {
         let tx_id = TxId::new(&ballot.tx_id).ok()?.user_id();
-        let unkept = self.feed.unkept(usize::MAX);
+        let unkept = self.node.feed.unkept(usize::MAX);
         let recent = unkept.iter().flat_map(|(entry, _)| &entry.events);
-        let kept = self.kept.closed_requests(&tx_id);
+        let kept = self.node.kept.closed_requests(&tx_id);
         let mut closed = recent.filter_map(closed_by).chain(&kept);
         let found = closed.find(|it| it.tx_id == tx_id.as_str() && stands_for(ballot, it));
         Some(Request {
@@ -158,11 +158,15 @@ impl Notifier {
         let tx_id = TxId::new(&request.tx_id).ok()?;
         let value = Value::try_from(request.value.as_ref()?).ok()?;
         // A broken address book has its own warning, and must not hold notifications up.
-        let book = self.book.current_or_empty();
-        Some(book.describe(&self.rules.get(), &tx_id, &value, None))
+        let book = self.node.book.current_or_empty();
+        Some(book.describe(&self.node.rules.get(), &tx_id, &value, None))
     }
 
     fn must_vote(&self, request: &Request) -> bool {
-        !self.signs_votes && request.approved_by.iter().any(|id| id == self.own.as_str())
+        !self.signs_votes
+            && request
+                .approved_by
+                .iter()
+                .any(|id| id == self.node.own.as_str())
     }
 }

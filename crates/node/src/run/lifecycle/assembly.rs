@@ -218,14 +218,9 @@ pub(super) async fn assemble(
                 .pages_url
                 .map(|it| it.of_account(accounts.map(|it| &*it.name))),
             notices: common.oversight.notices.clone(),
-            own: common.node_id.clone(),
+            node: common.assessor.clone(),
             signs_votes: common.keys.vote.is_some(),
             data_dir: common.data_dir.clone(),
-            feed: common.storage.feed.clone(),
-            kept: common.storage.replica.clone(),
-            mailbox: common.mailbox.clone(),
-            rules: in_force.clone(),
-            book: common.assessor.book.clone(),
             pulse: common.pulse.clone(),
             trouble: common.notify_trouble.clone(),
         };

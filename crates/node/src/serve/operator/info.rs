@@ -13,6 +13,7 @@ use quorate_telemetry::LogHandle;
 use super::Operators;
 use crate::monitoring::payments::trouble;
 use crate::serve::service::in_time;
+use crate::shared::clock;
 use crate::shared::status::ApiError;
 
 const WEI_IN_GWEI: u128 = 1_000_000_000;
@@ -104,10 +105,7 @@ fn status(node: &Operators, report: Report) -> ChainStatus {
     let rules = node.rules.get();
 
     let approver = rules.member(&node.own).and_then(|m| m.chain_address);
-    let millis = |seconds| {
-        let duration = Duration::try_from_secs_f64(seconds).unwrap_or_default();
-        u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-    };
+    let millis = |seconds| clock::millis(Duration::try_from_secs_f64(seconds).unwrap_or_default());
     let troubles = report.troubles.into_iter().map(|trouble| ChainTrouble {
         trouble: trouble::word(trouble.kind).to_owned(),
         detail: trouble.detail,

@@ -1,8 +1,6 @@
 //! Implements `CancelRequests`. The replicated log knows only which trustee has made a request, so
 //! the node checks which of its people has.
 
-use std::sync::Arc;
-
 use quorate_engine::{Engine, Reject};
 use quorate_invoice::warning::item_error;
 use quorate_protocol::TxId;
@@ -11,7 +9,7 @@ use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::{AnswerResult, ItemError, RequestAct, RequestName, RequestState};
 use quorate_tls::Role;
 
-use super::say::{Call, read_names, repeat};
+use super::say::{Call, is_settled, read_names, repeat};
 use crate::payments::facts::{Facts, Viewer};
 use crate::serve::service::name_of;
 use crate::shared::clock::wall_ms;
@@ -64,20 +62,13 @@ impl Call<'_> {
         };
         let before = viewer.look_up(&names, cancellation).await?;
         let all = Vec::from_iter(before.into_iter().filter_map(|it| it?.and_then(judge).ok()));
-        let (ids, wanted) = (
-            all.iter().map(|it| it.tx_id.clone()).collect(),
-            Arc::new(all.clone()),
-        );
-        for verdict in self.say(all).await? {
+        for verdict in self.say(all.clone()).await? {
             // The state of the request explains a refusal by the log, below.
             if !matches!(verdict, Err(Reject::Request(_))) {
                 verdict?;
             }
         }
-        let is_done = move |engine: &Engine, at: usize, _: &TxId| {
-            engine.state().takes_request(engine.node_id(), &wanted[at]) != Ok(true)
-        };
-        self.wait(ids, is_done).await?;
+        self.wait(all, is_settled).await?;
         let after = viewer.look_up(&names, |engine, name| {
             let request = engine.state().requested(&name.0)?.of_digest(&name.1)?;
             Some((

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use quorate_chain::ChainError;
 use quorate_chain::history::Kept;
-use quorate_invoice::amount;
 use quorate_protocol::Value;
 use quorate_protocol::payment::{Action, Address, Asset, Movement, Token, Transfer};
 use quorate_protocol::wire::{self, BallotState};
@@ -149,17 +148,10 @@ impl Found {
 
     /// Replaces the movements that the payment shows.
     pub(super) fn show(&mut self, viewer: &Viewer<'_>, all: &[Movement]) {
-        let write = |Movement { call, transfer, .. }: &Movement| {
-            let asset = viewer.book.asset_of(&transfer.token);
-            wire::Movement {
-                call: call.unwrap_or(0),
-                payee: transfer.payee.to_string(),
-                payee_name: name_of(viewer, &transfer.payee),
-                token: transfer.token.iter().map(Address::as_str).collect(),
-                amount: amount::write(transfer.units, asset.decimals),
-                asset: asset.symbol,
-                chain_memo: transfer.memo.clone(),
-            }
+        let write = |Movement { call, transfer, .. }: &Movement| wire::Movement {
+            call: call.unwrap_or(0),
+            payee_name: name_of(viewer, &transfer.payee),
+            ..viewer.book.movement(transfer)
         };
         self.payment.movements = all.iter().map(write).collect();
     }

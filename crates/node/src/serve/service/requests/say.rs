@@ -142,6 +142,11 @@ async fn refusals(
     Ok(all.collect())
 }
 
+/// A statement that the log has recorded, or would now refuse, has nothing more to wait for.
+pub(super) fn is_settled(engine: &Engine, said: &RequestBody) -> bool {
+    engine.state().takes_request(engine.node_id(), said) != Ok(true)
+}
+
 pub(super) fn repeat() -> ApiError {
     unavailable(
         "NOT_RECORDED",
@@ -229,17 +234,15 @@ impl<'a> Call<'a> {
             .map_err(|_| repeat())??)
     }
 
-    pub(super) async fn wait(
+    pub(super) async fn wait<T: Send + Sync + 'static>(
         &self,
-        ids: Vec<TxId>,
-        is_done: impl Fn(&Engine, usize, &TxId) -> bool + Clone + Send + 'static,
+        items: Vec<T>,
+        is_done: fn(&Engine, &T) -> bool,
     ) -> Result<(), ApiError> {
-        let ids = Arc::new(ids);
+        let items = Arc::new(items);
         let look = move |engine: &Engine| {
-            let mut latest_first = ids.iter().enumerate().rev();
-            latest_first
-                .all(|(at, it)| is_done(engine, at, it))
-                .then_some(())
+            let mut latest_first = items.iter().rev();
+            latest_first.all(|it| is_done(engine, it)).then_some(())
         };
         let done = self.api.mailbox.until(&self.api.pulse, look);
         Ok(tokio::time::timeout_at(self.until, done)
@@ -318,17 +321,12 @@ impl<'a> Call<'a> {
             expires_ms = self.api.runs.begin(&maker, expires_ms, &expiries, now_ms)?;
             new.iter_mut().for_each(|it| it.expires_ms = expires_ms);
         }
-        let (created, wanted) = (new.len() as u32, Arc::new(new.clone()));
-        let ids = new.iter().map(|it| it.tx_id.clone()).collect();
-        self.say(new)
+        let created = new.len() as u32;
+        self.say(new.clone())
             .await?
             .into_iter()
             .try_for_each(|it| it.map(drop))?;
-        // A request that the log would now refuse has nothing more to wait for.
-        let is_done = move |engine: &Engine, at: usize, _: &TxId| {
-            engine.state().takes_request(engine.node_id(), &wanted[at]) != Ok(true)
-        };
-        self.wait(ids, is_done).await?;
+        self.wait(new, is_settled).await?;
         let (rows, standings) = rows(&mut viewer, items).await?;
         let mut payments = Vec::with_capacity(rows.len());
         for (row, standing) in rows.into_iter().zip(standings) {
@@ -423,7 +421,7 @@ impl<'a> Call<'a> {
                 all.push(said);
             }
         }
-        let ids = all.iter().map(|it| it.tx_id.clone()).collect();
+        let ids: Vec<TxId> = all.iter().map(|it| it.tx_id.clone()).collect();
         for (at, verdict) in places.into_iter().zip(self.say(all).await?) {
             match verdict {
                 Ok(Accepted::Done) | Err(Reject::Request(RequestError::Unknown(_))) => {}
@@ -439,7 +437,7 @@ impl<'a> Call<'a> {
                 Err(reject) => return Err(reject.into()),
             }
         }
-        self.wait(ids, |engine, _, tx_id| !engine.is_answering(tx_id))
+        self.wait(ids, |engine, tx_id| !engine.is_answering(tx_id))
             .await?;
         let after = viewer.look_up(&names, |engine, (tx_id, digest)| {
             let request = engine.state().requested(tx_id)?.of_digest(digest)?;
