@@ -18,9 +18,10 @@ bench-peers: ## Compare the throughput and latency of PBFT with CometBFT (10 min
 	tools/bench-peers $(TARGET)/measure/quorate $(TOOLS)/bin/cometbft
 
 .PHONY: bench-chain
-bench-chain: ## Measure payments a minute from one Ethereum account, in bundles and one at a time (6 minutes)
+bench-chain: ## Measure payments a minute from one Ethereum account, in bundles and one at a time, and from a spreadsheet
 	@tools/setup chain
 	cargo run --locked --release -p quorate-node --example payments
+	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture ethereum::invoices::bench
 
 .PHONY: bench-bitcoin
 bench-bitcoin: ## Measure the size of 500 payments in bitcoin, and a node's memory while it scans full blocks

@@ -88,6 +88,8 @@ impl Scratch {
         }
         // Every node would read the system's CAs a second time from this directory.
         test.env_remove("SSL_CERT_DIR");
+        // Users of the SDKs set this variable, but the tests must check the binary of this build.
+        test.env_remove("QUORATE_BIN");
         test.env("TMPDIR", &self.dir);
         if is_plain {
             test.env("PATH", self.dir.join("bin"));

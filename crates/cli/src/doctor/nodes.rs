@@ -120,6 +120,7 @@ fn one(node: &Seen, findings: &mut Findings) {
         return;
     }
     expiry(findings, name, info.certificate_not_after_ms, clock_ms());
+    versions(node, findings);
     let cluster_id = hex::encode(&info.cluster_id);
     if let Some(pinned) = node.pinned.as_ref().filter(|pinned| **pinned != cluster_id) {
         let found =
@@ -127,6 +128,22 @@ fn one(node: &Seen, findings: &mut Findings) {
         let advice = "compare the cluster ids with the other trustees. Either this is another \
              cluster with the same name, or the context is outdated";
         findings.bad("cluster", (name, found), advice);
+    }
+}
+
+/// Names the members that have another version than this command. A trustee can ask only its own
+/// node, which knows the versions of the peers that it has reached.
+fn versions(node: &Seen, findings: &mut Findings) {
+    let own = env!("CARGO_PKG_VERSION");
+    let mut all = vec![(&node.info.node_id, &node.info.version)];
+    all.extend(node.peers.iter().map(|it| (&it.node_id, &it.version)));
+    for (name, version) in all {
+        if !version.is_empty() && version != own {
+            let found = format!("last reported {version}, but this command has {own}");
+            let advice = "finish the upgrade of the nodes and of this command \
+                 (see docs/operate/upgrading.md)";
+            findings.warn("version", (name, found), advice);
+        }
     }
 }
 

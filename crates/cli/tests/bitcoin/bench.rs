@@ -1,4 +1,4 @@
-//! `make bench ONLY=bitcoin` measures the size of a batch of payments, and the memory for full blocks.
+//! `make bench ONLY=bitcoin` measures the rate and the size of payments, and the memory for full blocks.
 
 use std::time::Instant;
 
@@ -67,6 +67,10 @@ fn batches_are_small_and_full_blocks_fit_in_memory() {
     );
     assert!(sizes.len() <= 3 && each <= 40.0);
     confirm(net, &all[4], PAYMENTS);
+    let rate = f64::from(PAYMENTS) * 60.0 / began.elapsed().as_secs_f64();
+    println!(
+        "bitcoin: {rate:.0} payments a minute from the request to CONFIRMED, with blocks on demand"
+    );
     net.assert_paid_once(0..PAYMENTS);
     // The export must not ask for the block's time once for each payment.
     assert!(club.endpoints[4].calls("getblockheader") < PAYMENTS as usize / 2);

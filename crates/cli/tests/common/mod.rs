@@ -122,9 +122,11 @@ impl Home {
         self.dir.path()
     }
 
-    /// The binary, in this home, with nothing of the surroundings' settings.
+    /// The binary, in this home, with nothing of the surroundings' settings. `QUORATE_BIN` can give
+    /// the absolute path of another build, so that a benchmark measures an optimised one.
     pub(crate) fn command(&self) -> Command {
-        let current = env!("CARGO_BIN_EXE_quorate");
+        let named = std::env::var("QUORATE_BIN");
+        let current = named.as_deref().unwrap_or(env!("CARGO_BIN_EXE_quorate"));
         self.command_of(self.release.as_deref().unwrap_or(current))
     }
 
@@ -364,6 +366,23 @@ pub(crate) fn until_streams(home: &Home, node: &str) -> Value {
         let mut all = peers["peers"].as_array()?.iter();
         all.all(|peer| peer["connected"] == true).then_some(peers)
     })
+}
+
+/// Waits until `doctor`, with these flags, warns of the version of exactly these nodes.
+#[track_caller]
+pub(crate) fn until_named_as_old(home: &Home, flags: &[&str], older: &[&str]) {
+    until(&format!("doctor {flags:?} to name {older:?}"), || {
+        let report = home
+            .run(&[&["doctor", "--json"][..], flags].concat())
+            .json();
+        let findings = report["findings"].as_array()?.iter();
+        let versions = Vec::from_iter(findings.filter(|it| it["check"] == "version"));
+        let warnings = versions.iter().filter(|it| it["level"] == "warn");
+        let subjects = warnings.flat_map(|it| text(&it["subject"]).split(", "));
+        // An account's name may follow the node's.
+        let named = Vec::from_iter(subjects.filter_map(|it| it.split(' ').next()));
+        (!versions.is_empty() && named == older).then_some(())
+    });
 }
 
 /// CA, request, certificate, client, rules: in `certs/` and `genesis.rules`, for one

@@ -14,7 +14,9 @@ use super::bridge;
 use crate::common::by_hand::{Cluster, PBFT, with_etcd};
 use crate::common::test_chain::{ETHER, start_anvil};
 use crate::common::trustee::Trustee;
-use crate::common::{Home, Running, paid_once, run, until, until_audited, until_status};
+use crate::common::{
+    Home, Running, paid_once, run, until, until_audited, until_named_as_old, until_status,
+};
 use crate::policy::until_policy;
 
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
@@ -340,6 +342,11 @@ fn until_info(home: &Home, node: &str, is_so: impl Fn(&Value) -> bool) -> Value 
 
 /// Checks what `info` and `doctor` say at an upgraded node while `older` have not been upgraded.
 fn names_the_old_members(home: &Home, release: Release, node: &str, older: &[&str]) {
+    // A node reads its peers' versions at its start and then once a minute, so only the node that
+    // was upgraded last has current ones.
+    if node == NAMES[NAMES.len() - older.len() - 1] {
+        until_named_as_old(home, &["--node", node], older);
+    }
     // A release that speaks the newest protocol version holds nothing back.
     let older = if release.protocol < PROTOCOL_VERSION {
         older

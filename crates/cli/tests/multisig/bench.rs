@@ -42,6 +42,12 @@ fn measure(kind: fn(u16) -> Devnet) {
         "{name}: {rate:.0} payments a minute from the request to CONFIRMED, and at most {memory} MB in a node"
     );
 
+    // Four other nodes can confirm a payment before the first has read it.
+    until("the first node to become idle", || {
+        let before = club.endpoints[0].calls();
+        std::thread::sleep(Duration::from_secs(10));
+        (club.endpoints[0].calls() == before).then_some(())
+    });
     let (before, began) = (club.endpoints[0].calls(), Instant::now());
     std::thread::sleep(IDLE);
     let daily =

@@ -37,6 +37,8 @@ fn measure<'a>(name: &str, chain: Chain<'a>, plan: Plan, settings: &[(&str, &str
     stage.confirm();
     let confirmed = began.elapsed();
     println!("{name}: {INVOICES} invoices paid in {paid:.0?}, and confirmed in {confirmed:.0?}");
+    let rate = f64::from(INVOICES) * 60.0 / confirmed.as_secs_f64();
+    println!("{name}: {rate:.0} payments a minute from the request to CONFIRMED");
     for it in stage.club.endpoints.iter().map(|it| it.counts()) {
         let (total, refused, methods) = (it.total(), it.refused, it.methods);
         println!(

@@ -22,7 +22,7 @@ use super::stage::{ALICE, BOB};
 use crate::common::club::Club;
 use crate::common::test_chain::start_anvil;
 use crate::common::trustee::{CONFIG, Trustee, accept_with};
-use crate::common::{PATIENCE, Run, Running, text, until};
+use crate::common::{PATIENCE, Run, Running, text, until, until_named_as_old};
 
 /// The first account pays on the chain, and the second decides numbers.
 const ACCOUNTS: [&str; 2] = ["main", "deeds"];
@@ -161,7 +161,8 @@ fn back_up(bob: &Trustee) {
 }
 
 fn run(chain: Chain<'_>) {
-    let members = ["alice", "bob", "carol"].map(|name| {
+    let names = ["alice", "bob", "carol"];
+    let members = names.map(|name| {
         let mut it = Trustee::new(name);
         it.home.release = Some(std::env::var("E47E296_QUORATE").expect("E47E296_QUORATE"));
         (it, String::new())
@@ -196,6 +197,12 @@ fn run(chain: Chain<'_>) {
         all[at].home.release = None;
         nodes[at][account] = start(&all[at], account);
         all[at].until_ready();
+        let home = &all[at].home;
+        until_named_as_old(home, &["--account", ACCOUNTS[account]], &names[at + 1..]);
+        if invoice == 0 {
+            // Alice's own node of the second account is still old too.
+            until_named_as_old(home, &["--account", ACCOUNTS[1]], &names);
+        }
         until("the claim of the other account", || {
             let run = all[ALICE].try_run("approve twice --account deeds --yes");
             assert_ne!(run.code, 0, "{}", run.stdout);
