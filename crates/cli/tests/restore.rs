@@ -258,6 +258,12 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
         "backup x -c own/config.toml --encrypt-to nobody",
         "recipient",
     );
+    let run = me.try_run("backup x -c own/config.toml --encrypt-to AGE-SECRET-KEY-1S3CRET");
+    let said = run.stdout + &run.stderr;
+    assert!(
+        said.contains("private key") && !said.contains("S3CRET"),
+        "{said}"
+    );
     assert!(!home.join("x").exists());
 
     is_refused(me, "restore plain", "already holds");

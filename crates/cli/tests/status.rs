@@ -82,7 +82,12 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
         until_problems(alice, flags, &["no policy", "no backup"]).expect(0);
     }
     assert_eq!(follow(alice, "", "age-keygen")["last_backup_ms"], 0);
-    alice.write("own/data/last-backup", "2020-01-01T00:00:00Z\n");
+    let record = alice.read("own/data/last-backup");
+    let (_, keys) = record.split_once('\n').unwrap();
+    alice.write(
+        "own/data/last-backup",
+        &format!("2020-01-01T00:00:00Z\n{keys}"),
+    );
     until_problems(alice, "", &["no policy", "the last backup is dated"]);
     let key = alice.read("own/backup.pub");
     has(
@@ -142,7 +147,12 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
     alice.write(list, &good);
     until_problems(alice, "", &["no policy"]);
 
+    // The record of other keys does not count, and a backup without keys does not renew it.
+    carol.write("own/data/last-backup", &record);
     carol.run(&format!("backup {config} saved"));
+    until_problems(carol, "", &["no policy", "no backup"]);
+    carol.run(&format!("backup {config} --encrypt-to {key} all.age"));
+    let record = carol.read("own/data/last-backup");
     drop(third);
     until_problems(alice, "", &["no policy", "no_node_to_spare"]);
     std::fs::remove_dir_all(carol.home.path().join("own/data")).unwrap();
@@ -154,7 +164,7 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
         &["quarantine"],
     );
     // That backup has no keys, so the restore has not recorded it.
-    carol.write("own/data/last-backup", &alice.read("own/data/last-backup"));
+    carol.write("own/data/last-backup", &record);
     let _third = carol.start();
     carol.until_ready_says("paused");
     until_problems(carol, "", &["no policy", "quarantine"]).expect(1);

@@ -10,6 +10,7 @@ use crate::output::Out;
 use crate::{config_file, files};
 
 /// The file in an account's `data_dir` that holds the time of its last backup, in RFC 3339.
+/// Its second line has the digests of the keys that are saved.
 pub const LAST_BACKUP: &str = "last-backup";
 
 const FILE: &str = "config.toml";

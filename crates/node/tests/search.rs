@@ -1,5 +1,6 @@
 //! Tests the search and the list of payment runs, and that their stored data survives an upgrade.
 
+use prost::Message as _;
 use quorate_grpc::v1::request_service_client::RequestServiceClient;
 use quorate_protocol::wire::{
     self, BallotState, ListRunsRequest, PaymentScope, PaymentStage, RequestAct,
@@ -172,6 +173,8 @@ async fn payments_are_found_summed_and_grouped() {
     let open = search(&cluster, |it| it.set_stage(PaymentStage::Open)).await;
     assert_eq!(open.payments[0].requested_by_person, "client");
     check_runs(&cluster).await;
+    check_page_len(&cluster).await;
+    check_screening(&cluster).await;
 }
 
 async fn check_filters(cluster: &Cluster) {
@@ -279,4 +282,64 @@ async fn check_runs(cluster: &Cluster) {
     assert_eq!((small.exceptions, &*small.first.unwrap().tx_id), (1, "b"));
     let costly = create(cluster, &["x,Müller,60000,USD", "y,Müller,70000,USD"]).await;
     assert_eq!(list(1, 0, costly.run).await.runs[0].exceptions, 2);
+}
+
+/// Each of these rows has its value twice, and once more in hexadecimal, so they exceed one answer.
+async fn check_page_len(cluster: &Cluster) {
+    let mut client = requests(cluster, 0, "client");
+    let long = |at: u16| wire::RequestItem {
+        tx_id: format!("long-{at}"),
+        what: Some(wire::request_item::What::Value(wire::Choice {
+            kind: Some(wire::choice::Kind::Data(at.to_be_bytes().repeat(512))),
+        })),
+        memo: String::new(),
+    };
+    for part in [0..400, 400..800] {
+        let made = client.create_requests(wire::CreateRequestsRequest {
+            items: part.map(long).collect(),
+            lifetime_ms: 0,
+        });
+        let made = made.await.unwrap().into_inner().payments;
+        let cancel = wire::CancelRequestsRequest {
+            requests: made.iter().flat_map(named).collect(),
+        };
+        client.cancel_requests(cancel).await.unwrap();
+    }
+    let (mut page_token, mut rows) = (String::new(), 0);
+    loop {
+        let page = client.list_payments(wire::ListPaymentsRequest {
+            scope: PaymentScope::History.into(),
+            page_size: 1000,
+            page_token,
+            ..Default::default()
+        });
+        let page = page.await.unwrap().into_inner();
+        assert!(page.encoded_len() < 3_200_000);
+        rows += page
+            .payments
+            .iter()
+            .filter(|it| it.tx_id.starts_with("long-"))
+            .count();
+        page_token = page.next_page_token;
+        if page_token.is_empty() {
+            break;
+        }
+    }
+    assert_eq!(rows, 800);
+}
+
+/// A rule approves all 119 open rows of the large run, although only 100 are screened together.
+async fn check_screening(cluster: &Cluster) {
+    let policy = "rule = [{ name = 'small', up_to = '120 USD', result = 'approve' }]";
+    std::fs::write(cluster.home(0).join("data/policy.toml"), policy).unwrap();
+    let approved = again_while(
+        |_| true,
+        async || {
+            let page = search(cluster, |it| (it.text, it.page_size) = ("row-".into(), 200)).await;
+            let answers = page.payments.iter().map(wire::Payment::own_answer);
+            let count = answers.filter(|it| *it == RequestAct::Approve).count();
+            (count >= 119).then_some(count).ok_or(count)
+        },
+    );
+    assert_eq!(approved.await, Ok(119));
 }

@@ -13,7 +13,7 @@ use quorate_node::config::{Explained, Origin, SettingLocation};
 use quorate_node::offline::backup::{DATABASES, UNCONFIRMED};
 use quorate_tls::pki::{self, ISSUED_EXTENSION, ISSUED_GAP};
 
-use super::{MANIFEST, Manifest, Place, age, danger, name_of};
+use super::{MANIFEST, Manifest, Place, age, danger, key_digests, name_of};
 use crate::contexts::Contexts;
 use crate::output::clock_ms;
 use crate::{config_file, files};
@@ -85,6 +85,7 @@ pub(crate) fn gather(
     let config = &explained.config;
     let manifest = Manifest {
         made_ms: Some(clock_ms()),
+        keys: key_digests(config),
         ..describe(config_path, config)
     };
     let data_dir = manifest.data_dir.clone();

@@ -15,6 +15,7 @@ use std::io::{BufRead as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use quorate_console::configs::LAST_BACKUP;
+use quorate_node::Config;
 use quorate_node::offline::backup::DATABASES;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -35,6 +36,9 @@ pub(crate) struct Manifest {
     #[serde(default)]
     pub(crate) further: Vec<String>,
     pub(crate) made_ms: Option<u64>,
+    /// The node's [`key_digests`] at that time.
+    #[serde(default)]
+    pub(crate) keys: Vec<String>,
     pub(crate) config: PathBuf,
     pub(crate) data_dir: PathBuf,
     pub(crate) listen_addr: String,
@@ -49,14 +53,14 @@ pub(crate) struct Manifest {
 }
 
 impl Manifest {
-    /// Records the backup's time in the data directory, for `status` and `doctor`.
+    /// Records the backup's time and keys in the data directory, for `status` and `doctor`.
     pub(crate) fn record_time(&self) -> anyhow::Result<()> {
         if let Some(time) = self
             .made_ms
             .and_then(|it| quorate_date::Style::Iso.format(it))
         {
             let mut file = tempfile::NamedTempFile::with_suffix_in(".tmp", &self.data_dir)?;
-            writeln!(file, "{time}")?;
+            writeln!(file, "{time}\n{}", self.keys.join(" "))?;
             Place::of(&self.data_dir)?
                 .with_mode(0o644)
                 .apply(file.as_file())?;
@@ -72,6 +76,19 @@ impl Manifest {
         all.map(|(path, why)| format!("{}: {why}", path.display()))
             .collect()
     }
+}
+
+/// The digests of the signing keys that are in readable files.
+pub(crate) fn key_digests(config: &Config) -> Vec<String> {
+    let names = [
+        "keys.vote_key_path",
+        "keys.node_key_path",
+        "keys.chain_key_path",
+        "chain.key_path",
+        "chain.wallet_key_path",
+    ];
+    let digest = |name: &str| digest_of(Path::new(config.chain.settings.text(name)?)).ok();
+    names.into_iter().filter_map(digest).collect()
 }
 
 /// The directory of a further account within a backup.

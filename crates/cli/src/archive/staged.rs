@@ -132,6 +132,7 @@ impl Staged {
                 .map(|it| (it.to_owned(), owner.with_mode(0o700)))
                 .collect();
             (manifest.made_ms, manifest.digests) = (old.made_ms, old.digests);
+            manifest.keys = old.keys;
         }
         let mut near = std::env::temp_dir();
         if !is_dry_run {

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use crate::accounts::Results;
 use crate::archive::gather::{gather, whole};
 use crate::archive::{MANIFEST, Manifest, age, digest_of, dir_of, summary};
+use crate::doctor::upkeep::last_backup;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::{Out, clock_ms};
@@ -68,6 +69,8 @@ type Account = (Option<String>, PathBuf);
 struct Part {
     manifest: Manifest,
     contents: BTreeMap<PathBuf, Vec<u8>>,
+    /// Whether an earlier backup has the present keys.
+    has_saved_keys: bool,
 }
 
 pub(crate) fn run(args: &BackupArgs, out: Out) -> Outcome {
@@ -164,7 +167,11 @@ fn read(args: &BackupArgs, accounts: &[Account], out: Out) -> Outcome<Vec<Part>>
             for (_, config) in accounts {
                 manifest.left_out.remove(&whole(&config.with_file_name("")));
             }
-            Ok(Part { manifest, contents })
+            Ok(Part {
+                manifest,
+                contents,
+                has_saved_keys: matches!(last_backup(&explained.config), Ok(Some(_))),
+            })
         };
         match read() {
             Ok(part) => parts.push(part),
@@ -191,7 +198,8 @@ fn one(args: &BackupArgs, accounts: &[Account], to: &Path, out: Out) -> Outcome<
     parts[0].manifest.further = Vec::from_iter(accounts[1..].iter().filter_map(|it| it.0.clone()));
     let copies = write(args, &mut parts, &files::absolute(to), out).map_err(not_made)?;
     let (to, mut json) = (to.display().to_string(), Vec::new());
-    for (Part { manifest, contents }, Backup { segments, bytes }) in parts.iter().zip(copies) {
+    for (part, Backup { segments, bytes }) in parts.iter().zip(copies) {
+        let (manifest, contents) = (&part.manifest, &part.contents);
         json.push(json!({
             "dir": to, "account": manifest.account, "segments": segments, "bytes": bytes,
             "encrypted": !args.encrypt_to.is_empty(),
@@ -207,7 +215,7 @@ fn one(args: &BackupArgs, accounts: &[Account], to: &Path, out: Out) -> Outcome<
             manifest.files.len(),
             (bytes as f64 + contents.values().map(Vec::len).sum::<usize>() as f64) / 1e6,
         ));
-        if args.encrypt_to.is_empty() && !manifest.data_dir.join(configs::LAST_BACKUP).exists() {
+        if args.encrypt_to.is_empty() && !part.has_saved_keys {
             out.note(
                 "warning: no backup of this account's keys is recorded. Make one with --encrypt-to",
             );
@@ -241,7 +249,10 @@ fn write(args: &BackupArgs, parts: &mut [Part], to: &Path, out: Out) -> Result<V
     let dir = scratch.path().join("backup");
     // An entry without bytes is a database, which is in `dir`.
     let (mut copies, mut entries) = (Vec::new(), Vec::new());
-    for Part { manifest, contents } in parts {
+    for Part {
+        manifest, contents, ..
+    } in parts
+    {
         let further = manifest.account.as_deref().filter(|_| !copies.is_empty());
         let within = further.map(dir_of).unwrap_or_default();
         let own = dir.join(&within);
@@ -298,7 +309,8 @@ fn write(args: &BackupArgs, parts: &mut [Part], to: &Path, out: Out) -> Result<V
 }
 
 fn recipient(text: &str) -> Result<String, &'static str> {
-    (text.starts_with("age1") || text.starts_with("ssh-"))
+    // `run` refuses a private key, because the error of clap would repeat it.
+    (text.starts_with("age1") || text.starts_with("ssh-") || text.contains("AGE-SECRET-KEY"))
         .then(|| text.to_owned())
         .ok_or("the recipient must be the public key itself (age1…), which `age-keygen -y FILE` prints")
 }

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
+use futures_util::future::join_all;
 use quorate_console::configs;
 
+use crate::accounts::warn_of_missed;
 use crate::doctor::{Findings, accounts, machine, nodes};
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
@@ -86,6 +88,9 @@ pub(crate) async fn run(mut args: DoctorArgs, out: Out) -> Outcome {
     if named || args.config.is_none() {
         args.operator.all |= !named;
         let trustees = args.operator.nodes()?;
+        if args.all_accounts {
+            join_all(trustees.iter().map(|it| warn_of_missed(it, out))).await;
+        }
         let mut by_account = BTreeMap::<_, Vec<_>>::new();
         for target in args.operator.remote.on_every_account(trustees.clone())? {
             by_account

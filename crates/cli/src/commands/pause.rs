@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
@@ -11,14 +12,18 @@ use quorate_node::Config;
 use quorate_node::offline::backup::UNCONFIRMED;
 use quorate_wire::v1::{BallotState, PauseRequest, ResumeRequest, RulesDocument};
 use serde_json::json;
+use tokio::time::timeout;
 
-use crate::accounts::missed_by;
+use crate::accounts::{missed_by, warn_of_missed};
 use crate::client::{Client, current};
 use crate::failure::{Failure, Outcome};
 use crate::operator::OperatorArgs;
 use crate::output::Out;
 use crate::remote::{RemoteArgs, Target};
 use crate::rounds::{Round, each};
+
+/// How long a node that stalls after its pause may delay the results.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 const PAUSE: &str = "\
 Examples:
@@ -88,22 +93,32 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
     };
     let mut trustees = args.remote.named()?;
     let targets = args.remote.on_every_account(trustees.clone())?;
-    let act = async |target: &Target| Client::connect(target)?.pause(request.clone()).await;
-    let round = each(targets.clone(), act).await;
+    let connect_and_pause = async |target: &Target| -> Outcome<_> {
+        let client = Client::connect(target)?;
+        Ok((client.pause(request.clone()).await?, client))
+    };
+    let paused = each(targets, connect_and_pause).await.answers.into_iter();
+    let (answers, clients): (Vec<_>, Vec<_>) = paused
+        .map(|(name, result)| match result {
+            Ok((answer, client)) => ((name, Ok(answer)), Some(client)),
+            Err(failure) => ((name, Err(failure)), None),
+        })
+        .unzip();
+    let round = Round { answers };
     out.json_pretty(&json!({ "nodes": round.json("PauseResponse") }));
     let names_one = args.remote.account.is_some() || args.remote.cluster_id.is_some();
     if names_one || round.good().next().is_none() {
         trustees.clear();
     }
-    let mut answers = Vec::new();
-    for ((name, answer), target) in round.answers.into_iter().zip(&targets) {
-        // The pause has succeeded even if the rules cannot be read.
-        let needed = match answer.is_ok() {
-            true => pauses_needed(target).await.ok(),
-            false => None,
-        };
-        answers.push((name, answer.map(|_| needed)));
-    }
+    // The pause has succeeded even if the rules cannot be read.
+    let needs = clients.iter().map(|it| async move {
+        timeout(PATIENCE, pauses_needed(it.as_ref()?))
+            .await
+            .ok()?
+            .ok()
+    });
+    let answers = round.answers.into_iter().zip(join_all(needs).await);
+    let answers = Vec::from_iter(answers.map(|((name, it), needed)| (name, it.map(|_| needed))));
     let shown = Round { answers }.shown(out, |needed| {
         let needed = needed.as_deref().unwrap_or("enough trustees are paused");
         format!("is paused. The cluster stops paying only when {needed}")
@@ -135,8 +150,8 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
 }
 
 /// Says how many trustees must pause this account, also under new rules that are already decided.
-async fn pauses_needed(target: &Target) -> Outcome<String> {
-    let answer = Client::connect(target)?.rules().await?;
+async fn pauses_needed(client: &Client) -> Outcome<String> {
+    let answer = client.rules().await?;
     let now = current(&answer)?;
     let mut text = format!(
         "{} of its {} trustees are paused",
@@ -174,10 +189,11 @@ fn confirm_restore(config: &Path) -> Outcome {
 
 pub(crate) async fn resume(mut args: ResumeArgs, out: Out) -> Outcome {
     let targets = match args.all_accounts {
-        true => args
-            .operator
-            .remote
-            .on_every_account(args.operator.nodes()?)?,
+        true => {
+            let trustees = args.operator.nodes()?;
+            join_all(trustees.iter().map(|it| warn_of_missed(it, out))).await;
+            args.operator.remote.on_every_account(trustees)?
+        }
         false => {
             args.operator.remote.pair(&mut args.config)?;
             args.operator.targets()?

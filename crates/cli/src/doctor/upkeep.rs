@@ -10,6 +10,7 @@ use quorate_wire::v1::{InfoResponse, PolicyMode};
 use tonic::Code;
 
 use super::{Findings, expiry};
+use crate::archive::key_digests;
 use crate::client::Client;
 use crate::output::{Out, ago, clock_ms};
 use crate::remote::Target;
@@ -51,13 +52,14 @@ pub(crate) fn local(target: &Target) -> Result<(PathBuf, Config), String> {
     }
 }
 
-/// When `quorate backup` last saved this account, if it has recorded that.
+/// When `quorate backup` last saved this account, if it has recorded that for the present keys.
 pub(crate) fn last_backup(config: &Config) -> Result<Option<u64>, String> {
     let path = config.node.data_dir.join(configs::LAST_BACKUP);
     match std::fs::read_to_string(&path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(format!("cannot read {}: {error}", path.display())),
-        Ok(text) => quorate_date::read_time(text.trim())
+        Ok(text) if key_digests(config).iter().any(|it| !text.contains(it)) => Ok(None),
+        Ok(text) => quorate_date::read_time(text.lines().next().unwrap_or_default())
             .map(Some)
             .ok_or(format!("{} does not hold a time", path.display())),
     }

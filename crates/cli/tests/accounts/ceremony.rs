@@ -299,6 +299,10 @@ fn single_files_are_followed_by_a_new_host_a_ca_by_hand_and_a_further_account() 
     conclude(all, "");
     // An old file does not bring the old address back.
     alice.run("setup accept old.cluster");
+    has(
+        &says(&alice.home, 0, "setup accept club.deeds.cluster"),
+        &["is outdated"],
+    );
     for config in [CONFIG, ADDED] {
         has(&alice.read(config), &[r#"["bob@localhost:"#]);
     }

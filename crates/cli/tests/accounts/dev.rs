@@ -223,9 +223,15 @@ fn no_account_is_guessed(home: &Home, dev: &Dev) {
     .expect(0);
 
     // Another person builds the same context by hand.
+    let [cert, key] = ["operator_cert", "operator_key"].map(|it| text(&first["nodes"][0][it]));
+    let operator = format!("--operator-cert {cert} --operator-key {key}");
     run(
         home,
-        &format!("config set-context own {} {}", at(&first), named(&first)),
+        &format!(
+            "config set-context own {} {} {operator}",
+            at(&first),
+            named(&first)
+        ),
     );
     // Until the context has the other accounts, only the node knows them.
     write(
@@ -254,6 +260,12 @@ fn no_account_is_guessed(home: &Home, dev: &Dev) {
         &says(home, 0, "addresses --proposed --all-accounts --node own"),
         &["own does not reach bitcoin, solana"],
     );
+    for command in ["resume", "doctor"] {
+        has(
+            &try_run(home, &format!("{command} --all-accounts --node own")).stderr,
+            &["own does not reach bitcoin, solana"],
+        );
+    }
     home.run(&[
         "status",
         "c",
@@ -479,6 +491,7 @@ fn a_stopped_account_is_named_and_stops_no_other(home: &Home, ui: &Ui) {
         (Some(1), 3),
         "{said}"
     );
+    assert_eq!(said.matches("1 of its 1").count(), 3, "{said}");
     run(home, "dev start node1 --account bitcoin --data-dir cluster");
     assert_eq!(
         says(home, 0, "resume --all-accounts")
@@ -512,7 +525,11 @@ fn a_pause_on_the_pages_covers_all_accounts(home: &Home, ui: &Ui) {
         &missed,
     );
     says(home, 0, "pause --node own --account atom");
-    let page = Ui::start_with(home, &["--node", "own"]).submit("/act?do=pause", "reason=again");
+    let partial = Ui::start_with(home, &["--node", "own"]);
+    let cancel = "/run?by=node1&expires=1&act=cancel";
+    has(&partial.page(cancel), &["does not reach bitcoin, solana"]);
+    assert!(!ui.page(cancel).contains("does not reach"));
+    let page = partial.submit("/act?do=pause", "reason=again");
     has(&page, &missed);
     has(&page, &["Not all accounts are paused"]);
     assert_eq!(paused_for("outdated-context"), [true, false, true, false]);

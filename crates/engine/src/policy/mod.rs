@@ -49,7 +49,7 @@ pub struct Scope {
     pub asset: Option<Asset>,
     /// The payee must be in one of these sets. Rules share the sets of named lists.
     pub payees: Option<Vec<Arc<BTreeSet<Address>>>>,
-    /// For a limit whose payees depend on the journal, the addresses that the address book has. Any
+    /// For a limit whose payees depend on the journal, the addresses that need no journal. Any
     /// other address may have been one of those payees before the journal was lost.
     pub remembered: Option<Arc<BTreeSet<Address>>>,
     /// The amount must be more than this, in the asset's smallest unit.

@@ -7,6 +7,7 @@ use axum::http::request::Parts;
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use prost::Message;
+use quorate_client::missed_accounts;
 
 use super::{Frame, Page, View, field, pause, problem};
 use crate::access::{Named, unknown_account};
@@ -91,6 +92,15 @@ impl Accounts {
     /// The accounts that have not answered.
     pub(super) fn missing(&self) -> Vec<&str> {
         self.failed.iter().map(|it| &*it.0).collect()
+    }
+
+    /// Warns whoever stops a run if the nodes know accounts that the caller does not have.
+    pub(super) async fn unreached(&self) -> Option<Markup> {
+        let clients = Vec::from_iter(self.frame.caller.nodes.iter().map(|it| it.client.clone()));
+        let names = missed_accounts(clients).await?.join(", ");
+        (!names.is_empty()).then(|| html! {
+            p .notice.bad { strong { "This page does not reach " (names) "." } " If this run has payments from there, they can still be paid. Ask your operator to stop them." }
+        })
     }
 
     /// Whether every account has answered. Only then may a page say that there is nothing.

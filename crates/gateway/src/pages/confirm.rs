@@ -295,10 +295,13 @@ pub(super) async fn submit(
     let rest = field(&form, "rest").parse().unwrap_or(0);
     let mut missing =
         BTreeSet::from_iter(form.iter().filter(|it| it.0 == "missing").map(|it| &*it.1));
+    let mut unreached = None;
     if next.is_some() && matches!(intent.act, RequestAct::Cancel | RequestAct::Withdraw) {
         missing.extend(accounts.missing());
+        unreached = accounts.unreached().await;
     }
-    if let ([(view, id, _)], 1, 0, true) = (&done[..], all, rest, missing.is_empty()) {
+    let is_whole = missing.is_empty() && unreached.is_none();
+    if let ([(view, id, _)], 1, 0, true) = (&done[..], all, rest, is_whole) {
         let done = if visit.is_browser {
             format!("&done={}", intent.name)
         } else {
@@ -315,6 +318,7 @@ pub(super) async fn submit(
     };
     let main = html! {
         @if let Some(problem) = &problem { (problem::notice(problem)) } @else { (forget(intent.name)) }
+        @if let Some(warning) = &unreached { (warning) }
         @for name in &missing {
             p .missing.notice.bad { strong { "The account " (name) " did not answer, so nothing was changed there." } " If this run has payments from it, they can still be paid. Open the run and repeat this step once the account answers." }
         }

@@ -81,6 +81,10 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
             Err(problem) => accounts.fail(at, problem),
         }
     }
+    let unreached = match act {
+        Some(_) => accounts.unreached().await,
+        None => None,
+    };
     let views = &accounts.views;
     let all = Vec::from_iter(
         found
@@ -93,8 +97,10 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
             .count()
     };
     accounts.is_live = act.is_none() && offers(intent.act) == 0 && all.len() <= MOST_LIVE;
-    let caveats =
-        html! { @for it in found.iter().flat_map(|it| &it.1.caveats) { p .notice.warn { (it) } } };
+    let caveats = html! {
+        @if let Some(warning) = &unreached { (warning) }
+        @for it in found.iter().flat_map(|it| &it.1.caveats) { p .notice.warn { (it) } }
+    };
     let (view, first) = match all[..] {
         [] => {
             let main = html! { (caveats) (empty("No payment of this run was found", &html! { "Search for its references under Payments." })) };

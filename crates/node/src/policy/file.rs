@@ -116,6 +116,8 @@ struct Reader<'a> {
     book: &'a Book,
     /// The address book with all addresses that people have ever added, if there are any.
     wide_book: Option<Payees>,
+    /// The policy's own lists that have a payee's name.
+    lists_with_names: BTreeSet<String>,
     /// Whether `address-book` means that list in what is being read.
     widens: bool,
     /// Whether a rule that permits payments names the list of added payees.
@@ -212,6 +214,7 @@ fn read(text: &str, whole: &Arc<Book>, dir: &Path) -> Read<Loaded> {
         lists: [(BOOK.to_owned(), all)].into(),
         restricts: false,
         wide_book: None,
+        lists_with_names: BTreeSet::new(),
         widens: true,
         names_added: false,
         has_added: false,
@@ -228,6 +231,9 @@ fn read(text: &str, whole: &Arc<Book>, dir: &Path) -> Read<Loaded> {
                 name,
                 "a list cannot have the name of a payee or of the address book",
             );
+        }
+        if entries.iter().any(|it| reader.names_payee(it)) {
+            reader.lists_with_names.insert(name.as_ref().clone());
         }
         let list = reader.named(entries)?;
         reader.lists.insert(name.as_ref().clone(), list);

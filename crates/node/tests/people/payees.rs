@@ -499,5 +499,32 @@ async fn a_limit_still_counts_a_payee_that_was_lost_with_the_journal() {
         },
     );
     assert_eq!(limit.await.unwrap().paid.parse::<f64>(), Ok(7.0));
+
+    // The address returns under another name. Only a limit without names can rule it out.
+    site.write(
+        "address-book.toml",
+        "payees = { Brief = 'dev:moved', Other = 'dev:brief' }",
+    );
+    let limits = ["Brief", "names", "dev:moved", "addresses"].map(|it| {
+        let name = it.replace(':', "-");
+        format!("{{ name = '{name}', payees = ['{it}'], amount = '9 USD', window = '24h' }}")
+    });
+    let policy = format!(
+        "lists = {{ names = ['Brief'], addresses = ['dev:moved'] }}
+         rule = [{{ name = 'all', result = 'allow' }}]
+         limit = [{}]",
+        limits.join(", ")
+    );
+    site.write("policy.toml", &policy);
+    let paid = again_while(
+        |_| true,
+        async || {
+            let policy = site.policy().get_policy(wire::GetPolicyRequest {}).await;
+            let limits = policy.unwrap().into_inner().limits;
+            let paid = Vec::from_iter(limits.iter().map(|it| it.paid.parse::<f64>()));
+            <[_; 4]>::try_from(paid)
+        },
+    );
+    assert_eq!(paid.await.unwrap(), [Ok(7.0), Ok(7.0), Ok(0.0), Ok(0.0)]);
     node.kill().await;
 }

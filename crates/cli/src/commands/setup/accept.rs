@@ -17,7 +17,7 @@ use quorate_protocol::chain_key::ChainKey;
 use quorate_protocol::rules::Member;
 use quorate_protocol::{Address, ClusterId, NodeId, Rules};
 use quorate_tls::Identity;
-use quorate_tls::pki::NodeFiles;
+use quorate_tls::pki::{self, NodeFiles};
 
 use super::{account, fingerprint, in_force};
 use crate::commands::policy::write_starting_files;
@@ -25,7 +25,7 @@ use crate::config_file::{self, Setting, path, text};
 use crate::contexts::Contexts;
 use crate::failure::{Failure, Outcome};
 use crate::files;
-use crate::output::Out;
+use crate::output::{Out, clock_ms};
 use crate::prompt::or_ask;
 use crate::setup_dirs::{Home, pem_blocks};
 use crate::setup_files::{ClusterFile, Envelope, Invitation, SetupFile as _};
@@ -93,6 +93,18 @@ fn own_name(home: &Home) -> Outcome<NodeId> {
 
 fn stage(dir: &Path, name: &str, bytes: &[u8]) -> Outcome<PathBuf> {
     files::write_atomically(&dir.join(name), bytes).map(|()| dir.join(name))
+}
+
+/// A line that sorts after those of earlier cluster files, because each `setup finish` dates and
+/// numbers a new revocation list. A date in the future must not block every later file.
+fn edition(dir: &Path, file: &Envelope<ClusterFile>) -> Option<String> {
+    let list = stage(dir, "edition", file.accounts.first()?.crl.as_bytes()).ok()?;
+    let list = pki::show_crls(&list)
+        .ok()?
+        .into_iter()
+        .max_by_key(|it| it.this_update_ms)?;
+    let made_ms = list.this_update_ms.min(clock_ms());
+    Some(format!("# {made_ms:020} {:020}", list.number))
 }
 
 impl AcceptArgs {
@@ -312,12 +324,13 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
             "Your node's TLS certificate expires at {ends} UTC."
         ));
     }
-    if has_old_rules || is_outdated {
-        out.note(format!("warning: {} is outdated. Where your rules, TLS certificate or revocation list are newer, you keep them", args.file.display()));
+    let edition = edition(scratch.path(), &file).unwrap_or_default();
+    if has_old_rules || is_outdated || all.iter().any(|it| it.has_later(&edition)) {
+        out.note(format!("warning: {} is outdated. Where your rules, peers, TLS certificate or revocation list are newer, you keep them", args.file.display()));
     }
     let was_single = was_set_up && home.list("accounts.all").is_empty();
     for it in &mut all {
-        it.install(is_outdated, out)
+        it.install(is_outdated, &edition, out)
             .map_err(|why| why.on_account(it.name))?;
     }
     if !unfit.is_empty() {
@@ -340,8 +353,14 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
 }
 
 impl Account<'_> {
+    /// Whether the account's peers are from a cluster file with a later [`edition`].
+    fn has_later(&self, edition: &str) -> bool {
+        let record = files::read_text(&self.home.file("peers.txt")).unwrap_or_default();
+        record.lines().any(|it| it.starts_with('#') && it > edition)
+    }
+
     /// `is_outdated` says that the trustee has already accepted a later cluster file.
-    fn install(&mut self, is_outdated: bool, out: Out) -> Outcome {
+    fn install(&mut self, is_outdated: bool, edition: &str, out: Out) -> Outcome {
         let (home, id) = (&self.home, self.rules.cluster_id());
         let file = home.file("cluster.rules");
         let (names, is_first_time) = (
@@ -359,7 +378,7 @@ impl Account<'_> {
         files::write_atomically(&file, &kept.file().encode_to_vec())?;
         self.invitation.ca = files::read_text(&home.first().file("ca.crt"))?;
         self.invitation.write(&home.invitation())?;
-        self.update_peers(is_outdated, out)?;
+        self.update_peers(is_outdated || self.has_later(edition), edition, out)?;
         if self.is_new {
             self.got_policy = self.write_policy(out)?;
             let pins = [
@@ -401,7 +420,7 @@ impl Account<'_> {
 
     /// Follows the members and their addresses, but keeps what the operator has entered by hand. The
     /// file `peers.txt` tells the two apart, because it has the entries of the previous cluster file.
-    fn update_peers(&self, is_outdated: bool, out: Out) -> Outcome {
+    fn update_peers(&self, is_outdated: bool, edition: &str, out: Out) -> Outcome {
         const KEY: &str = "network.bootstrap_peers";
         let name = |entry: &str| entry.split_once('@')?.0.parse::<NodeId>().ok();
         let (record, before) = (self.home.file("peers.txt"), self.home.list(KEY));
@@ -426,9 +445,10 @@ impl Account<'_> {
             let setting: Setting = (KEY.into(), now.into());
             config_file::set(&self.home.config(), &[setting])?;
         }
+        let lines = format!("{edition}\n{}", self.peers.join("\n"));
         match is_old {
             true => Ok(()),
-            false => files::write_atomically(&record, self.peers.join("\n").as_bytes()),
+            false => files::write_atomically(&record, lines.as_bytes()),
         }
     }
 }

@@ -14,6 +14,7 @@ use quorate_protocol::statement::check_memo;
 use serde::Deserialize;
 use toml::Spanned;
 
+use super::payees::ADDED;
 use super::values::{duration_ms, end_of_day_ms, entries, mask, parameter};
 use super::{Any, BOOK, List, Read, Reader, Text, wrong};
 
@@ -163,12 +164,17 @@ impl Reader<'_> {
             [&table.above, &table.up_to],
         )?;
         widen(&mut scope, former);
-        let has_name = |list: &List| {
-            list.as_ref()
-                .iter()
-                .any(|it| self.book.format.address(it.as_ref()).is_err())
-        };
-        if table.payees.as_ref().is_some_and(has_name) {
+        let payees = table
+            .payees
+            .as_ref()
+            .map_or(&[][..], |it| it.get_ref().as_slice());
+        if payees.iter().any(|it| self.names_payee(it)) {
+            // A name may have had any address, even one that the book now has under another name.
+            scope.remembered = Some(BTreeSet::new().into());
+        } else if payees
+            .iter()
+            .any(|it| [BOOK, ADDED].contains(&it.get_ref().as_str()))
+        {
             let book = self.wide_book.as_ref().unwrap_or(&self.lists[BOOK]);
             scope.remembered = Some(book.current.clone());
         }

@@ -119,6 +119,13 @@ impl Reader<'_> {
         })
     }
 
+    /// Whether an entry is a payee's name, or a list that has one.
+    pub(super) fn names_payee(&self, entry: &Text) -> bool {
+        let text = entry.get_ref().as_str();
+        self.lists_with_names.contains(text)
+            || !self.lists.contains_key(text) && self.book.format.address(text).is_err()
+    }
+
     /// Addresses, payees and the names of lists.
     pub(super) fn payees(&mut self, list: &List) -> Read<Vec<Payees>> {
         let (mut sets, mut single) = (Vec::new(), Vec::new());
