@@ -142,6 +142,12 @@ pub(crate) struct Home {
 }
 
 impl Home {
+    /// The first account's directory, given a file in it.
+    pub(crate) fn beside(file: &Path) -> Self {
+        let dir = file.with_file_name("");
+        Self { dir, added: None }
+    }
+
     /// The directory of an added account, or this one for the first account.
     pub(crate) fn of(&self, account: Option<&String>) -> Outcome<Self> {
         let Some(name) = account else {
@@ -269,10 +275,7 @@ impl Home {
 
 /// The directory with the key of this configuration's cluster CA, if this trustee is the founder.
 pub(crate) fn founder_dir(config: &Path) -> Option<PathBuf> {
-    let home = Home {
-        dir: config.with_file_name(""),
-        added: None,
-    };
+    let home = Home::beside(config);
     let recorded = files::read_text(&home.file(FOUNDER_PATH)).unwrap_or("founder".into());
     let dir = files::absolute(Path::new(recorded.trim_end()));
     let ca = files::read_text(&pki::cluster_ca_cert(&dir)).ok()?;

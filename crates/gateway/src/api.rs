@@ -18,7 +18,7 @@ use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
-use quorate_protocol::wire::{GetCertificateRequest, GetCertificateResponse, Proof, proof};
+use quorate_protocol::wire::{GetCertificateRequest, Proof, proof};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -286,7 +286,7 @@ async fn download(
     let request = GetCertificateRequest {
         tx_id: tx_id.clone(),
     };
-    let all: GetCertificateResponse = node.ask("VoteService/GetCertificate", request).await?;
+    let all = node.client.get_certificate(request).await?;
     let (proof, name) = match which.evidence {
         None => (all.proof, tx_id),
         Some(number) => {

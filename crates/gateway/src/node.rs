@@ -166,15 +166,6 @@ impl Node {
         Ok(self.client.call_encoded(method, request).await?)
     }
 
-    /// One call with messages.
-    pub(crate) async fn ask<A: Message + Default>(
-        &self,
-        method: &str,
-        request: impl Message,
-    ) -> Result<A, Problem> {
-        A::decode(self.call(method, request.encode_to_vec()).await?).map_err(Problem::internal)
-    }
-
     /// A call for a page, and how old its answer is: unless it must be `fresh`, another page's
     /// may do.
     pub(crate) async fn look<A: Message + Default>(

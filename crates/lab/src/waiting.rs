@@ -1,6 +1,6 @@
-//! Helpers with which the lab's commands wait for a ballot to reach a state.
+//! Helpers with which the lab's commands wait for a time, or for a ballot to reach a state.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_console::waiting::until_some;
 use quorate_wire::v1::{Ballot, BallotState};
@@ -15,6 +15,14 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// How long nodes may take to come into service. This is long because each node waits for all the
 /// others, and many nodes may share a small machine.
 pub(crate) const START: Duration = Duration::from_secs(120);
+
+/// Waits until this time, or forever if there is none.
+pub(crate) async fn until_time(time: Option<Instant>) {
+    match time {
+        Some(at) => tokio::time::sleep_until(at.into()).await,
+        None => std::future::pending().await,
+    }
+}
 
 /// Polls a ballot at one node until it meets a condition.
 ///

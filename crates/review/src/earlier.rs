@@ -120,6 +120,7 @@ pub(crate) async fn under_prefix(
                 // With the id that it has on another account, a row is refused here.
                 *own = found;
             } else if *id != own.tx_id {
+                // Only the message below reads this field, so no program takes the text for an id.
                 own.similar_tx_id = format!("{id} on the account {name}");
             }
         }

@@ -251,6 +251,17 @@ impl Group<'_> {
     }
 }
 
+/// How many different notices with this reason are shown in full.
+fn most_shown(reason: &str) -> usize {
+    use Finding::*;
+    match Finding::of(reason) {
+        Some(Declined | DeclinedBefore | DuplicateRow | RoundedDown | SimilarId) => usize::MAX,
+        Some(LimitWait | LikelyDuplicate | EarlierId | AmbiguousAmount) => 5,
+        _ if rank(reason) == Rank::Routine => 5,
+        _ => 50,
+    }
+}
+
 /// Groups notices by their reasons, gravest first.
 pub fn groups(notices: &[Notice]) -> Vec<Group<'_>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
@@ -268,29 +279,7 @@ pub fn groups(notices: &[Notice]) -> Vec<Group<'_>> {
                 gist(&it.message),
             )
         });
-        let most = match (rank, Finding::of(reason)) {
-            (
-                _,
-                Some(
-                    Finding::Declined
-                    | Finding::DeclinedBefore
-                    | Finding::DuplicateRow
-                    | Finding::RoundedDown
-                    | Finding::SimilarId,
-                ),
-            ) => usize::MAX,
-            (Rank::Routine, _)
-            | (
-                _,
-                Some(
-                    Finding::LimitWait
-                    | Finding::LikelyDuplicate
-                    | Finding::EarlierId
-                    | Finding::AmbiguousAmount,
-                ),
-            ) => 5,
-            _ => 50,
-        };
+        let most = most_shown(reason);
         // A notice about a whole column or worksheet cannot be named by a row.
         let more = shown
             .extract_if(most.min(shown.len()).., |it| {
@@ -298,11 +287,7 @@ pub fn groups(notices: &[Notice]) -> Vec<Group<'_>> {
             })
             .flatten()
             .collect();
-        let named = if is_decisive {
-            most.max(100)
-        } else {
-            most.max(10)
-        };
+        let named = most.max(if is_decisive { 100 } else { 10 });
         Group {
             reason,
             is_decisive,

@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::as_operator;
 use crate::output::{Out, clock, message_json};
-use crate::remote::{RemoteArgs, Target};
+use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -105,16 +105,12 @@ struct Who {
 }
 
 /// The node to call. All accounts share the people, so the first is as good as any other.
-fn target(remote: &RemoteArgs) -> Outcome<Target> {
+fn connect(remote: &RemoteArgs) -> Outcome<Client> {
     let trustee = as_operator(remote.trustee()?)?;
     match remote.account.is_some() || remote.cluster_id.is_some() {
-        true => remote.choose(trustee),
-        false => Ok(trustee),
+        true => Client::connect(&remote.choose(trustee)?),
+        false => Client::connect(&trustee),
     }
-}
-
-fn connect(remote: &RemoteArgs) -> Outcome<Client> {
-    Client::connect(&target(remote)?)
 }
 
 pub(crate) async fn run(args: PeopleArgs, out: Out) -> Outcome {
@@ -130,14 +126,12 @@ pub(crate) async fn run(args: PeopleArgs, out: Out) -> Outcome {
                 url: url.unwrap_or_default(),
             };
             let invited = connect(&remote)?.invite_person(request).await?;
-            out.json_pretty(&message_json("InvitePersonResponse", &invited));
             print_link(&name, &invited, out);
         }
         Command::AddPasskey(Who { name, remote }) => {
             let request = AddPasskeyRequest { name: name.clone() };
             let added = connect(&remote)?.add_passkey(request).await?;
             let invited = added.invitation.unwrap_or_default();
-            out.json_pretty(&message_json("InvitePersonResponse", &invited));
             print_link(&name, &invited, out);
         }
         Command::RemovePasskey { who, code } => {
@@ -188,6 +182,7 @@ pub(crate) async fn run(args: PeopleArgs, out: Out) -> Outcome {
 }
 
 fn print_link(name: &str, invited: &InvitePersonResponse, out: Out) {
+    out.json_pretty(&message_json("InvitePersonResponse", invited));
     out.line(format!(
         "Send this link to {name}. It works once, until {}:\n  {}\n\
          {name} then sees a code. Get it in person or on a call, and run:\n  \

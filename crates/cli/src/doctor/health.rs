@@ -1,14 +1,13 @@
 //! Turns what one node reports into findings, and names the cause of each, so that a cause and its
 //! consequences are shown as one finding.
 
+use quorate_engine::Engine;
 use quorate_wire::v1::{ChainStatus, InfoResponse, PeerNode};
 
 use super::{Findings, Level};
 
 /// How many revisions the audit record may lag behind the replicated log without a warning.
 pub(super) const AUDIT_LAG: u64 = 1_000;
-
-pub(crate) const RESTORER: &str = quorate_engine::Engine::RESTORER;
 
 /// The cause of findings about TLS files that cannot be loaded.
 pub(super) const TLS_FILES: &str = "TLS files";
@@ -226,7 +225,7 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
         };
         let found = format!("{}: {}", warning.cause, warning.detail);
         let cause = match warning.cause.as_str() {
-            "paused" if warning.detail.starts_with(RESTORER) => {
+            "paused" if warning.detail.starts_with(Engine::RESTORER) => {
                 let found =
                     "paused: it was restored from a backup, and nobody has confirmed the restore";
                 let advice = "run `quorate status` on the node's machine, which says what to check and how to confirm it";
@@ -253,7 +252,7 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
                 "docs/build/bridge.md"
             }
             "automation_stopped" => "docs/build/callbacks.md",
-            "paused" | "policy_invalid" | "approval_held" | "address_book_invalid" => {
+            "paused" | "policy_invalid" | "payee_unannounced" | "payee_stalled" => {
                 "docs/operate/policy.md"
             }
             "revocations_ignored" => "docs/operate/certificates.md#revocation-lists",
@@ -262,7 +261,6 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
                 "docs/operate/upgrading.md"
             }
             "signer_slow" => "docs/operate/keys.md",
-            "payee_unannounced" | "payee_stalled" => "docs/operate/policy.md",
             "passkeys_missing" => "docs/operate/people.md",
             "ids_unchecked" => "docs/operate/accounts.md",
             "webhook_failing" => "docs/build/notifications.md",
@@ -416,7 +414,10 @@ mod tests {
         let stopped = |why: &str| InfoResponse {
             signing_stopped: why.into(),
             causes: vec![said("signing_stopped", why)],
-            warnings: vec![said("paused", RESTORER), said("no_node_to_spare", "2 of 3")],
+            warnings: vec![
+                said("paused", Engine::RESTORER),
+                said("no_node_to_spare", "2 of 3"),
+            ],
             pbft: Some(PbftStatus {
                 quiet: true,
                 summary: "quiet".into(),

@@ -291,22 +291,16 @@ fn certificate(config: &Config, rules: Option<&Rules>, findings: &mut Findings) 
     }
     names(config, &facts, findings);
     let own_ca = &config.mtls.clients_ca_path;
-    match std::fs::read(own_ca) {
-        Err(error) => findings.bad(
-            "certificate",
-            (own_ca.display(), error),
-            "set mtls.clients_ca_path to the trustee's own CA certificate, which `quorate certs \
-             request` created. Without it, the node accepts no client and no operator",
-        ),
-        Ok(pem) => match pki::show(&pem) {
-            Err(error) => findings.bad(
-                "certificate",
-                (own_ca.display(), error),
-                "set mtls.clients_ca_path to the trustee's own CA certificate, which `quorate \
-                 certs request` created",
-            ),
-            Ok(_) => upkeep::expiries(config, findings),
-        },
+    let advice = "set mtls.clients_ca_path to the trustee's own CA certificate, which `quorate \
+                  certs request` created";
+    match std::fs::read(own_ca).map(|pem| pki::show(&pem)) {
+        Err(error) => {
+            let advice =
+                format!("{advice}. Without it, the node accepts no client and no operator");
+            findings.bad("certificate", (own_ca.display(), error), &advice);
+        }
+        Ok(Err(error)) => findings.bad("certificate", (own_ca.display(), error), advice),
+        Ok(Ok(_)) => upkeep::expiries(config, findings),
     }
 }
 

@@ -12,7 +12,7 @@ use axum::extract::Query;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use quorate_protocol::wire::{ListPaymentsRequest, ListPaymentsResponse};
+use quorate_protocol::wire::ListPaymentsRequest;
 
 use crate::api::{Pairs, describe, read};
 use crate::error::Problem;
@@ -79,8 +79,9 @@ async fn page(
     mut request: ListPaymentsRequest,
 ) -> Result<(Vec<u8>, Option<ListPaymentsRequest>), Problem> {
     let mut retries = 0;
-    let list: ListPaymentsResponse = loop {
-        match node.ask(METHOD, request.clone()).await {
+    let list = loop {
+        let answer = node.client.list_payments(request.clone()).await;
+        match answer.map_err(Problem::from) {
             Err(it) if it.status == StatusCode::TOO_MANY_REQUESTS && retries < RETRIES => {
                 retries += 1;
                 tokio::time::sleep(Duration::from_secs(1)).await;

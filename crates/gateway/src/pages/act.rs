@@ -14,15 +14,14 @@ use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::submit_request::Vote;
 use quorate_protocol::wire::{
-    self, Abstention, Ballot, BallotState, BanRequest, BanResponse, DissentPolicy, RequestItem,
-    ResumeRequest, ResumeResponse, ReviewRequest, ReviewResponse, SubmitRequest, SubmitResponse,
-    UnbanRequest, UnbanResponse, Warning,
+    self, Abstention, Ballot, BallotState, BanRequest, DissentPolicy, RequestItem, ResumeRequest,
+    ReviewRequest, SubmitRequest, UnbanRequest, Warning,
 };
 use quorate_protocol::{Choice, NodeId, Value};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::words::{ballot_url, choice, warnings};
-use super::{Frame, Page, View, give_up, pause, rules};
+use super::words::{ballot_url, choice};
+use super::{Frame, Page, View, findings, give_up, pause, rules};
 use crate::error::Problem;
 use crate::node::{PATIENCE, within};
 
@@ -47,7 +46,7 @@ pub(super) enum Act {
 }
 
 /// How what was typed is read.
-#[derive(Clone, Copy, Deserialize, Serialize)]
+#[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Kind {
     Number,
@@ -157,7 +156,7 @@ async fn doubts(view: &View, tx_id: &str, vote: &Choice) -> Result<Vec<Warning>,
         earlier: Vec::new(),
         for_vote: true,
     };
-    let mut reviewed: ReviewResponse = view.node.ask("RequestService/Review", request).await?;
+    let mut reviewed = view.node.client.review(request).await?;
     let payment = reviewed
         .reviews
         .pop()
@@ -216,7 +215,7 @@ pub(super) async fn confirm(
                     p .notice.bad { "Compare each new key with what its owner tells you. " code { "quorate rules diff" } " lists the next steps." }
                 }
                 @match &doubts {
-                    Ok(doubts) => (warnings(doubts)),
+                    Ok(doubts) => { @for it in doubts { p .notice.warning.(findings::tone(&it.reason)) { "Warning: " (it.message) } } }
                     Err(problem) => p .notice.warn { "Warning: the value could not be reviewed: " (problem.message) },
                 }
             };
@@ -315,7 +314,7 @@ pub(super) async fn carry_out(
         return pause::carry_out(&frame, &form).await;
     }
     let (view, act) = of_one_account(&mut parts).await?;
-    let node = &view.node;
+    let client = &view.node.client;
     let next = match act {
         Act::Vote { tx_id, kind, value } => {
             let vote = Some(match kind.read(&view, &value)? {
@@ -328,18 +327,15 @@ pub(super) async fn carry_out(
                 vote,
                 ..SubmitRequest::default()
             };
-            node.ask::<SubmitResponse>("VoteService/Submit", request)
-                .await?;
+            client.submit(request).await?;
             ballot_url(&tx_id)
         }
         Act::Resume => {
-            node.ask::<ResumeResponse>("PolicyService/Resume", ResumeRequest {})
-                .await?;
+            client.resume(ResumeRequest {}).await?;
             "./policy".to_owned()
         }
         Act::Ban { node_id } => {
-            node.ask::<BanResponse>("OperatorService/Ban", BanRequest { node_id })
-                .await?;
+            client.ban(BanRequest { node_id }).await?;
             "./trustees".to_owned()
         }
         Act::Unban { node_id } => {
@@ -347,7 +343,7 @@ pub(super) async fn carry_out(
                 node_id,
                 ..UnbanRequest::default()
             };
-            let done: UnbanResponse = node.ask("OperatorService/Unban", request).await?;
+            let done = client.unban(request).await?;
             if done.undelivered {
                 let main = html! {
                     p .notice.warn {

@@ -3,10 +3,11 @@
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use prost::Message as _;
-use quorate_protocol::wire::{GetAddressBookRequest, GetAddressBookResponse, RulesDocument};
+use quorate_protocol::wire::{GetAddressBookRequest, RulesDocument};
 
 use super::words::{copyable, money, technical, url};
 use super::{Accounts, Page, View, problem};
+use crate::error::Problem;
 
 /// The account's address under the rules in force.
 fn address(view: &View) -> Option<String> {
@@ -19,10 +20,8 @@ fn address(view: &View) -> Option<String> {
 
 async fn card(view: &View) -> Markup {
     let request = GetAddressBookRequest { balances: true };
-    let book = view
-        .node
-        .ask::<GetAddressBookResponse>("RequestService/GetAddressBook", request)
-        .await;
+    let book = view.node.client.get_address_book(request).await;
+    let book = book.map_err(Problem::from);
     let name = if view.accounts.is_empty() {
         ""
     } else {

@@ -15,7 +15,7 @@ use maud::Markup;
 use parking_lot::Mutex;
 
 use super::{field, upload};
-use crate::access::{Named, Site, new_token};
+use crate::access::{self, Named, Site, new_token};
 use crate::api::Pairs;
 use crate::error::Problem;
 use crate::node::Caller;
@@ -89,12 +89,7 @@ impl FromRequest<Arc<Site>> for Visit {
 
     async fn from_request(request: Request, site: &Arc<Site>) -> Result<Self, Problem> {
         let (known, headers) = (request.extensions(), request.headers());
-        let text = |name| {
-            headers
-                .get(name)
-                .and_then(|it| it.to_str().ok())
-                .unwrap_or_default()
-        };
+        let text = |name| access::text(headers, name).unwrap_or_default();
         let caller = known.get::<Arc<Caller>>().ok_or_else(gone)?;
         let drafts = known.get::<Arc<Drafts>>().cloned().ok_or_else(gone)?;
         // A person and a token can have the same name.

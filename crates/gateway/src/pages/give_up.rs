@@ -3,16 +3,12 @@
 use axum::response::{IntoResponse as _, Response};
 use maud::html;
 use quorate_protocol::TxId;
-use quorate_protocol::wire::{
-    GiveUpRequest, GiveUpResponse, RelatedChoice, ResolveRelatedRequest, ResolveRelatedResponse,
-};
+use quorate_protocol::wire::{GiveUpRequest, RelatedChoice, ResolveRelatedRequest};
 use quorate_protocol::words::relation;
 
 use super::View;
 use super::words::{ballot_url, choice, table};
 use crate::error::Problem;
-
-const RESOLVE: &str = "OperatorService/ResolveRelated";
 
 fn without_choice(tx_id: &str) -> ResolveRelatedRequest {
     ResolveRelatedRequest {
@@ -30,10 +26,8 @@ pub(super) async fn confirm(view: &mut View, tx_id: &str) -> Result<Response, Pr
     let (rules, title) = (view.summary(), format!("Give up {tx_id}"));
     let is_rules = TxId::new(tx_id).is_ok_and(|it| it.is_rules());
     // An older node cannot list them, which must not prevent a cancellation.
-    let listed = view
-        .node
-        .ask::<ResolveRelatedResponse>(RESOLVE, without_choice(tx_id))
-        .await;
+    let client = &view.node.client;
+    let listed = client.resolve_related(without_choice(tx_id)).await;
     let related = listed.as_ref().map_or(&[][..], |it| &it.related);
     let rows = related.iter().map(|it| {
         let choose = html! {
@@ -103,14 +97,9 @@ pub(super) async fn carry_out(
         let_pay: with("pay"),
     };
     if request != without_choice(&tx_id) {
-        view.node
-            .ask::<ResolveRelatedResponse>(RESOLVE, request.clone())
-            .await?;
+        view.node.client.resolve_related(request.clone()).await?;
     }
-    let done: GiveUpResponse = view
-        .node
-        .ask("OperatorService/GiveUp", GiveUpRequest { tx_id })
-        .await?;
+    let done = view.node.client.give_up(GiveUpRequest { tx_id }).await?;
     let main = html! {
         p .notice { (done.acts_by.len()) " of the " (done.threshold) " trustees needed have given it up: " (done.acts_by.join(", ")) "." }
         @if !request.give_up.is_empty() { p { "You have also given up " (request.give_up.join(", ")) "." } }

@@ -133,11 +133,6 @@ fn field<'a>(pairs: &'a Pairs, name: &str) -> &'a str {
     found.map_or("", |(_, value)| value)
 }
 
-/// How the cluster writes payments. That cannot change after the genesis.
-fn payments_of(rules: &GetRulesResponse) -> Option<Arc<dyn PaymentFormat>> {
-    settlement_of(rules)?.payments()
-}
-
 /// The settlement of the genesis. Ask it only what a change of rules cannot alter.
 fn settlement_of(rules: &GetRulesResponse) -> Option<Arc<dyn Settlement>> {
     let genesis = &rules.rules.as_ref()?.links.first()?.document;
@@ -163,6 +158,7 @@ struct View {
     /// False for pages that confirm an action or answer a form, because they must not change.
     is_live: bool,
     rules: GetRulesResponse,
+    /// How the cluster writes payments. That cannot change after the genesis.
     payments: Option<Arc<dyn PaymentFormat>>,
     /// Whether the account can call contracts.
     makes_calls: bool,
@@ -194,6 +190,7 @@ impl View {
             .look("VoteService/GetRules", GetRulesRequest {}, fresh)
             .await?;
         let frame = Frame::of(parts)?;
+        let settlement = settlement_of(&rules);
         let mut view = Self {
             me: node.person.clone().unwrap_or_default(),
             node,
@@ -204,8 +201,8 @@ impl View {
             age,
             path: format!(".{}", parts.uri.path()),
             is_live: parts.method.is_safe() && parts.uri.path() != "/act",
-            payments: payments_of(&rules),
-            makes_calls: settlement_of(&rules).is_some_and(|it| it.batches().is_some()),
+            payments: settlement.as_ref().and_then(|it| it.payments()),
+            makes_calls: settlement.is_some_and(|it| it.batches().is_some()),
             rules,
             policy: GetPolicyResponse::default(),
             info: None,

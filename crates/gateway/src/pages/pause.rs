@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use maud::{Markup, html};
 use quorate_client::missed_accounts;
 use quorate_protocol::statement::check_memo;
-use quorate_protocol::wire::{PauseRequest, PauseResponse, PolicyMode};
+use quorate_protocol::wire::{PauseRequest, PolicyMode};
 
 use super::words::technical;
 use super::{Frame, OLD, View, field};
@@ -105,7 +105,7 @@ pub(super) async fn carry_out(frame: &Frame, form: &Pairs) -> Result<Response, P
         };
         within(
             PATIENCE,
-            node.ask::<PauseResponse>("PolicyService/Pause", request),
+            async move { Ok(node.client.pause(request).await?) },
         )
     }))
     .await;

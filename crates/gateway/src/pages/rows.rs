@@ -6,7 +6,7 @@ use quorate_protocol::wire::Payment;
 use quorate_review::{is_open, merged, warnings_of};
 
 use super::review::pick;
-use super::words::{amount, badge, ballot_url, chain_memo, maker, memo, payment_url, status};
+use super::words::{amount, badge, ballot_url, chain_memo, memo, payment_url, status};
 use super::{View, answers, findings};
 
 /// How many transfers of a batch its row shows.
@@ -79,7 +79,7 @@ pub(super) fn origin(view: &View, payment: &Payment) -> Markup {
         td .when {
             (view.date(time_ms(payment))) " "
             @if let Some(request) = &payment.request {
-                small { "by " (maker(payment)) }
+                small { "by " (quorate_sheet::export_maker(payment)) }
                 @if Status::of(payment) == Status::Open { " " small .expiry { "expires " (view.frame.zone.show(request.expires_ms, "%-d %b")) } }
             }
         }

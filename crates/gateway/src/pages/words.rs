@@ -2,7 +2,6 @@
 
 use maud::{Markup, html};
 use quorate_invoice::status::{Outlook, Status};
-use quorate_invoice::warning::{Rank, rank};
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::wire::{self, BallotState, FailureEvidence, PayloadEncoding};
 pub(super) use quorate_protocol::words::span;
@@ -165,15 +164,12 @@ pub(super) fn figure(amount: &str) -> String {
 }
 
 /// An amount with its asset. Without an asset, it is a plain number.
-pub(super) fn money_text(amount: &str, asset: &str) -> String {
-    match asset {
+pub(super) fn money(amount: &str, asset: &str) -> Markup {
+    let text = match asset {
         "" => amount.to_owned(),
         _ => format!("{} {asset}", figure(amount)),
-    }
-}
-
-pub(super) fn money(amount: &str, asset: &str) -> Markup {
-    html! { span .money.long[amount.len() > 14] { (money_text(amount, asset)) } }
+    };
+    html! { span .money.long[amount.len() > 14] { (text) } }
 }
 
 /// A token that is not in the address book is named by its address, and counted in its smallest unit.
@@ -225,12 +221,6 @@ pub(super) fn status(payment: &wire::Payment) -> Markup {
     }
 }
 
-/// The person who has requested a payment, or else their trustee.
-pub(super) fn maker(payment: &wire::Payment) -> Markup {
-    let trustee = payment.request.as_ref().map_or("", |it| &it.requested_by);
-    html! { @match &*payment.requested_by_person { "" => (trustee), person => (person) } }
-}
-
 /// Folds away what only an operator needs.
 pub(super) fn technical(content: &Markup) -> Markup {
     html! { details .technical { summary { "Technical details" } (content) } }
@@ -260,15 +250,6 @@ pub(super) fn chain_memo(payment: &wire::Payment) -> Markup {
 /// Text that another trustee wrote. `bdi` keeps it from reordering the text around it.
 pub(super) fn memo(text: &str) -> Markup {
     html! { @if !text.is_empty() { q .memo title={ "Unverified: " (text) } { bdi { (text) } } } }
-}
-
-pub(super) fn warnings<'a>(all: impl IntoIterator<Item = &'a wire::Warning>) -> Markup {
-    let tone = |it: &wire::Warning| match rank(&it.reason) {
-        Rank::Decisive(_) => "bad",
-        Rank::Ordinary => "warn",
-        Rank::Routine => "",
-    };
-    html! { @for warning in all { p .notice.warning.(tone(warning)) { "Warning: " (warning.message) } } }
 }
 
 /// A button that copies `text`. `what` names the text for screen readers.

@@ -21,11 +21,12 @@ use quorate_crypto::SigningKey;
 use quorate_node::peers::exchange::{RawError, RawSession, RawTarget, raw_session};
 use quorate_protocol::statement::KeyRole;
 use quorate_protocol::{Domain, NodeId, Rules};
-use quorate_sim::liars::Keys;
+use quorate_sim::liars::{self, Keys};
 use quorate_tls::{ClientPaths, ClientTls};
 
 use crate::failure::{Exit, Failure, Outcome};
 use crate::local::NodeLayout;
+use crate::output::clock_ms;
 use crate::waiting::PATIENCE;
 
 pub(crate) use stage::{Honest, Stage};
@@ -74,6 +75,19 @@ impl Liar {
     /// Its id.
     pub(crate) fn node_id(&self) -> &NodeId {
         &self.node_id
+    }
+
+    /// What a behaviour from the simulator knows at this moment.
+    pub(crate) fn view(&self) -> liars::Stage<'_> {
+        liars::Stage {
+            me: &self.node_id,
+            rules: &self.rules,
+            now_ms: clock_ms(),
+            state: None,
+            keys: self,
+            // With this value each liar picks its simplest lie, so that every run is the same.
+            dice: 0,
+        }
     }
 
     /// Opens a stream to a node with a valid hello. The liar can then send anything on it.

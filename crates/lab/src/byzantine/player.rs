@@ -13,10 +13,7 @@ use quorate_sim::liars::{self, Cue, LiarKind, Lie};
 
 use super::Stage;
 use crate::failure::{Failure, Outcome};
-use crate::output::clock_ms;
-
-/// With this value each liar picks its simplest lie, so that every run is the same.
-const DICE: u64 = 0;
+use crate::waiting::until_time;
 
 /// The liar repeats a lie at this interval until the lie has had its effect.
 const AGAIN: Duration = Duration::from_secs(3);
@@ -112,13 +109,6 @@ impl Player<'_> {
     /// Passes incoming frames to the liar and sends its lies, until this future is dropped.
     pub(crate) async fn listen(&mut self) -> Infallible {
         loop {
-            let wake = self.wake;
-            let woken = async {
-                match wake {
-                    Some(at) => tokio::time::sleep_until(at.into()).await,
-                    None => std::future::pending().await,
-                }
-            };
             tokio::select! {
                 (place, heard) = next(&mut self.streams) => match heard {
                     Ok(body) => {
@@ -130,7 +120,7 @@ impl Player<'_> {
                     }
                     Err(_) => {}
                 },
-                () = woken => {
+                () = until_time(self.wake) => {
                     self.wake = None;
                     self.cue(Cue::Wake).await;
                 }
@@ -139,17 +129,7 @@ impl Player<'_> {
     }
 
     async fn cue(&mut self, cue: Cue<'_>) {
-        let lies = {
-            let stage = liars::Stage {
-                me: self.stage.liar.node_id(),
-                rules: &self.stage.rules,
-                now_ms: clock_ms(),
-                state: None,
-                keys: &self.stage.liar,
-                dice: DICE,
-            };
-            self.liar.cue(&stage, cue)
-        };
+        let lies = self.liar.cue(&self.stage.liar.view(), cue);
         for lie in lies {
             self.tell(lie).await;
         }

@@ -77,14 +77,8 @@ async fn tell(report: &mut Report, cluster: &mut Cluster, crashed: &Crashed) -> 
         .unwrap_or(&dead)
         .clone();
     let client = cluster.client(&witness)?;
-    let ended = until_ballot(
-        &client,
-        tx_id.as_str(),
-        "the ballot to end",
-        PATIENCE,
-        is_final,
-    )
-    .await?;
+    let what = "the ballot to end";
+    let ended = until_ballot(&client, tx_id.as_str(), what, PATIENCE, is_final).await?;
     report.ended(&ended);
     let stopped = cluster.stopped(&dead).await;
     report.claim(
@@ -100,14 +94,7 @@ async fn tell(report: &mut Report, cluster: &mut Cluster, crashed: &Crashed) -> 
     cluster.start_node(&dead, &Faults::default()).await?;
     cluster.until_started().await?;
     let back = cluster.client(&dead)?;
-    let seen = until_ballot(
-        &back,
-        tx_id.as_str(),
-        "the ballot to end",
-        PATIENCE,
-        is_final,
-    )
-    .await?;
+    let seen = until_ballot(&back, tx_id.as_str(), what, PATIENCE, is_final).await?;
     let text = format!("after a restart, {dead} reports the same result");
     report.equal(
         text,

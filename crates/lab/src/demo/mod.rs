@@ -22,44 +22,17 @@ use crate::failure::{Failure, Outcome};
 use crate::output::{Out, Tone};
 use crate::signals;
 
-/// The scenarios, in the order in which they run.
-const SCENARIOS: [(u8, &str); 9] = [
-    (
-        1,
-        "Four trustees vote for the same value, and it is submitted exactly once",
-    ),
-    (
-        2,
-        "A trustee votes twice: it is banned and the ballot is aborted",
-    ),
-    (
-        3,
-        "A trustee votes against the majority: it is banned and the ballot is aborted",
-    ),
-    (
-        4,
-        "A trustee forges votes: only the forger is banned, and the ballot is decided",
-    ),
-    (
-        5,
-        "A trustee does not vote: the others decide, and it is marked as silent",
-    ),
-    (
-        6,
-        "A node crashes after sending to the chain, and nothing is submitted twice",
-    ),
-    (
-        7,
-        "A client tries to change its vote, and its node refuses to sign",
-    ),
-    (
-        8,
-        "A payment is requested: one trustee declines, four approve, and it is paid once",
-    ),
-    (
-        9,
-        "A spreadsheet of invoices is reviewed, paid and exported, and a policy stops a theft",
-    ),
+/// The scenarios, in the order in which they run. Their numbers begin at 1.
+const SCENARIOS: [&str; 9] = [
+    "Four trustees vote for the same value, and it is submitted exactly once",
+    "A trustee votes twice: it is banned and the ballot is aborted",
+    "A trustee votes against the majority: it is banned and the ballot is aborted",
+    "A trustee forges votes: only the forger is banned, and the ballot is decided",
+    "A trustee does not vote: the others decide, and it is marked as silent",
+    "A node crashes after sending to the chain, and nothing is submitted twice",
+    "A client tries to change its vote, and its node refuses to sign",
+    "A payment is requested: one trustee declines, four approve, and it is paid once",
+    "A spreadsheet of invoices is reviewed, paid and exported, and a policy stops a theft",
 ];
 
 /// Shows some scenarios, or all.
@@ -82,7 +55,7 @@ pub(crate) async fn run(chosen: &[u8], keep: Option<&Path>, log_level: &str, out
     // After Ctrl-C, dropping the running scenario stops its nodes and removes its files.
     let told_to_stop = signals::until_told_to_stop();
     tokio::pin!(told_to_stop);
-    for (number, title) in SCENARIOS {
+    for (number, title) in (1..).zip(SCENARIOS) {
         if !chosen.is_empty() && !chosen.contains(&number) {
             continue;
         }

@@ -10,16 +10,14 @@ use std::time::{Duration, Instant};
 use quorate_node::peers::exchange::{RawError, RawSession};
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::frame;
-use quorate_protocol::{Choice, NodeId, Rules, TxId};
+use quorate_protocol::{Choice, NodeId, TxId};
 use quorate_sim::liars::{self, Cue, LiarKind, Lie};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::byzantine::Liar;
 use crate::output::clock_ms;
-
-/// With this value each liar picks its simplest lie, so that every run is the same.
-const DICE: u64 = 0;
+use crate::waiting::until_time;
 
 /// How long a node that is not reached is left alone.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -47,14 +45,9 @@ impl Drop for Standing {
 
 impl Standing {
     /// Puts the liar to work among these nodes and their addresses.
-    pub(crate) fn start(
-        liar: Liar,
-        rules: Arc<Rules>,
-        nodes: Vec<(NodeId, String)>,
-        kind: LiarKind,
-    ) -> Self {
+    pub(crate) fn start(liar: Liar, nodes: Vec<(NodeId, String)>, kind: LiarKind) -> Self {
         let (report, settled) = watch::channel(BTreeSet::new());
-        let work = tokio::spawn(lie(Arc::new(liar), rules, nodes, kind, report));
+        let work = tokio::spawn(lie(Arc::new(liar), nodes, kind, report));
         Self { work, settled }
     }
 
@@ -82,7 +75,6 @@ enum News {
 
 async fn lie(
     liar: Arc<Liar>,
-    rules: Arc<Rules>,
     nodes: Vec<(NodeId, String)>,
     kind: LiarKind,
     report: watch::Sender<BTreeSet<NodeId>>,
@@ -104,7 +96,6 @@ async fn lie(
     }
     let mut mind = Mind {
         liar,
-        rules,
         lies: kind.make(),
         lines,
         asked: BTreeSet::new(),
@@ -113,13 +104,6 @@ async fn lie(
     };
     mind.cue(Cue::Start);
     loop {
-        let wake = mind.wake;
-        let woken = async {
-            match wake {
-                Some(at) => tokio::time::sleep_until(at.into()).await,
-                None => std::future::pending().await,
-            }
-        };
         tokio::select! {
             Some(news) = told.recv() => match news {
                 News::Met(peer) => {
@@ -133,7 +117,7 @@ async fn lie(
                 }),
                 News::Heard(peer, body) => mind.hear(&peer, &body),
             },
-            () = woken => {
+            () = until_time(mind.wake) => {
                 mind.wake = None;
                 mind.cue(Cue::Wake);
             }
@@ -143,7 +127,6 @@ async fn lie(
 
 struct Mind {
     liar: Arc<Liar>,
-    rules: Arc<Rules>,
     lies: Box<dyn liars::Liar>,
     lines: BTreeMap<NodeId, mpsc::Sender<Words>>,
     asked: BTreeSet<TxId>,
@@ -171,14 +154,7 @@ impl Mind {
     }
 
     fn cue(&mut self, cue: Cue<'_>) {
-        let stage = liars::Stage {
-            me: self.liar.node_id(),
-            rules: &self.rules,
-            now_ms: clock_ms(),
-            state: None,
-            keys: &*self.liar,
-            dice: DICE,
-        };
+        let stage = self.liar.view();
         for lie in self.lies.cue(&stage, cue) {
             let (to, words) = match lie {
                 Lie::Say { to, body } => (to, Words::Frame(body)),

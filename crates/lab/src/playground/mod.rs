@@ -272,10 +272,10 @@ impl Playground {
         let rules = self.cluster.rules().clone();
         let context = self.cluster.context(&node_id);
         let files = self.cluster.layout().node(&node_id);
-        let keys = Liar::load(&node_id, rules.clone(), &files, &context.cacert)?;
+        let keys = Liar::load(&node_id, rules, &files, &context.cacert)?;
         let others = self.toys.keys().filter(|other| **other != node_id);
         let others = others.map(|other| (other.clone(), self.cluster.context(other).endpoint));
-        let standing = Standing::start(keys, rules, others.collect(), lie.liar());
+        let standing = Standing::start(keys, others.collect(), lie.liar());
         let listen = |other: &NodeId| self.runs(other) && self.same_part(other, &node_id);
         let listeners: Vec<_> = self
             .toys

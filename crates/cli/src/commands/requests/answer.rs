@@ -337,11 +337,14 @@ async fn approve_part(
 
 pub(crate) async fn decline(args: DeclineArgs, out: Out) -> Outcome {
     let act = (RequestAct::Decline, args.reason.as_deref().unwrap_or(""));
-    answer(&args.which, act, "declined", out).await
+    let target = args.which.remote.target()?;
+    answer(&target, &args.which, act, "declined", out).await
 }
 
 pub(crate) async fn withdraw(args: WithdrawArgs, out: Out) -> Outcome {
-    answer(&args.which, (RequestAct::Withdraw, ""), "withdrawn", out).await
+    let act = (RequestAct::Withdraw, "");
+    let target = args.which.remote.target()?;
+    answer(&target, &args.which, act, "withdrawn", out).await
 }
 
 pub(crate) async fn cancel(args: CancelArgs, out: Out) -> Outcome {
@@ -351,21 +354,11 @@ pub(crate) async fn cancel(args: CancelArgs, out: Out) -> Outcome {
     } else {
         target
     };
-    answer_at(
-        &target,
-        &args.which,
-        (RequestAct::Cancel, ""),
-        "cancelled",
-        out,
-    )
-    .await
+    let act = (RequestAct::Cancel, "");
+    answer(&target, &args.which, act, "cancelled", out).await
 }
 
-async fn answer(which: &Which, act: (RequestAct, &str), done: &str, out: Out) -> Outcome {
-    answer_at(&which.remote.target()?, which, act, done, out).await
-}
-
-async fn answer_at(
+async fn answer(
     target: &Target,
     which: &Which,
     act: (RequestAct, &str),

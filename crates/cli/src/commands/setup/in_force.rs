@@ -63,13 +63,9 @@ pub(super) async fn newest(
         .filter(|it| it.cluster_id == Some(id.to_string()))
         .min_by_key(|it| it.cacert != home.first().file("ca.crt"));
     // The context also leads to the trustee's directory if the command has no --dir.
-    let beside = context.iter().flat_map(|it| {
-        Home {
-            dir: it.cacert.with_file_name(""),
-            added: None,
-        }
-        .each()
-    });
+    let beside = context
+        .iter()
+        .flat_map(|it| Home::beside(&it.cacert).each());
     if let Some(home) = home
         .each()
         .into_iter()

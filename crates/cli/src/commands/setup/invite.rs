@@ -195,9 +195,7 @@ fn inherit(args: &mut InviteArgs) -> Outcome<Option<AccountNames>> {
         return Err(is_taken(&args.founder, rules.cluster_name()));
     }
     if is_founding || !args.founder.rules().exists() {
-        args.trustees.get_or_insert(Names(
-            rules.members().map(|it| it.node_id.to_string()).collect(),
-        ));
+        args.trustees.get_or_insert(Names(all::members(&rules)));
         args.threshold.get_or_insert(rules.threshold() as u32);
         args.policy.protocol.get_or_insert(Protocol::Latest);
     }

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use quorate_console::configs;
+use quorate_engine::Engine;
 
 use super::trustee::Account;
 use crate::doctor::Level;
-use crate::doctor::health::RESTORER;
 use crate::remote::RemoteArgs;
 use crate::shell::{self, word};
 
@@ -52,7 +52,8 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
             "A node is still starting, or does not take part in its cluster.",
         );
     }
-    let is_restored = |it: &Account| it.paused.as_ref().is_some_and(|it| it.client == RESTORER);
+    let is_restored =
+        |it: &Account| matches!(&it.paused, Some(pause) if pause.client == Engine::RESTORER);
     if let Some(it) = first(&is_restored) {
         let Some(config) = it.config.as_ref().filter(|_| it.is_operator) else {
             let why = "An operator must confirm the restore on the node's machine (see docs/recover/data.md). Then look again:";

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use quorate_protocol::wire::{
     CreatePayeeChallengeRequest, CreatePayeeChallengeResponse, ListPayeeProposalsRequest,
     ListPayeeProposalsResponse as List, PayeeProposal, PayeeState, SignPayeeRequest,
-    SignPayeeResponse, StopPayeeRequest, StopPayeeResponse,
+    StopPayeeRequest,
 };
 use quorate_protocol::words::span;
 
@@ -80,11 +80,8 @@ pub(super) fn card(view: &View, list: &List, it: &PayeeProposal) -> Markup {
 
 async fn checked(node: &Node, form: &Pairs) -> Result<CreatePayeeChallengeResponse, Problem> {
     let [name, address, id] = ["name", "address", "id"].map(|it| field(form, it).trim().to_owned());
-    node.ask(
-        "PeopleService/CreatePayeeChallenge",
-        CreatePayeeChallengeRequest { name, address, id },
-    )
-    .await
+    let request = CreatePayeeChallengeRequest { name, address, id };
+    Ok(node.client.create_payee_challenge(request).await?)
 }
 
 /// The form, and its review once the node accepts what was typed. A review stores nothing.
@@ -141,19 +138,15 @@ pub(super) async fn challenge(
 
 pub(super) async fn sign(view: View, Form(form): Form<Pairs>) -> Result<Redirect, Problem> {
     let assertion = Some(passkeys::assertion(&form)?);
-    let _: SignPayeeResponse = view
-        .node
-        .ask("PeopleService/SignPayee", SignPayeeRequest { assertion })
-        .await?;
+    let request = SignPayeeRequest { assertion };
+    view.node.client.sign_payee(request).await?;
     Ok(Redirect::to(&view.top("./payees?signed=1")))
 }
 
 pub(super) async fn stop(view: View, Form(form): Form<Pairs>) -> Result<Redirect, Problem> {
     let (id, reason) = (field(&form, "id").to_owned(), String::new());
     let next = view.top(&words::url("./payees", &[("stopped", &id)]));
-    let _: StopPayeeResponse = view
-        .node
-        .ask("PeopleService/StopPayee", StopPayeeRequest { id, reason })
-        .await?;
+    let request = StopPayeeRequest { id, reason };
+    view.node.client.stop_payee(request).await?;
     Ok(Redirect::to(&next))
 }

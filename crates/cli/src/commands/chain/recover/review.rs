@@ -65,12 +65,9 @@ pub(super) fn amount(rules: &Rules, token: &Token, units: Option<u128>) -> Strin
     }
 }
 
-fn token_json(token: &Token) -> Value {
-    token.as_ref().map(ToString::to_string).into()
-}
-
 pub(super) fn amount_json(token: &Token, units: Option<u128>) -> Value {
-    json!({"token": token_json(token), "units": units.map(|it| it.to_string())})
+    let token = token.as_ref().map(ToString::to_string);
+    json!({"token": token, "units": units.map(|it| it.to_string())})
 }
 
 pub(super) fn report(file: &PlanFile) -> Value {

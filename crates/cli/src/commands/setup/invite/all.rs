@@ -42,7 +42,7 @@ impl FromStr for On {
     }
 }
 
-fn members(rules: &Rules) -> BTreeSet<String> {
+pub(super) fn members(rules: &Rules) -> BTreeSet<String> {
     rules.members().map(|it| it.node_id.to_string()).collect()
 }
 
