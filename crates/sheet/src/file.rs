@@ -37,16 +37,35 @@ impl Sheet {
     /// The rows of each account, if the file has a column for it. The first part has the warnings.
     pub fn by_account(&self) -> Vec<(String, Self)> {
         let mut parts = Vec::<(String, Self)>::new();
-        for account in self.rows.iter().filter_map(|it| it.account.as_ref()) {
-            if parts.iter().any(|it| it.0 == *account) {
-                continue;
-            }
-            let mut part = self.clone();
-            part.rows.retain(|it| it.account.as_ref() == Some(account));
-            if !parts.is_empty() {
-                part.warnings.clear();
-            }
-            parts.push((account.clone(), part));
+        for (row, account) in self
+            .rows
+            .iter()
+            .filter_map(|it| Some((it, it.account.as_ref()?)))
+        {
+            let at = parts
+                .iter()
+                .position(|it| it.0 == *account)
+                .unwrap_or_else(|| {
+                    let warnings = if parts.is_empty() {
+                        self.warnings.clone()
+                    } else {
+                        Vec::new()
+                    };
+                    parts.push((
+                        account.clone(),
+                        Self {
+                            rows: Vec::new(),
+                            warnings,
+                            id_prefix: self.id_prefix.clone(),
+                            all_rows: self.all_rows.clone(),
+                            columns: self.columns.clone(),
+                            labels: self.labels.clone(),
+                            round_down: self.round_down,
+                        },
+                    ));
+                    parts.len() - 1
+                });
+            parts[at].1.rows.push(row.clone());
         }
         parts
     }
