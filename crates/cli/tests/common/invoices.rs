@@ -67,6 +67,22 @@ pub(crate) trait Network {
     fn assert_paid_once(&self, invoices: Range<u32>);
 }
 
+/// Four trustees approve a spreadsheet, which is timed until the fifth has confirmed every row.
+pub(crate) fn payments_a_minute(network: &impl Network, trustees: &[Trustee]) -> f64 {
+    const PAYMENTS: u32 = 1_000;
+    let began = Instant::now();
+    approve(network, &trustees[..4], 0..PAYMENTS);
+    for part in 1..=10 {
+        until("a tenth of the payments", || {
+            let confirmed = trustees[4].metric(r#"quorate_ballots{state="CONFIRMED"}"#);
+            confirmed.filter(|it| *it >= f64::from(part * PAYMENTS / 10))
+        });
+    }
+    let rate = f64::from(PAYMENTS) * 60.0 / began.elapsed().as_secs_f64();
+    network.assert_paid_once(0..PAYMENTS);
+    rate
+}
+
 /// The first trustee requests these invoices, and each trustee approves its own copy of the list.
 pub(crate) fn approve(network: &impl Network, trustees: &[Trustee], invoices: Range<u32>) {
     let rows: String = invoices

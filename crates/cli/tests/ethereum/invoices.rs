@@ -2,14 +2,14 @@
 
 use std::cell::Cell;
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_ethereum_rules::ChainAddress;
 use quorate_testkit::servers::{Anvil, AnvilOptions, Misbehaving, Sending};
 use serde_json::Value;
 
 use crate::common::club::Club;
-use crate::common::invoices::{NAMES, Network, approve, pay_through_faults, rules};
+use crate::common::invoices::{NAMES, Network, pay_through_faults, payments_a_minute, rules};
 use crate::common::test_chain::{Ethereum, start_anvil};
 use crate::common::trustee::Trustee;
 use crate::common::{peak_mb, until};
@@ -122,22 +122,12 @@ fn five_trustees_pay_two_hundred_invoices_once_at_full_size() {
 #[test]
 #[ignore = "make bench ONLY=chain"]
 fn bench_a_spreadsheet() {
-    const PAYMENTS: u32 = 1_000;
     let anvil = start_anvil(Duration::from_secs(12));
     let net = Net(&anvil, Misbehaving::before(&anvil), Cell::new(0));
     // The nodes do not use the proxy, which would hold their transactions back.
     let chain = Ethereum::Anvil(&anvil, anvil.endpoint());
     let club = Club::found(chain, &NAMES, "--protocol latest --threshold 4");
-    let began = Instant::now();
-    approve(&net, &club.trustees[..4], 0..PAYMENTS);
-    for part in 1..=10 {
-        until("a tenth of the payments", || {
-            let confirmed = club.trustees[4].metric(r#"quorate_ballots{state="CONFIRMED"}"#);
-            confirmed.filter(|it| *it >= f64::from(part * PAYMENTS / 10))
-        });
-    }
-    let rate = f64::from(PAYMENTS) * 60.0 / began.elapsed().as_secs_f64();
-    net.assert_paid_once(0..PAYMENTS);
+    let rate = payments_a_minute(&net, &club.trustees);
     let memory = peak_mb(&club.nodes);
     println!(
         "ethereum: {rate:.0} payments a minute from the request to CONFIRMED, and at most {memory} MB in a node"

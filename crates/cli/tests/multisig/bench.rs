@@ -7,11 +7,9 @@ use quorate_testkit::servers::DevnetNode;
 
 use super::faults::Net;
 use super::{Club, facts};
-use crate::common::invoices::{NAMES, Network as _, approve};
+use crate::common::invoices::{NAMES, payments_a_minute};
 use crate::common::trustee::Trustee;
 use crate::common::{peak_mb, until};
-
-const PAYMENTS: u32 = 1_000;
 
 /// This covers three polls of an idle node.
 const IDLE: Duration = Duration::from_secs(185);
@@ -27,16 +25,7 @@ fn measure(kind: fn(u16) -> Devnet) {
         sent: Default::default(),
         holds: false,
     };
-    let confirmed = || club.trustees[4].metric(r#"quorate_ballots{state="CONFIRMED"}"#);
-    let began = Instant::now();
-    approve(&net, &club.trustees[..4], 0..PAYMENTS);
-    for part in 1..=10 {
-        until("a tenth of the payments", || {
-            confirmed().filter(|it| *it >= f64::from(part * PAYMENTS / 10))
-        });
-    }
-    let rate = f64::from(PAYMENTS) * 60.0 / began.elapsed().as_secs_f64();
-    net.assert_paid_once(0..PAYMENTS);
+    let rate = payments_a_minute(&net, &club.trustees);
     let (memory, name) = (peak_mb(&club.nodes), facts(club.chain).0);
     println!(
         "{name}: {rate:.0} payments a minute from the request to CONFIRMED, and at most {memory} MB in a node"
