@@ -341,6 +341,8 @@ fn a_vote_outlives_an_absence_of_the_log() {
 #[test]
 fn a_clock_that_jumps_ends_no_quarantine() {
     let mut world = four();
+    world.submit(1, &tx("earlier"), number(1), Wait::Recorded);
+    world.run(1_000);
     world.crash(0, Disk::Lost);
     world.restart(0);
     world.run(100);
@@ -363,6 +365,43 @@ fn a_clock_that_jumps_ends_no_quarantine() {
 
     world.run(24_000);
     assert_eq!(world.engine(0).signing_stopped(world.now(0)), None);
+
+    // A clock that is set back into the quarantine dates no vote.
+    world.run(1_000);
+    world.act(Act::Clock {
+        node: 0,
+        by_ms: -20_000,
+        for_ms: 100,
+    });
+    let request = world.submit(0, &tx("tx_001"), number(1), Wait::Recorded);
+    world.run(200);
+    assert!(matches!(
+        world.answer(request),
+        Err(Reject::Unavailable {
+            reason: "NODE_CLOCK_OFF",
+            ..
+        })
+    ));
+    let request = world.submit(0, &tx("tx_001"), number(1), Wait::Recorded);
+    world.run(5_000);
+    assert!(world.answer(request).is_ok());
+
+    // A clock that was ahead during a quarantine and a restart stops no vote once it is corrected.
+    world.act(Act::Clock {
+        node: 0,
+        by_ms: 7_200_000,
+        for_ms: 90_000,
+    });
+    for (disk, id) in [(Disk::Lost, "lost"), (Disk::Kept, "kept")] {
+        world.crash(0, disk);
+        world.submit(1, &tx(id), number(1), Wait::Recorded);
+        world.run(5_000);
+        world.restart(0);
+        world.run(60_000);
+    }
+    let request = world.submit(0, &tx("tx_002"), number(1), Wait::Recorded);
+    world.run(5_000);
+    assert!(world.answer(request).is_ok());
 }
 
 #[test]

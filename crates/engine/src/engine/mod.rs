@@ -112,6 +112,9 @@ pub struct Engine {
     gate: votes::gate::Gate,
     phase: Phase,
     signing: Signing,
+    /// No vote begins while the wall clock is before this time. A clock that is set back after a
+    /// quarantine could otherwise date a second choice next to a forgotten one.
+    votes_from_ms: u64,
     generation: u64,
     tickets: tickets::Tickets,
     /// The boot statements that this process signed.
@@ -158,6 +161,7 @@ impl Engine {
             gate: votes::gate::Gate::default(),
             phase: Phase::Kept,
             signing: Signing::Open,
+            votes_from_ms: 0,
             tickets: tickets::Tickets::default(),
             boots: Vec::new(),
             peers: peers::streams::Peers::default(),

@@ -97,6 +97,13 @@ impl Engine {
             return;
         }
         self.stop_if_removed();
+        if let Some(lost_ms) = self.outdated_ms() {
+            // No new wait begins here, because the keys may be new or the timeout may have grown.
+            let reached_ms = now.wall_ms.max(self.state.time_ms());
+            // The clock may have been far ahead since the loss.
+            let lost_ms = lost_ms.min(self.state.time_ms());
+            self.votes_from_ms = reached_ms.min(lost_ms.saturating_add(self.quarantine_ms()));
+        }
         if self.durable.generation == 0 && self.had_other_keys() {
             self.forget_approvals(now);
         }
@@ -174,17 +181,21 @@ impl Engine {
         }
     }
 
-    /// Stops signing votes and outcomes until a second choice could no longer count as double
-    /// voting. The wait is the longest vote lifetime, plus twice the skew for votes that were
-    /// signed elsewhere, plus one millisecond.
-    fn quarantine(&mut self, now: Now) {
+    /// The longest vote lifetime, plus twice the skew for votes that were signed elsewhere, plus
+    /// one millisecond.
+    fn quarantine_ms(&self) -> u64 {
         let rules = self.state.rules();
-        let wait = self.longest_lifetime_ms(rules) + 2 * rules.clock_skew_ms() + 1;
+        self.longest_lifetime_ms(rules) + 2 * rules.clock_skew_ms() + 1
+    }
+
+    /// Stops signing votes and outcomes until a second choice could no longer count as double
+    /// voting.
+    fn quarantine(&mut self, now: Now) {
         // With a clock that was ahead it may have dated a vote ahead.
         let own = self.state.member(&self.config.node_id);
         let ahead = own.map_or(0, |own| own.latest_vote_ms.saturating_sub(now.wall_ms));
         let ahead = if ahead > MOST_AHEAD_MS { 0 } else { ahead };
-        let wait = wait + ahead;
+        let wait = self.quarantine_ms() + ahead;
         let (wall_ms, mono_ms) = (now.wall_ms + wait, now.mono_ms + wait);
         self.signing = Signing::Quarantined { wall_ms, mono_ms };
         self.mark_journal_as_old();
@@ -276,6 +287,8 @@ impl Engine {
             return;
         }
         self.signing = Signing::Open;
+        // The log's time limits the wait of a node whose clock is far ahead and is corrected later.
+        self.votes_from_ms = wall_ms.min(self.state.time_ms().saturating_add(self.quarantine_ms()));
         self.persist(Record::Generation {
             generation: self.generation,
             acknowledged: self.durable.acknowledged,

@@ -5,7 +5,7 @@ use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::state::Refusal;
 use quorate_protocol::statement::{self, KeyRole, Vote, VoteBody};
 use quorate_protocol::wire::{self, BallotState};
-use quorate_protocol::words::violation_word;
+use quorate_protocol::words::{duration, violation_word};
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
 
 use crate::api::{Answer, CallId, Effect, Handed, Now, Record, Reject, Submit, Wait};
@@ -262,7 +262,16 @@ impl Engine {
                 return Err(Reject::ClockOff { off_ms, limit_ms });
             }
         }
-        self.not_signing(now).map_or(Ok(()), Err)
+        self.not_signing(now).map_or(Ok(()), Err)?;
+        if now.wall_ms < self.votes_from_ms {
+            let why = format!(
+                "this node's clock was set back to {} before the end of its quarantine, so a vote \
+                 could count as double voting: check the clock",
+                duration(self.votes_from_ms - now.wall_ms)
+            );
+            return Err(unavailable("NODE_CLOCK_OFF", &why));
+        }
+        Ok(())
     }
 
     /// What a client is told while nothing is signed.
