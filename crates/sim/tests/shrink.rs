@@ -229,3 +229,12 @@ fn the_faults_do_not_end_while_all_nodes_are_shut_down() {
     let small = shrink_while(&text.parse().unwrap(), 1_000, |plan| plan.steps.len() == 1);
     assert_eq!(small.plan.calm_ms, 60_101);
 }
+
+#[test]
+fn no_threshold_is_tried_that_the_chain_refuses() {
+    let text = "nodes 3\nthreshold 2\nchain cosmos\nlatest-protocol\n";
+    shrink_while(&text.parse().unwrap(), 1_000, |plan| {
+        assert!(2 * plan.shape.threshold > plan.shape.nodes, "{plan}");
+        false
+    });
+}

@@ -161,7 +161,10 @@ impl<F: FnMut(&Arc<Plan>) -> bool> Shrink<F> {
             if !kept && t > 1 {
                 let mut fewer = fewer;
                 fewer.shape.threshold = t - 1;
-                self.keeps_somehow(fewer);
+                // Some chains refuse a threshold that is not a majority.
+                if Runner::check(&fewer).is_ok() {
+                    self.keeps_somehow(fewer);
+                }
             }
         }
     }

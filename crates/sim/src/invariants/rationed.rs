@@ -114,6 +114,16 @@ impl Rationed {
                 .filter(|it| it.is_complete())
                 .map(|it| it.built.id),
         );
+        if !world.store().is_honest() {
+            // After a forged segment, the nodes can share entries that the store's log never shows.
+            let nonces = match world.plan().chain {
+                ChainKind::Bitcoin => 0,
+                _ => state.reserved_nonces().count(),
+            };
+            let given_up = state.ballots().filter(|it| it.given_up).count();
+            let changes = state.rules().history().skip(1).count();
+            self.renewals = self.renewals.max(nonces + given_up + changes);
+        }
         let most =
             QUOTA * (1 + self.complete.len() + self.renewals) + (world.now_ms() / HOUR_MS) as usize;
         match count > most {

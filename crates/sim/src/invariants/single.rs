@@ -1,6 +1,9 @@
 //! A transaction id is paid at most once, however many tries its requests need. This needs the
 //! assumptions `trustees` and `upgraded`. Under the assumption `progress`, a request that t honest
 //! trustees approve does not expire unpaid.
+//!
+//! On Solana, the time during a change of rules does not count. No request is released then, and each
+//! transaction that does not land delays the change by 30 s. `liveness` checks that the change ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +14,7 @@ use quorate_protocol::{NodeId, TxId};
 use super::is_binding;
 use super::liveness::is_asked;
 use crate::calls;
-use crate::plan::Act;
+use crate::plan::{Act, ChainKind};
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
 
@@ -27,8 +30,11 @@ pub(super) struct Single {
     requested: BTreeSet<TxId>,
     /// The payloads that any branch has reserved for the tries of each id.
     payloads: BTreeMap<TxId, BTreeSet<Vec<u8>>>,
-    /// When new rules last lowered the threshold. A request may have had t approvals only since then.
-    lowered_ms: u64,
+    /// When a change of rules last lowered the threshold, or was under way on Solana. A request may have
+    /// been ready for its release only since then.
+    ready_ms: u64,
+    /// Whether a change was under way on Solana at the previous entry.
+    was_changing: bool,
 }
 
 impl Invariant for Single {
@@ -46,12 +52,18 @@ impl Invariant for Single {
             Happening::Mined(_) => return self.ends(world),
             _ => return Ok(()),
         };
+        let is_changing = world.plan().chain == ChainKind::Solana
+            && world.store().views()[0].state().changing().is_some();
+        if is_changing || self.was_changing {
+            self.ready_ms = world.now_ms();
+        }
+        self.was_changing = is_changing;
         for event in &entry.events {
             if let Some(Event::RulesChanged(_)) = &event.event
                 && let Some(before) = world.rules().previous()
                 && before.threshold() > world.rules().threshold()
             {
-                self.lowered_ms = world.now_ms();
+                self.ready_ms = world.now_ms();
             }
             if let Some(Event::Reserved(it)) = &event.event
                 && let Ok(tx_id) = TxId::new(&event.tx_id)
@@ -67,7 +79,7 @@ impl Invariant for Single {
                 changed
                     .request
                     .iter()
-                    .try_for_each(|it| in_time(world, it, self.lowered_ms))?;
+                    .try_for_each(|it| in_time(world, it, self.ready_ms))?;
             }
         }
         Ok(())
@@ -105,10 +117,10 @@ fn may_have_rival(world: &World, request: &Request) -> bool {
         && values.collect::<BTreeSet<_>>().len() > 1
 }
 
-fn in_time(world: &World, request: &Request, lowered_ms: u64) -> Result<(), String> {
+fn in_time(world: &World, request: &Request, ready_ms: u64) -> Result<(), String> {
     let is_honest = |name: &&String| NodeId::new(name).is_ok_and(|it| !world.is_liar_id(&it));
     let is_neglected = request.state() == RequestState::Expired
-        && world.now_ms() > world.plan().calm_ms.max(lowered_ms) + PAID_WITHIN_MS
+        && world.now_ms() > world.plan().calm_ms.max(ready_ms) + PAID_WITHIN_MS
         && request.tries.len() < SLOW_TRY
         && request.approved_by.iter().filter(is_honest).count() >= world.rules().threshold();
     match is_neglected && is_asked(world) && !may_have_rival(world, request) {

@@ -2,7 +2,8 @@
 //! so far. While the price is constant, that is three times the usual. Bitcoin forces these exceptions:
 //!
 //! - A node has no estimate.
-//! - A transaction outbids a complete rival that pays a given-up payment.
+//! - A transaction outbids a complete rival that pays a given-up payment. If liars have completed that
+//!   rival outside the log, the nodes find its fee in steps, each after a refusal by the mempool.
 //! - A transaction pays the total fee of a larger complete rival, and 1 sat/vB more.
 //!
 //! A transaction from outside Quorate that keeps a rival out of the mempool falls under `owners`.

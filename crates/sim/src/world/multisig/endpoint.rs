@@ -62,12 +62,25 @@ impl World {
                 .map(ChainAnswer::Seen),
             ChainAsk::Deliver(delivery) => {
                 let chain = asker.work.rules.settlement().attempts()?;
-                let attempt = machine.engine()?.state().attempts().iter().rfind(|it| {
+                let state = machine.engine()?.state();
+                let attempt = state.attempts().iter().rfind(|it| {
                     (it.draft.nonces.start..=it.draft.nonces.end).contains(&delivery.nonce)
                         && it.is_complete()
                         && it.concerns(asker.node_id)
                         && chain.assemble(it).as_ref() == Some(&delivery.call)
                 })?;
+                let content = &own.candidates.get(&attempt.built.id)?.content;
+                let has_hidden_rival = own.candidates.iter().any(|(id, it)| {
+                    attempt
+                        .cancelled
+                        .iter()
+                        .any(|nonce| it.attempt.pays(*nonce))
+                        && it.attempt.slot() == attempt.slot()
+                        && it.attempt.is_complete()
+                        && state.attempt(id).is_none_or(|logged| !logged.is_complete())
+                        && (content.fee < it.content.fee + content.fee_at(1_000)
+                            || content.price() <= it.content.price())
+                });
                 let candidate = own.candidates.get_mut(&attempt.built.id)?;
                 let (is_refused, is_lost) = (astray(Way::Refuses), astray(Way::Idles));
                 let answer = match () {
@@ -76,7 +89,9 @@ impl World {
                     () => own.chain.relay(own.market, candidate, &delivery.call),
                 };
                 candidate.is_public = true;
-                candidate.is_outbid |= matches!(&answer, Sent::RivalHeld(why) if why == OUTSIDE);
+                let is_kept_out = has_hidden_rival && matches!(answer, Sent::RivalHeld(_));
+                candidate.is_outbid |=
+                    is_kept_out || matches!(&answer, Sent::RivalHeld(why) if why == OUTSIDE);
                 let (trustee, is_cheap) = (
                     &mut own.trustees[member],
                     matches!(answer, Sent::TooCheap(_)),
@@ -92,6 +107,7 @@ impl World {
                         "blocks are empty for 20 s",
                         is_stalled && own.market.is_empty,
                     ),
+                    ("a cancellation meets a hidden rival", is_kept_out),
                     ("a send is too cheap", is_cheap),
                     ("a send meets a rival", matches!(answer, Sent::RivalHeld(_))),
                     (

@@ -50,7 +50,8 @@ pub(crate) struct Candidate {
     pub(crate) signed_ms: u64,
     /// Whether anybody can send it. On Solana, that takes the signature of the proposer's wallet.
     pub(super) is_public: bool,
-    /// Whether a mempool has preferred the owners' own transaction to it.
+    /// Whether a mempool has preferred a transaction that the log does not show as complete. That is
+    /// either the owners' own, or one that makes a payment which this attempt cancels.
     pub(crate) is_outbid: bool,
     /// What its outputs do for each nonce, according to the first signer's ballots.
     pub(super) effects: Vec<Mined>,
