@@ -66,6 +66,7 @@ impl Deliverer {
             books: Books::default(),
             looked: None,
             is_done: false,
+            has_cancellation: false,
             short: None,
             most_payments: usize::MAX,
             prices: None,
@@ -84,11 +85,17 @@ impl Deliverer {
                         Err(_) => return,
                     },
                     approval = worker.inbox.recv() => match approval {
-                        Some(approval) => _ = worker.queue.take(approval),
+                        Some(approval) => worker.has_cancellation |= worker.queue.take(approval),
                         None => return,
                     },
+                    // The last turn took a cancellation from the inbox, and has not sent it.
+                    () = std::future::ready(()), if worker.has_cancellation => {}
                 }
                 worker.take_approvals();
+                // A cancellation cannot wait for the next block, which would make the payment.
+                if std::mem::take(&mut worker.has_cancellation) {
+                    worker.is_done = false;
+                }
                 let head = *heads.borrow_and_update();
                 if let Some(head) = head.filter(|_| shown.elapsed() < FRESH) {
                     worker.turn(&head).await;
@@ -141,6 +148,8 @@ struct Worker {
     looked: Option<Head>,
     /// Nothing more can be done at that head.
     is_done: bool,
+    /// A payment in hand was cancelled since the last turn began.
+    has_cancellation: bool,
     /// How many payments the last transaction had, and how many its gas was enough for.
     short: Option<(u64, u64)>,
     /// The most payments in one bundle. A refusal halves it, because size may be the cause.
@@ -154,13 +163,11 @@ struct Worker {
 }
 
 impl Worker {
-    /// Takes the approvals that have arrived, and returns whether one of them cancels a payment in hand.
-    fn take_approvals(&mut self) -> bool {
-        let mut cancels = false;
+    /// Takes the approvals that have arrived.
+    fn take_approvals(&mut self) {
         while let Ok(approval) = self.inbox.try_recv() {
-            cancels |= self.queue.take(approval);
+            self.has_cancellation |= self.queue.take(approval);
         }
-        cancels
     }
 
     async fn turn(&mut self, head: &Head) {
@@ -310,7 +317,8 @@ impl Worker {
             ))
         })?;
         // Simulating and signing take time, in which a payment may have been given up.
-        if self.take_approvals() {
+        self.take_approvals();
+        if self.has_cancellation {
             return Ok(());
         }
         let (from, until) = (head.nonce, head.nonce + bundle.len() as u64);

@@ -328,8 +328,12 @@ impl Queue {
         let change = self
             .free(head)
             .position(|it| it.changes_owners || it.is_batch);
-        self.free(head)
-            .take(change.map_or(usize::MAX, |at| at.max(1)))
+        let most = match &self.under_way {
+            // More cancellations may follow, and each would raise the fee of a bundle with its nonce.
+            Some(sent) if sent.is_outdated && !sent.before.is_empty() => 1,
+            _ => change.map_or(usize::MAX, |at| at.max(1)),
+        };
+        self.free(head).take(most)
     }
 
     /// Whether there is anything to do that needs to know how the wallet is.

@@ -185,6 +185,16 @@ fn kinds(node: &Deliverer) -> Vec<TroubleKind> {
     node.troubles().iter().map(|trouble| trouble.kind).collect()
 }
 
+/// Waits until the node has sent so many transactions.
+async fn until_sent(node: &Deliverer, endpoint: &Misbehaving, count: usize) {
+    let mut status = node.status.clone();
+    let sent = status.wait_for(|_| endpoint.sent().len() == count);
+    tokio::time::timeout(Duration::from_secs(60), sent)
+        .await
+        .expect("a transaction before the next block")
+        .unwrap();
+}
+
 mod refusals;
 
 #[tokio::test]
@@ -320,6 +330,25 @@ async fn what_was_given_up_is_not_sent_again() {
         bench.block(&[&node]).await;
     }
     assert_eq!((bench.nonce(), bench.balances(&payees)), (2, vec![0, 1]));
+
+    // A transaction that the pool holds is replaced before the next block can include it.
+    let ((payments, payees), before) = (bench.payments(2, 1), endpoint.sent().len());
+    node.deliver(payments[0].clone());
+    bench.block(&[&node]).await;
+    assert_eq!(endpoint.sent().len(), before + 1);
+    let cancellation = bench.approve(&bench.safe.cancellation(2), &bench.keys[..T]);
+    node.deliver(cancellation.clone());
+    bench.show(&[]).await;
+    until_sent(&node, &endpoint, before + 2).await;
+    // The engine repeats its deliveries, which must cost no request.
+    let (asked, mut status) = (endpoint.asked("eth_getBalance"), node.status.clone());
+    status.mark_unchanged();
+    node.deliver(cancellation);
+    bench.show(&[]).await;
+    status.changed().await.unwrap();
+    assert_eq!(endpoint.asked("eth_getBalance"), asked);
+    bench.block(&[&node]).await;
+    assert_eq!((bench.nonce(), bench.balances(&payees)), (3, vec![0]));
 }
 
 #[tokio::test]

@@ -71,7 +71,7 @@ impl Node {
         let next = self.0.next(head, &wallet, CEILING, is_lost);
         match next {
             Next::Send(fees) => {
-                let until = head.nonce + self.0.free(head).count() as u64;
+                let until = head.nonce + self.0.bundle(head).count() as u64;
                 let (raw, hash) = (Vec::new(), [head.number as u8; 32]);
                 let (carries, signed) = ((head.nonce, until), Signed { raw, hash });
                 let sent = UnderWay::new(wallet.nonce, carries, (fees, 1), signed, head.step);
@@ -273,6 +273,24 @@ fn above_the_ceiling_all_wait() {
     let next = node.at(&head(10, 0), wallet(0, CEILING - GWEI), false);
     assert_eq!(next, Next::Send(fees(CEILING, GWEI)));
     assert_eq!(node.at(&head(12, 0), dear, false), Next::TooDear);
+}
+
+#[test]
+fn a_run_that_is_given_up_one_by_one_needs_few_replacements() {
+    for (is_reversed, expected) in [(false, 2), (true, 3)] {
+        let (mut node, mut now, mut replaced) = (Node::with(0..100), head(9, 0), 0);
+        node.at(&now, wallet(0, GWEI), false);
+        for at in 0..100 {
+            let nonce = if is_reversed { 99 - at } else { at };
+            node.0.take(approval(nonce, b"cancel"));
+            // The number gives each transaction its own hash.
+            now.number += 1;
+            replaced += usize::from(node.at(&now, wallet(0, GWEI), false) != Next::Wait);
+        }
+        assert_eq!((replaced, node.carries()), (expected, Some((0, 1))));
+        node.at(&head(110, 1), wallet(1, GWEI), false);
+        assert_eq!(node.carries(), Some((1, 100)));
+    }
 }
 
 #[test]

@@ -210,6 +210,7 @@ async fn a_payment_that_is_given_up_during_its_simulation_is_not_sent() {
         }
         node.deliver(bench.approve(&bench.safe.cancellation(0), &bench.keys[..T]));
     });
+    until_sent(node, &endpoint, 1).await;
     for _ in 0..2 {
         bench.block(&nodes).await;
     }
