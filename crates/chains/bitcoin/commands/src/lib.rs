@@ -9,7 +9,7 @@ use quorate_chain::ChainError;
 use quorate_chain_bitcoin::Rpc;
 pub use quorate_chain_bitcoin::descriptor;
 use quorate_http::Endpoint;
-use quorate_protocol::Rules;
+use quorate_protocol::{Rules, TxId};
 
 /// Whether the rules can name this network.
 pub fn is_network(name: &str) -> bool {
@@ -53,7 +53,11 @@ pub fn root_steps(rules: &Rules, config: &dyn Display) -> Vec<String> {
              propose --no-handover --start TXID:VOUT --config {config}",
             chain.confirmations
         ),
-        format!("Every trustee votes for the root: quorate rules vote --config {config} --allow"),
+        // Without the id, a vote after the decision would be one on the next change.
+        format!(
+            "Every trustee votes for the root: quorate rules vote {} --config {config} --allow",
+            TxId::rules(rules.epoch() + 1, 1)
+        ),
     ]
 }
 
