@@ -11,15 +11,16 @@ use crate::common::scrape::{Samples, get};
 use crate::common::*;
 use crate::notify::{approve, requests, takes_requests};
 use quorate_chain::{
-    Block, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Monitor, Ownership, Parts,
-    Report, Trial, Trouble, TroubleKind, Wallet,
+    Block, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Doubt, Inspection, Monitor,
+    Ownership, Parts, Preview, Report, Trial, Trouble, TroubleKind, Wallet,
 };
 use quorate_crypto::EthereumKey;
-use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Sighting};
+use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Engine, Screening, Sighting};
 use quorate_ethereum_rules::{Amount, Call, ChainAddress};
 use quorate_grpc::v1::operator_service_client::OperatorServiceClient;
+use quorate_invoice::Finding;
 use quorate_node::{Cause, NodeHandle};
-use quorate_protocol::payment::Address;
+use quorate_protocol::payment::{Address, Transfer};
 use quorate_protocol::wire::{
     self, BallotState, ChainOutcome, GiveUpRequest, GiveUpResponse, InfoRequest, StatusRequest,
     SubmitRequest, submit_request,
@@ -34,6 +35,8 @@ struct World {
     delivered: Vec<Delivery>,
     /// Why no key signs.
     withheld: Option<String>,
+    /// What is found about every payee. Without it, the inspection fails.
+    inspection: Option<Inspection>,
 }
 
 /// The chain as one node reaches it.
@@ -72,6 +75,7 @@ impl Chain for Played {
     fn parts(&self) -> Parts<'_> {
         Parts {
             monitor: Some(self),
+            preview: Some(self),
             contract: Some(self),
             ..Parts::NONE
         }
@@ -100,10 +104,7 @@ impl ContractAccount for Played {
         Ok(Trial::default())
     }
 
-    async fn try_token(
-        &self,
-        _: &quorate_protocol::Value,
-    ) -> Result<Option<quorate_chain::Doubt>, ChainError> {
+    async fn try_token(&self, _: &quorate_protocol::Value) -> Result<Option<Doubt>, ChainError> {
         Ok(None)
     }
 
@@ -113,6 +114,20 @@ impl ContractAccount for Played {
 
     async fn gas_to_send(&self, _: &Delivery) -> Result<u64, ChainError> {
         unreachable!("no test sends by hand")
+    }
+}
+
+#[tonic::async_trait]
+impl Preview for Played {
+    async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
+        match &self.world.lock().inspection {
+            Some(found) => Ok(vec![found.clone(); transfers.len()]),
+            None => Err(ChainError::Unavailable("no endpoint answers".into())),
+        }
+    }
+
+    async fn simulate(&self, _: &quorate_protocol::Value) -> Result<Option<Doubt>, ChainError> {
+        Ok(None)
     }
 }
 
@@ -386,4 +401,62 @@ async fn a_chain_key_that_does_not_sign_is_named() {
     .await;
     world.lock().finals.insert(0, ChainOutcome::Confirmed);
     ballot_in(&nodes[0], "invoice", &[BallotState::Confirmed]).await;
+    takes_requests(&Vec::from_iter(&nodes)).await;
+    check_rescreening(&cluster, &nodes[0], &world).await;
+}
+
+/// A rule approves rows during an outage. Only 100 are screened again together, and the vote for
+/// the last row must wait for the next screening.
+async fn check_rescreening(cluster: &Cluster, node: &NodeHandle, world: &Mutex<World>) {
+    const ROWS: usize = 101;
+    let policy = "rule = [{ name = 'small', up_to = '1 ETH', result = 'approve' }]";
+    std::fs::write(cluster.home(0).join("data/policy.toml"), policy).unwrap();
+    let value = quorate_testkit::data(&payment());
+    let item = |at: usize| wire::RequestItem {
+        tx_id: format!("row-{at}"),
+        what: Some(wire::request_item::What::Value((&value).into())),
+        memo: String::new(),
+    };
+    let mut client = requests(cluster, 1, "client");
+    let made = client.create_requests(wire::CreateRequestsRequest {
+        items: (0..ROWS).map(item).collect(),
+        lifetime_ms: 0,
+    });
+    let made = made.await.unwrap().into_inner().payments;
+    let approved = node.until(|engine: &Engine| {
+        let rows = engine.doubted().map(|((_, request), _)| request);
+        let approvals = rows.flat_map(|it| engine.state().approvers(it)).count();
+        (approvals == ROWS).then_some(())
+    });
+    soon("the rule's approvals", approved).await.unwrap();
+
+    world.lock().inspection = Some(Inspection {
+        doubt: Some(Doubt::new(Finding::UnpayablePayee, "the payee is frozen")),
+        ..Inspection::default()
+    });
+    let name = |it: wire::Payment| wire::RequestName {
+        shown: None,
+        tx_id: it.tx_id,
+        digest: it.digest,
+    };
+    let second = wire::AnswerRequestsRequest {
+        act: wire::RequestAct::Approve.into(),
+        requests: made.into_iter().map(name).collect(),
+        reason: String::new(),
+    };
+    client.answer_requests(second).await.unwrap();
+    let held = node.until(|engine: &Engine| {
+        let mut without_vote = 0;
+        for ((tx_id, _), found) in engine.doubted() {
+            if *found == Screening::Unchecked {
+                return None;
+            }
+            let ballot = engine.state().ballot(tx_id);
+            if ballot.is_none_or(|it| !it.votes.contains_key(engine.node_id())) {
+                without_vote += 1;
+            }
+        }
+        Some(without_vote)
+    });
+    assert_eq!(soon("the second screening", held).await, Some(ROWS));
 }

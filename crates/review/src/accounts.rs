@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use prost::Message as _;
 use quorate_client::Error;
-use quorate_invoice::Finding;
 use quorate_invoice::id::{folded, invoice_number};
+use quorate_invoice::{Finding, Status};
 use quorate_protocol::TxId;
 use quorate_protocol::wire::{
     GetAddressBookRequest, GetRulesRequest, Payment, RequestItem, RulesDocument,
@@ -73,30 +73,35 @@ pub(crate) async fn compare(session: Session<'_>, mut payments: Vec<&mut Payment
             continue;
         };
         for (payment, review) in payments.iter_mut().zip(found.reviews) {
-            let Some(other) = review.others.first() else {
-                continue;
-            };
-            let (id, status, what) = (&other.tx_id, &other.status, &other.description);
-            let own = payment.tx_id.trim_start_matches(TxId::REPLACES);
-            if own != id {
-                let how = match folded(own) == folded(id) {
-                    true => "the id differs only in leading zeros or letter case from",
-                    false => "the payee and the invoice number are the same as in",
-                };
-                payment.warnings.push(Finding::SimilarId.warning(format!(
-                    "{how} {id}, which is {status} on the account {name} ({what}). If they are one \
-                     invoice, this would pay it twice"
-                )));
-            } else if payment
-                .warnings
-                .iter()
-                .all(|it| it.reason != Finding::OtherAccount)
-            {
-                payment.warnings.push(Finding::OtherAccount.warning(format!(
-                    "this id is also {status} on the account {name} ({what}). An invoice must be paid on one account only"
-                )));
+            for other in &review.others {
+                warn_of(other, name, payment);
             }
         }
     }
     unchecked
+}
+
+/// Warns of a payment on the account `name`. A decided one is named even after another such warning.
+fn warn_of(other: &Payment, name: &str, payment: &mut Payment) {
+    let (id, status, what) = (&other.tx_id, &other.status, &other.description);
+    let own = payment.tx_id.trim_start_matches(TxId::REPLACES);
+    if own != id {
+        let how = match folded(own) == folded(id) {
+            true => "the id differs only in leading zeros or letter case from",
+            false => "the payee and the invoice number are the same as in",
+        };
+        payment.warnings.push(Finding::SimilarId.warning(format!(
+            "{how} {id}, which is {status} on the account {name} ({what}). If they are one \
+             invoice, this would pay it twice"
+        )));
+    } else if matches!(Status::of(other), Status::Submitted | Status::Confirmed)
+        || payment
+            .warnings
+            .iter()
+            .all(|it| it.reason != Finding::OtherAccount)
+    {
+        payment.warnings.push(Finding::OtherAccount.warning(format!(
+            "this id is also {status} on the account {name} ({what}). An invoice must be paid on one account only"
+        )));
+    }
 }

@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
+use std::mem::discriminant;
 
 use quorate_invoice::Finding;
 use quorate_invoice::{id, listed};
@@ -20,7 +21,7 @@ use crate::shared::status::ApiError;
 /// A payment that is repeated sooner than a weekly one would be is probably a mistake.
 const RECENT_MS: u64 = 5 * 86_400_000;
 
-/// How many payments under one key are compared with an item.
+/// How many payments of each stage under one key are compared with an item.
 const COMPARED: usize = 12;
 
 /// A payment gets a warning of its own for each of so many likely duplicates.
@@ -73,14 +74,19 @@ pub(super) async fn add(
     let mut all: Vec<_> = pending.iter().chain(&decided).chain(items).collect();
     all.sort_by_key(|it| Reverse(it.stage));
     for it in all {
-        // A long list of equal items must leave room for the earlier payments.
         let room = if matches!(it.stage, Stage::Listed { .. }) {
             2
         } else {
             COMPARED
         };
         for key in it.keys() {
-            if let Some(found) = under.get_mut(key).filter(|found| found.len() < room) {
+            // Many open payments must leave room for the paid ones.
+            if let Some(found) = under.get_mut(key)
+                && found
+                    .iter()
+                    .nth_back(room - 1)
+                    .is_none_or(|other| discriminant(&other.stage) != discriminant(&it.stage))
+            {
                 found.push(it);
             }
         }
@@ -90,6 +96,9 @@ pub(super) async fn add(
         let keys = forms.iter().flat_map(|it| it.keys());
         let mut others = Vec::from_iter(keys.filter_map(|key| under.get(key)).flatten().copied());
         others.retain(|it| it.marker() != item.marker() && it.tx_id != item.tx_id);
+        // A request stays open while it is being paid.
+        let paid = BTreeSet::from_iter(others.iter().filter(|it| is_paid(it)).map(|it| it.digest));
+        others.retain(|it| is_paid(it) || !paid.contains(&it.digest));
         // What the log says about a payment comes before its place in this list.
         others.sort_by_key(|it| (is_listed(it), Reverse(it.stage), &it.tx_id));
         let mut seen = BTreeSet::new();
@@ -101,13 +110,20 @@ pub(super) async fn add(
             continue;
         }
         let is_recent = |ms: u64| viewer.node.clock.wall_ms().saturating_sub(ms) < RECENT_MS;
-        let likely = others.iter().filter(|it| match it.stage {
-            Stage::Open(_) => true,
+        let is_likely = |it: &Known| match it.stage {
+            Stage::Open(_) | Stage::Submitted(_) => true,
             Stage::Paid(ms) | Stage::Failed(ms) => is_recent(ms),
             Stage::Listed { .. } => false,
-        });
-        let warn = |it: &&Known| Finding::LikelyDuplicate.warning(also_as(item, &[it]));
-        row.payment.warnings.extend(likely.take(NAMED).map(warn));
+        };
+        // Clients show these warnings instead of `SameCall`, which names a payment of any age.
+        let others = paid_first(others);
+        let hides = others.iter().any(|it| is_likely(it) || is_listed(it));
+        let likely = others
+            .iter()
+            .enumerate()
+            .filter(|(at, it)| is_likely(it) || hides && *at == 0 && is_paid(it));
+        let warnings = likely.map(|(_, it)| Finding::LikelyDuplicate.warning(also_as(item, &[it])));
+        row.payment.warnings.extend(warnings.take(NAMED));
         let same = Finding::SameCall.warning(also_as(item, &others));
         if !is_vote {
             row.add(same);
@@ -122,6 +138,18 @@ pub(super) async fn add(
 
 fn is_listed(it: &Known) -> bool {
     matches!(it.stage, Stage::Listed { .. })
+}
+
+fn is_paid(it: &Known) -> bool {
+    matches!(it.stage, Stage::Paid(_) | Stage::Submitted(_))
+}
+
+/// Moves one paid payment to the front, because only the first few are named.
+fn paid_first(mut all: Vec<&Known>) -> Vec<&Known> {
+    if let Some(at) = all.iter().position(|it| is_paid(it)) {
+        all[..=at].rotate_right(1);
+    }
+    all
 }
 
 fn also_as(item: &Known, same: &[&Known]) -> String {
@@ -194,13 +222,13 @@ fn to_other_addresses(viewer: &Viewer<'_>, item: &Known) -> Vec<Known> {
 
 /// `forms` are the item and its payments to other addresses.
 fn add_similar(row: &mut Row, forms: &[&Known], others: &[&Known]) {
-    let live = others.iter().filter(|it| !is_listed(it));
+    let live = others.iter().copied().filter(|it| !is_listed(it));
     let similar = Vec::from_iter(live.filter(|it| forms.iter().any(|own| is_similar(own, it))));
     if !similar.is_empty() {
         row.add(Finding::SimilarId.warning(format!(
             "{} has the same id or invoice number, apart from leading zeros and letter case. If it \
              is the same invoice, use that id. Otherwise choose a clearly different one",
-            listed(similar.iter().take(NAMED), NAMED)
+            listed(paid_first(similar.clone()).iter().take(NAMED), NAMED)
         )));
     }
     if let Some(it) = similar

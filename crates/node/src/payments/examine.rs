@@ -1,24 +1,28 @@
 //! Asks the chain about payments: it inspects their payees and tokens together, and simulates each
 //! by itself as far as the time allows. A check that could not run is a warning, and refuses nothing.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use quorate_chain::{ChainError, Inspection};
-use quorate_invoice::Finding;
-use quorate_protocol::payment::Asset;
+use quorate_invoice::{Finding, amount};
+use quorate_protocol::payment::{Address, Asset, Denomination, Transfer};
 use quorate_protocol::rules::batches::calls_of;
 use quorate_protocol::wire::{Effects, Warning};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::AT_ONCE;
 use super::assess::Row;
 use super::book::Book;
 use super::facts::Viewer;
 use super::known::Known;
+use super::{AT_ONCE, Assessor, answer_within};
 
 /// How long the chain may take to inspect the payments of one call.
 const INSPECTING: Duration = Duration::from_secs(10);
+
+/// The same for the tokens of the address book.
+const INSPECTING_BOOK: Duration = Duration::from_secs(3);
 
 /// What the chain is asked.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,20 +74,60 @@ impl Examined {
             }
         }
         row.payment.effects = self.effects;
+        let mut named = BTreeSet::new();
         for (movement, found) in item.movements.iter().zip(self.inspections) {
             row.payment.cost = found.cost;
             row.add(found.doubt.map(Warning::from));
             let listed = book.assets().find(|it| it.token == movement.transfer.token);
             if let Some((asset, decimals)) = listed.zip(found.decimals)
                 && asset.decimals != decimals
+                && named.insert(&movement.transfer.token)
             {
-                row.add(Finding::WrongDecimals.warning(format!(
-                    "{} has {decimals} decimals on the chain, but {} in this trustee's address \
-                     book, so its amounts are read and shown wrongly: correct the book",
-                    asset.symbol, asset.decimals
-                )));
+                let transfers = item.movements.iter().map(|it| &it.transfer);
+                let same = transfers.filter(|it| it.token == asset.token);
+                let units = same.map(|it| it.units).fold(0, u128::saturating_add);
+                let [real, shown] = [decimals, asset.decimals].map(|it| amount::write(units, it));
+                let (symbol, why) = (&asset.symbol, wrong_decimals(&asset, decimals));
+                let message = format!(
+                    "this would really pay {real} {symbol}, and not {shown} {symbol}. {why}: correct the book"
+                );
+                row.payment
+                    .warnings
+                    .push(Finding::WrongDecimals.warning(message));
             }
         }
+    }
+}
+
+fn wrong_decimals(asset: &Denomination, decimals: u32) -> String {
+    format!(
+        "{} has {decimals} decimals on the chain, but {} in this trustee's address book, so its \
+         amounts are read and shown wrongly",
+        asset.symbol, asset.decimals
+    )
+}
+
+impl Assessor {
+    /// Names the book's tokens that have other decimals on the chain, if the chain answers. Each
+    /// sentence ends with the reason, by which commands select it.
+    pub(crate) async fn check_decimals(&self, book: &Book) -> Vec<String> {
+        let tokens = Vec::from_iter(book.assets().filter(|it| it.token.is_some()));
+        let account = self.rules.get().settlement().account();
+        let Some(account) = account.filter(|_| !tokens.is_empty()) else {
+            return Vec::new();
+        };
+        let asked = Vec::from_iter(tokens.iter().map(|it| Transfer {
+            payee: Address::canonical(&account),
+            token: it.token.clone(),
+            units: 0,
+            memo: String::new(),
+        }));
+        let found = answer_within(INSPECTING_BOOK, self.payments.chain().inspect(&asked)).await;
+        let both = tokens.iter().zip(found.unwrap_or_default());
+        Vec::from_iter(both.filter_map(|(asset, found)| {
+            let why = wrong_decimals(asset, found.decimals.filter(|it| *it != asset.decimals)?);
+            Some(format!("{why} ({})", Finding::WrongDecimals.reason()))
+        }))
     }
 }
 

@@ -22,7 +22,8 @@ pub(super) enum Stage {
     /// It has failed or was aborted, but has no abort proof.
     Failed(u64),
     Paid(u64),
-    /// It is requested, voted for or submitted, and can still be paid.
+    Submitted(u64),
+    /// It is requested or voted for, and can still be paid.
     Open(u64),
     /// It is being reviewed. It has an expiry if it is requested already.
     Listed {
@@ -34,6 +35,7 @@ impl Stage {
     fn of_ballot(state: BallotState, since_ms: u64) -> Self {
         match state {
             BallotState::Confirmed => Self::Paid(since_ms),
+            BallotState::Submitted => Self::Submitted(since_ms),
             state if is_final(state) => Self::Failed(since_ms),
             _ => Self::Open(since_ms),
         }
@@ -143,6 +145,7 @@ impl std::fmt::Display for Known {
                 utc(ms)
             ),
             Stage::Paid(ms) => write!(f, "{id} (paid on {:.10})", utc(ms)),
+            Stage::Submitted(ms) => write!(f, "{id} (being paid since {:.10})", utc(ms)),
             Stage::Open(ms) => write!(f, "{id} (open since {:.10})", utc(ms)),
             Stage::Listed { .. } => write!(f, "{id} (in this list)"),
         }

@@ -28,6 +28,20 @@ pub(crate) fn unit_of(limit: &Limit, book: &Book) -> (String, u32) {
     asset.map(|it| (it.symbol, it.decimals)).unwrap_or_default()
 }
 
+/// Explains a limit that may count too much, during one window after the journal was lost.
+pub(crate) fn overcount(usage: &Usage, lost_ms: Option<u64>, now_ms: u64) -> Option<String> {
+    let limit = &usage.limit;
+    let is_recent = now_ms < lost_ms?.saturating_add(limit.window_ms);
+    (is_recent && limit.scope.remembered.is_some() && usage.paid(now_ms) > 0).then(|| {
+        format!(
+            "the limit \"{}\" may also count earlier payments to other payees, because this node was \
+             restored or replaced. To avoid that, an operator can replace the limit's payees with \
+             every address that they have had (see docs/recover/data.md)",
+            limit.name
+        )
+    })
+}
+
 /// The payments under one limit, in the order in which they would be made.
 #[derive(Default)]
 struct Queue<'a> {
@@ -70,10 +84,11 @@ pub(super) async fn waits(
         engine
             .policy()
             .filter(|it| !it.only_reports)
-            .map(|_| engine.usages().to_vec())
+            .map(|_| (engine.usages().to_vec(), engine.outdated_ms()))
     };
     let mut warnings = vec![Vec::new(); items.len()];
-    let Some(usages) = viewer.node.look(look).await?.filter(|it| !it.is_empty()) else {
+    let Some((usages, lost_ms)) = viewer.node.look(look).await?.filter(|it| !it.0.is_empty())
+    else {
         return Ok(warnings);
     };
     let action = |it: &Known| {
@@ -89,6 +104,7 @@ pub(super) async fn waits(
     let actions: Vec<_> = items.iter().map(action).collect();
     for usage in &usages {
         let (limit, paid) = (&usage.limit, usage.paid(viewer.node.clock.wall_ms()));
+        let doubt = overcount(usage, lost_ms, viewer.node.clock.wall_ms());
         let counted = pending
             .iter()
             .filter_map(|(it, action)| Some((*it, limit.counts(action)?)));
@@ -117,7 +133,11 @@ pub(super) async fn waits(
             if let Some(units) = limit.counts(action).filter(|it| *it <= limit.most) {
                 let place = queue.join(&item.tx_id, units);
                 if place.0.saturating_add(units) > queue.free {
-                    warnings.push(wait(viewer, (usage, paid), (item, units), place));
+                    let mut warning = wait(viewer, (usage, paid), (item, units), place);
+                    if let Some(doubt) = &doubt {
+                        warning.message += &format!(". However, {doubt}");
+                    }
+                    warnings.push(warning);
                 }
             }
         }

@@ -82,11 +82,14 @@ impl Assessor {
     /// votes. Returns the payments that must wait longer. If the endpoints fail, those are only the
     /// payments of tokens, whose amounts a rule or a callback may have read with the wrong decimals.
     pub(crate) async fn screen_unchecked(self: &Arc<Self>) -> Result<BTreeSet<TxId>, Gone> {
-        let before = self.mailbox.look(|it, _| unchecked(it).len()).await?;
+        let before = self.mailbox.look(|it, _| unchecked(it)).await?;
         self.screen(|engine| unchecked(engine).into_iter().take(TOGETHER).collect())
             .await?;
         let left = self.mailbox.look(|it, _| unchecked(it)).await?;
-        let (rules, has_progressed) = (self.rules.get(), left.len() < before);
+        // A count would not show the progress, because more requests can be released meanwhile.
+        let waiting = BTreeSet::from_iter(left.iter().map(|it| it.tx_id.clone()));
+        let has_progressed = before.iter().any(|it| !waiting.contains(&it.tx_id));
+        let rules = self.rules.get();
         let has_token = |it: &Item| {
             rules
                 .movements(&it.action(&rules))

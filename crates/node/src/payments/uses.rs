@@ -3,7 +3,7 @@
 //! The memo of an invoice's id has the payee's address, a space and the payee's name on the asking
 //! account. Older nodes ignore it, whereas a value would make them review the payment.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use quorate_engine::Engine;
 use quorate_invoice::id;
@@ -16,6 +16,9 @@ use super::known;
 use crate::record::replica::history::{Key, id_key, invoice_key};
 use crate::shared::status::ApiError;
 
+/// How many payments are named for one item.
+const NAMED: usize = 5;
+
 /// What is paid or can still be paid under an id.
 fn use_of(engine: &Engine, tx_id: &TxId) -> Option<Facts> {
     let state = engine.state();
@@ -24,12 +27,13 @@ fn use_of(engine: &Engine, tx_id: &TxId) -> Option<Facts> {
             .view_of_any_age(it)
             .is_some_and(|it| it.failure() != FailureEvidence::Proven)
     };
+    let ballot = state.ballots_of(tx_id).into_iter().rfind(is_live);
+    let ballot = ballot.map(|it| Facts::of_ballot(engine, &it));
     match state.requested(tx_id).and_then(|it| it.all.first()) {
-        Some(request) => Some(Facts::of_request(engine, tx_id, request)),
-        None => Some(Facts::of_ballot(
-            engine,
-            &state.ballots_of(tx_id).into_iter().rfind(is_live)?,
-        )),
+        Some(request) if !ballot.as_ref().is_some_and(Facts::is_decided) => {
+            Some(Facts::of_request(engine, tx_id, request))
+        }
+        _ => ballot,
     }
 }
 
@@ -44,8 +48,8 @@ fn invoices_of(viewer: &Viewer<'_>, item: &RequestItem) -> Vec<Key> {
     payees.map(|it| invoice_key(&it, &number)).collect()
 }
 
-/// Finds each id, or else one that differs from it only in letter case, in leading zeros or in the
-/// spelling of an invoice's payee.
+/// Finds each id, and then those that differ from it only in letter case, in leading zeros or in
+/// the spelling of an invoice's payee. Decided ones come first, so that open ones cannot hide them.
 pub(super) async fn find(
     mut viewer: Viewer<'_>,
     items: &[RequestItem],
@@ -71,29 +75,35 @@ pub(super) async fn find(
         let own = read_id(&item.tx_id).ok()?;
         let (folded, kept) = (id::folded(own.as_str()), &viewer.node.kept);
         let mut similar = kept.decided_for(&id_key(own.as_str()));
-        for key in invoices_of(&viewer, item) {
-            similar.extend(kept.decided_for(&key));
-            similar.extend(pending.get(&key).into_iter().flatten().cloned());
-        }
-        Some(Vec::from_iter(
-            [own]
-                .into_iter()
-                .chain(open.get(&folded).cloned())
-                .chain(TxId::new(&folded))
-                .chain(similar),
-        ))
+        let invoices = invoices_of(&viewer, item);
+        similar.extend(TxId::new(&folded));
+        similar.extend(invoices.iter().flat_map(|key| kept.decided_for(key)));
+        similar.extend(open.get(&folded).cloned());
+        similar.extend(
+            invoices
+                .iter()
+                .filter_map(|key| pending.get(key))
+                .flatten()
+                .cloned(),
+        );
+        Some(Vec::from_iter([own].into_iter().chain(similar)))
     };
     let ids = Vec::from_iter(items.iter().map(candidates));
     let found = viewer.look_up(&ids, |engine, ids| {
-        ids.iter()
-            .flatten()
-            .find_map(|it| Some((it.clone(), use_of(engine, it)?)))
+        let mut seen = BTreeSet::new();
+        let ids = ids.iter().flatten().filter(|it| seen.insert(*it));
+        let uses = ids.filter_map(|it| Some((it.clone(), use_of(engine, it)?)));
+        Vec::from_iter(uses.take(NAMED))
     });
     let (found, mut reviews) = (found.await?, Vec::new());
     for (item, found) in items.iter().zip(found) {
         reviews.push(ItemReview {
             error: read_item(&viewer, item).await.err(),
-            others: Vec::from_iter(found.map(|(tx_id, facts)| viewer.payment(&tx_id, facts))),
+            others: Vec::from_iter(
+                found
+                    .into_iter()
+                    .map(|(tx_id, facts)| viewer.payment(&tx_id, facts)),
+            ),
             ..ItemReview::default()
         });
     }

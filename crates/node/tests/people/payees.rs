@@ -526,5 +526,8 @@ async fn a_limit_still_counts_a_payee_that_was_lost_with_the_journal() {
         },
     );
     assert_eq!(paid.await.unwrap(), [Ok(7.0), Ok(7.0), Ok(0.0), Ok(0.0)]);
+    let policy = site.policy().get_policy(wire::GetPolicyRequest {}).await;
+    let said = policy.unwrap().into_inner().warnings.join("\n");
+    assert_eq!(said.matches("restored or replaced").count(), 2, "{said}");
     node.kill().await;
 }

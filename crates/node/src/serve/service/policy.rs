@@ -16,7 +16,7 @@ use crate::monitoring::notify::{Kind, Notice};
 use crate::payments::book::Book;
 use crate::payments::facts::Viewer;
 use crate::payments::item::read_item;
-use crate::payments::limits::unit_of;
+use crate::payments::limits::{overcount, unit_of};
 use crate::policy::permit;
 use crate::serve::service::{Api, in_time, name_of};
 use crate::shared::status::{ApiError, invalid};
@@ -69,6 +69,10 @@ impl PolicyService for Api {
                 None => PolicyMode::Unspecified,
             });
             view.paused = engine.paused().cloned();
+            for usage in engine.usages() {
+                view.warnings
+                    .extend(overcount(usage, engine.outdated_ms(), now_ms));
+            }
             view.limits = engine
                 .usages()
                 .iter()

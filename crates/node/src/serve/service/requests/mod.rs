@@ -212,7 +212,14 @@ impl RequestService for Api {
                 balance: balance.unwrap_or_default(),
             }
         });
-        let assets = assets.buffered(AT_ONCE).collect().await;
+        let decimals = async {
+            match with_balances {
+                true => self.assessor.check_decimals(&book).await,
+                false => Vec::new(),
+            }
+        };
+        let (assets, decimals) =
+            tokio::join!(assets.buffered(AT_ONCE).collect::<Vec<_>>(), decimals);
         let payees = book
             .payees()
             .into_iter()
@@ -226,7 +233,7 @@ impl RequestService for Api {
             payees: payees.collect(),
             assets,
             path: self.book.path().display().to_string(),
-            warnings: self.oversight.about_book(),
+            warnings: [decimals, self.oversight.about_book()].concat(),
             account_names: Vec::from_iter(self.assessor.claims.iter().flat_map(|it| it.accounts())),
         }))
     }
