@@ -154,7 +154,9 @@ fn one_fingerprint_covers_every_account_and_the_ca() {
         bob.run(&format!("policy check {policy} --config {config}"));
     }
     std::fs::remove_file(bob.home.path().join("own/data/policy.toml")).expect("a policy");
-    assert!(!says(&bob.home, 0, ACCEPT).contains("send money"));
+    let said = says(&bob.home, 0, ACCEPT);
+    assert!(!said.contains("send money"));
+    has(&said, &["Take the address only from"]);
     assert!(!exists(bob, "own/data/policy.toml"));
 }
 
@@ -241,6 +243,15 @@ fn a_single_account_grows_and_a_renewal_keeps_the_operators_changes() {
     send_cluster_file(all, "--renew");
     has(&says(&bob.home, 1, ACCEPT), &["account deeds"]);
     assert_eq!(bob.read("own/bob.crt"), alice.read("founder/nodes/bob.crt"));
+    alice.run("setup invite --trustees bob --account deeds");
+    alice.send("club.deeds.invitation", bob);
+    bob.run("setup join club.deeds.invitation");
+    has(&says(&bob.home, 1, ACCEPT), &["the file may be outdated"]);
+    std::fs::remove_file(bob.home.path().join("own/accounts/deeds/bob-vote.key")).expect("a key");
+    has(
+        &says(&bob.home, 2, "setup join club.deeds.invitation"),
+        &["bob-vote.key is missing", "Replace a lost key"],
+    );
 }
 
 #[test]
@@ -277,6 +288,13 @@ fn single_files_are_followed_by_a_new_host_a_ca_by_hand_and_a_further_account() 
             text(&id)
         ))
     });
+    // An account that is set up again after a loss gets the cautious policy.
+    for lost in [ADDED, "own/accounts/deeds/data/policy.toml"] {
+        std::fs::remove_file(bob.home.path().join(lost)).expect("a file");
+    }
+    bob.run("setup join club.deeds.invitation");
+    let accept = format!("setup accept club.deeds.cluster --cluster-id {}", text(&id));
+    has(&says(&bob.home, 0, &accept), &["has a starting policy"]);
     alice
         .home
         .run(&["setup", "invite", "--all-accounts", "--dir", "own"])
@@ -391,7 +409,11 @@ fn a_trustee_takes_over_and_replaces_the_founder_on_all_accounts() {
     bob.until("rules diff --account wills", "proposed by alice");
     has(
         &bob.run(change).to_string(),
-        &["If you do not trust alice", "all accounts have changed"],
+        &[
+            "If you do not trust alice",
+            "all accounts have changed",
+            "Revoke nothing if",
+        ],
     );
     on_each(carol, "rules diff", "voted");
     dave.send("dave.enrolment", carol);

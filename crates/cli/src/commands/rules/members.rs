@@ -180,6 +180,28 @@ impl ChangeArgs {
         ))
     }
 
+    /// Warns of an enrolment with old keys, for which `done` would suggest that they are replaced.
+    fn warn_of_old_keys(&self, now: &Arc<Rules>, target: &Target, out: Out) -> Outcome {
+        for file in files_for(&self.replace_key, target) {
+            let (_, member) = member_in(file, now, target)?;
+            let id = &member.node_id;
+            let held = now
+                .history()
+                .take_while(|it| it.member(id) == Some(&member));
+            let Some(since) = held.last().map(|it| it.epoch()) else {
+                continue;
+            };
+            if since < now.epoch() || now.previous().is_none_or(|it| !it.is_member(id)) {
+                out.note(format!(
+                    "warning: this replaces no key, because {id} has had the keys in {} since epoch \
+                     {since}. If those keys are lost or stolen, {id} must enrol with new keys",
+                    file.display()
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Takes this trustee's next step on one account, and returns where the change stands there.
     async fn advance(&self, target: &Target, access: &Access, out: Out) -> Outcome<Value> {
         let client = Client::connect(&as_operator(target.clone())?)?;
@@ -210,6 +232,7 @@ impl ChangeArgs {
     ) -> Outcome<Value> {
         let now = current(answer)?;
         let terms = self.terms(&now, target)?;
+        self.warn_of_old_keys(&now, target, out)?;
         if (&terms.0, terms.1) == (&now.records(), now.threshold()) {
             let mut votes = now.link().justification.iter().flat_map(|it| &it.votes);
             if let Some((_, vote)) = votes.find_map(|it| parse::<VoteBody>(&it.statement).ok())

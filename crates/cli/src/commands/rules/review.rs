@@ -231,14 +231,17 @@ impl Review {
                 member.node_id
             ));
         }
-        // All accounts of a trustee share its TLS certificates.
-        let when = match self.account {
-            Some(_) => "when all accounts have changed,",
-            None => "then",
+        let (when, unless) = match self.account {
+            Some(_) => (
+                "when all accounts have changed,",
+                ". Revoke nothing if that trustee is meant to keep its keys on another account, \
+                 because its accounts use the same TLS certificates",
+            ),
+            None => ("then", ""),
         };
         for member in now.members_not_in(next) {
             steps.push(format!(
-                "{when} revoke the old TLS certificates of {}, and its old access to the stores",
+                "{when} revoke the old TLS certificates of {}, and its old access to the stores{unless}",
                 member.node_id
             ));
         }

@@ -95,7 +95,7 @@ fn stage(dir: &Path, name: &str, bytes: &[u8]) -> Outcome<PathBuf> {
     files::write_atomically(&dir.join(name), bytes).map(|()| dir.join(name))
 }
 
-/// A line that sorts after those of earlier cluster files, because each `setup finish` dates and
+/// A line by which [`is_later`] orders cluster files, because each `setup finish` dates and
 /// numbers a new revocation list. A date in the future must not block every later file.
 fn edition(dir: &Path, file: &Envelope<ClusterFile>) -> Option<String> {
     let list = stage(dir, "edition", file.accounts.first()?.crl.as_bytes()).ok()?;
@@ -104,7 +104,18 @@ fn edition(dir: &Path, file: &Envelope<ClusterFile>) -> Option<String> {
         .into_iter()
         .max_by_key(|it| it.this_update_ms)?;
     let made_ms = list.this_update_ms.min(clock_ms());
-    Some(format!("# {made_ms:020} {:020}", list.number))
+    let ca = blake3::hash(list.issuer.as_bytes());
+    Some(format!("# {made_ms:020} {:020} {ca}", list.number))
+}
+
+/// Dates order only the editions of different CAs, because the founder's clock may have been wrong.
+fn is_later(line: &str, edition: &str) -> bool {
+    let [own, other] = [line, edition].map(|it| Vec::from_iter(it.split(' ')));
+    match (&own[..], &other[..]) {
+        (["#", _, number, ca], [_, _, offered, issuer]) if ca == issuer => number > offered,
+        (["#", made, ..], _) => Some(made) > other.get(1),
+        _ => false,
+    }
 }
 
 impl AcceptArgs {
@@ -334,8 +345,15 @@ pub(super) async fn run(args: AcceptArgs, out: Out) -> Outcome {
             .map_err(|why| why.on_account(it.name))?;
     }
     if !unfit.is_empty() {
-        return Err(Failure::failed(format!("your TLS certificate was installed, but no new account and none of these: {}", unfit.join("; ")))
-.hint("tell all other trustees, and send no money to these accounts until you know the reason. If you have lost an account's files, restore them"));
+        let why = format!(
+            "your TLS certificate was installed, but every new account was left out, and so were \
+             these: {}",
+            unfit.join("; ")
+        );
+        return Err(Failure::failed(why).hint(
+            "tell all other trustees, and send no money to these accounts until you know the \
+             reason. If you have lost an account's files, restore them",
+        ));
     }
     let first_restarts = was_single && !home.list("accounts.all").is_empty();
     steps::print(
@@ -356,7 +374,7 @@ impl Account<'_> {
     /// Whether the account's peers are from a cluster file with a later [`edition`].
     fn has_later(&self, edition: &str) -> bool {
         let record = files::read_text(&self.home.file("peers.txt")).unwrap_or_default();
-        record.lines().any(|it| it.starts_with('#') && it > edition)
+        record.lines().any(|it| is_later(it, edition))
     }
 
     /// `is_outdated` says that the trustee has already accepted a later cluster file.
@@ -408,7 +426,9 @@ impl Account<'_> {
         let file = |key| self.home.setting(key).map(|it| self.home.file(&it));
         let book = file("node.address_book")
             .or(file("node.data_dir").map(|it| it.join("address-book.toml")));
-        let Some((policy, book)) = self.name.and(file("node.policy")).zip(book) else {
+        let policy = file("node.policy")
+            .filter(|it| self.name.is_some() || self.home.added.is_some() && !it.exists());
+        let Some((policy, book)) = policy.zip(book) else {
             return Ok(false);
         };
         let written = write_starting_files(&policy, &book, &self.rules)?;
@@ -456,8 +476,15 @@ impl Account<'_> {
 /// Checks that these are the rules that the trustee was invited to.
 fn check_rules(rules: &Arc<Rules>, invitation: &Invitation, own: &Member) -> Result<(), String> {
     if rules.member(&own.node_id) != Some(own) {
+        let advice = match invitation.terms {
+            Some(_) => "",
+            None => {
+                ". If your keys are new, the file may be outdated. Ask the founder for a new file \
+                 once the trustees have voted for your keys"
+            }
+        };
         return Err(format!(
-            "its rules do not have your keys for {}",
+            "its rules do not have your keys for {}{advice}",
             own.node_id
         ));
     }
@@ -511,4 +538,16 @@ fn pin_in_contexts(home: &Home, cluster_id: ClusterId) -> Outcome {
         context.cluster_id = Some(cluster_id.to_string());
     }
     all.save(&path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_later;
+
+    #[test]
+    fn numbers_order_the_files_of_one_ca_and_dates_those_of_two() {
+        let offered = ["# 4 3 a", "# 6 1 a", "# 5 1 b", "# 4 9 b"];
+        let outdated = offered.map(|it| is_later("# 5 2 a", it));
+        assert_eq!(outdated, [false, true, false, true]);
+    }
 }

@@ -122,6 +122,7 @@ async fn join(args: &Given<'_>, invitation: &Invitation, out: Out) -> Outcome<(E
     let is_new = !home.config().exists();
     if !is_new {
         joining.check_is_repeated()?;
+        joining.check_has_keys()?;
     }
     if home.added.is_some() {
         let data_dir = Some(home.default_data_dir())
@@ -364,6 +365,31 @@ impl<'a> Joining<'a> {
 
     fn given_wallet(&self) -> Outcome<Option<KeySource>> {
         keys::uri("--wallet-key-uri", self.args.wallet_key_uri.as_ref())
+    }
+
+    /// Refuses to answer an invitation with lost keys, which the others would take for new keys.
+    /// The trustee's own copy of its invitation only serves to change an address or a context.
+    fn check_has_keys(&self) -> Outcome {
+        let home = &self.home;
+        let is_own_copy = files::absolute(&self.args.invitation) == home.first().invitation();
+        let file = |key: &str| home.setting(key).map(|it| home.file(&it));
+        let lost = ["vote", "node", "chain"]
+            .iter()
+            .filter_map(|it| file(&format!("keys.{it}_key_path")))
+            .find(|it| matches!(it.try_exists(), Ok(false)));
+        let Some(lost) = lost.filter(|_| !is_own_copy && !home.is_retired()) else {
+            return Ok(());
+        };
+        let why = format!(
+            "the key {} is missing, and this command replaces no key",
+            lost.display()
+        );
+        Err(Failure::usage(why).hint(format!(
+            "restore the key from a backup. If you have none, stop the nodes that use {}, move the \
+             contents of that directory and of their data directories to a safe place, and follow \
+             \"Replace a lost key\" in docs/operate/rules.md",
+            home.dir.display()
+        )))
     }
 
     /// Checks that the directory holds the result of the same command, and not another node.

@@ -96,10 +96,7 @@ impl Account<'_> {
         steps.extend(address.map(|it| {
             match self.is_founded_now() {
                 true => format!("Only when every trustee has come this far, and your running node shows the same address, send money to {it}"),
-                false => {
-                    "The address can change, so take it only from your running node: quorate status"
-                        .into()
-                }
+                false => "Take the address only from your running node: quorate status".into(),
             }
         }));
         steps

@@ -170,7 +170,8 @@ impl Joining<'_> {
 
     /// Returns the setting that names the policy. The default is the file that the node would read
     /// anyway. A data directory that is not here gets none, because its node runs on another machine,
-    /// as with the Helm chart. For an invitation to all accounts, `accept` writes the file.
+    /// as with the Helm chart. For an invitation to all accounts, and for an account whose files the
+    /// trustee has lost, `accept` writes a cautious policy.
     pub(super) fn create_policy(&self) -> Outcome<Option<Setting>> {
         let home = &self.home;
         let is_wanted =
@@ -185,7 +186,12 @@ impl Joining<'_> {
         else {
             return Ok(None);
         };
-        if !policy.exists() && !self.args.is_whole {
+        let accepted = home.first().list("accounts.all");
+        let was_lost = home
+            .added
+            .as_ref()
+            .is_some_and(|it| accepted.contains(&it.0));
+        if !policy.exists() && !self.args.is_whole && !was_lost {
             files::write_atomically(&policy, FIRST_POLICY.as_bytes())?;
             // The node's user must be able to read it, whatever root's umask is.
             fs::set_permissions(&policy, Permissions::from_mode(file::PUBLIC))
