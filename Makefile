@@ -107,7 +107,7 @@ test-outside: ## Run only the tests that `make test-all` adds to `make test`
 .PHONY: test-full
 test-full: ## Run the long forms of the tests that `make test` and `make limits` shorten
 	@tools/setup test
-	$(MORE_FILES) cargo test --workspace --locked --tests -- --ignored at_full_size
+	$(MORE_FILES) cargo test --workspace --locked --tests --no-fail-fast -- --ignored at_full_size
 
 .PHONY: limits
 limits: ## Check that PBFT orders 10,000 notes a second, and that a member catches up within 64 MiB
@@ -345,7 +345,7 @@ solana-validator: ## Run Solana's tests on the `solana-test-validator` in PATH i
 .PHONY: invoices
 invoices: ## Pay 200 invoices on geth with the Amsterdam fork, while nodes of the five trustees are killed (5 minutes)
 	@tools/setup test
-	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture two_hundred_invoices
+	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture geth::two_hundred_invoices
 
 .PHONY: spreadsheet
 spreadsheet: ## Pay a spreadsheet of 200 rows on geth, with one row tampered with, one declined and one node down

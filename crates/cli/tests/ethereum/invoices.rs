@@ -103,7 +103,7 @@ fn pay(invoices: u32, awaits_quarantine: bool) {
     let mut club = Club::found(chain, &NAMES, &flags);
     let all = &mut club.trustees;
     pay_through_faults(&net, all, &mut club.nodes, invoices, awaits_quarantine);
-    super::statement::check(&anvil, &net.1, &all[4], invoices);
+    super::statement::check(&anvil, &net.1, all, invoices);
 }
 
 #[test]

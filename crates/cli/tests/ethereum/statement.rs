@@ -27,8 +27,10 @@ fn quantity(it: &Value) -> i128 {
     i128::from_str_radix(&it.as_str().expect("a number")[2..], 16).expect("a number")
 }
 
-/// The account got 100 ether without a transaction, and has paid 1, 2, 3, … gwei.
-pub(super) fn check(chain: &Anvil, endpoint: &Misbehaving, who: &Trustee, invoices: u32) {
+/// The account got 100 ether without a transaction, and has paid 1, 2, 3, … gwei. The last
+/// trustee has joined before the last payments.
+pub(super) fn check(chain: &Anvil, endpoint: &Misbehaving, all: &[Trustee], invoices: u32) {
+    let who = &all[4];
     let (home, ether) = (&who.home, ETHER.cast_signed());
     let paid = i128::from(invoices * (invoices + 1) / 2) * 1_000_000_000;
     let first = Statement::until(home, ALL, invoices as usize, "payment");
@@ -48,7 +50,11 @@ pub(super) fn check(chain: &Anvil, endpoint: &Misbehaving, who: &Trustee, invoic
     for it in first.lines("payment") {
         let receipt = chain.ask("eth_getTransactionReceipt", json!([it["transaction_hash"]]));
         assert_eq!(it["block_number"], quantity(&receipt["blockNumber"]) as u64);
-        has(&it["approved_by"].to_string(), &["bob", "carol", "dave"]);
+        let approvers = it["approved_by"].to_string();
+        match approvers.contains(who.name) {
+            true => has(&approvers, &["bob", "carol", all[3].name]),
+            false => has(&approvers, &["bob", "carol", "dave"]),
+        }
     }
 
     // Two days later come ether, tokens, a transfer of nothing, and ether without an event.
