@@ -234,7 +234,7 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
             "-c",
             CONFIG,
             "--encrypt-to",
-            public.trim(),
+            &format!(" {public}"),
             "--include",
             "founder",
         ])
@@ -258,6 +258,8 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
         "backup x -c own/config.toml --encrypt-to nobody",
         "recipient",
     );
+    let cut = "backup x -c own/config.toml --encrypt-to age1cut";
+    is_refused(me, cut, "give --encrypt-to the public key");
     let run = me.try_run("backup x -c own/config.toml --encrypt-to AGE-SECRET-KEY-1S3CRET");
     let said = run.stdout + &run.stderr;
     assert!(
@@ -334,6 +336,7 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
         "--policy-checked",
     ]);
     assert!(resumed.stdout.contains("has resumed"));
+    assert!(resumed.stderr.contains("theft"), "{}", resumed.stderr);
 }
 
 /// Runs the `resume` that a restore has printed.
@@ -523,6 +526,8 @@ fn one_backup_restores_all_accounts_or_one() {
             "restored from a backup",
         );
     }
+    let refused = me.try_run("resume --all-accounts").expect(3).stderr;
+    assert!(refused.contains("Fix what they name"), "{refused}");
     confirm(me, &printed);
     let again = me.try_run("resume --all-accounts").expect(0).stdout;
     assert_eq!(again.matches("was not paused").count(), 2);

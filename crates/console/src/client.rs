@@ -193,18 +193,32 @@ impl Client {
 
     /// Turns the error of a call into a failure with advice.
     pub fn explained<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
+        explained(&self.endpoint, answer).map_err(|it| self.with_other_accounts(it))
+    }
+
+    /// Says where else to look for something that was not found.
+    fn with_other_accounts(&self, failure: Failure) -> Failure {
+        let Some(own) = self.account().filter(|_| failure.exit() == Exit::NotFound) else {
+            return failure;
+        };
+        let others = Vec::from_iter(self.others.iter().map(|it| &*it.0)).join(", ");
+        let message = format!(
+            "{} on the account {own}. It may be on another account: {others}",
+            failure.message()
+        );
+        failure.reworded(message)
+    }
+
+    /// Explains the answer to somebody who cancels a payment. For an unknown id, the node itself
+    /// would advise repeating the vote.
+    fn explained_for_give_up<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
         explained(&self.endpoint, answer).map_err(|it| {
-            match self.account().filter(|_| it.exit() == Exit::NotFound) {
-                Some(own) => {
-                    let others = Vec::from_iter(self.others.iter().map(|it| &*it.0)).join(", ");
-                    let message = format!(
-                        "{} on the account {own}. It may be on another account: {others}",
-                        it.message()
-                    );
-                    it.reworded(message)
-                }
-                None => it,
+            if it.reason() != Some("UNKNOWN_TRANSACTION") {
+                return it;
             }
+            let message =
+                "nothing was given up, because the node knows no submitted payment with this id";
+            self.with_other_accounts(it.reworded(message.into()))
         })
     }
 
@@ -243,8 +257,6 @@ methods! {
     ban: BanRequest -> BanResponse;
     /// Asks to lift a ban.
     unban: UnbanRequest -> UnbanResponse;
-    /// Asks to cancel a payment.
-    give_up: GiveUpRequest -> GiveUpResponse;
     /// Puts the next rules up for a vote.
     propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
     /// Asks to move the replicated log to another store.
@@ -267,8 +279,6 @@ methods! {
     get_policy: GetPolicyRequest -> GetPolicyResponse;
     /// Says which rule decides a value.
     explain_policy: ExplainPolicyRequest -> ExplainPolicyResponse;
-    /// Lists the payments that are related to a cancellation, or chooses what becomes of them.
-    resolve_related: ResolveRelatedRequest -> ResolveRelatedResponse;
     /// Pauses the trustee.
     pause: PauseRequest -> PauseResponse;
     /// Ends a pause.
@@ -291,6 +301,14 @@ methods! {
     list_payee_proposals: ListPayeeProposalsRequest -> ListPayeeProposalsResponse;
     /// Stops a proposed payee, or removes an added one.
     stop_payee: StopPayeeRequest -> StopPayeeResponse;
+}
+
+methods! {
+    explained_for_give_up:
+    /// Asks to cancel a payment.
+    give_up: GiveUpRequest -> GiveUpResponse;
+    /// Lists the payments that are related to a cancellation, or chooses what becomes of them.
+    resolve_related: ResolveRelatedRequest -> ResolveRelatedResponse;
 }
 
 /// Adds advice to the failure of a node that lacks a service.

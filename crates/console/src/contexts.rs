@@ -2,6 +2,7 @@
 //! use for it. All contexts are in one TOML file, which is `~/.config/quorate/contexts.toml` unless
 //! `QUORATE_CONFIG` names another.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -180,6 +181,22 @@ impl Contexts {
         }
         self.contexts.extend(local);
         Ok(())
+    }
+
+    /// One wanted context for each node, in the order of their names, so that no node is called
+    /// twice. The current context is preferred, and then the one with the most accounts.
+    pub(crate) fn one_per_node(
+        &self,
+        is_wanted: impl Fn(&Context) -> bool,
+    ) -> Vec<(&String, &Context)> {
+        let mut all = Vec::from_iter(self.contexts.iter().filter(|it| is_wanted(it.1)));
+        all.sort_by_key(|&(name, it)| {
+            let is_other = self.current.as_ref() != Some(name);
+            (it.endpoint.clone(), is_other, Reverse(it.accounts.len()))
+        });
+        all.dedup_by(|a, b| a.1.endpoint == b.1.endpoint);
+        all.sort_by_key(|it| it.0);
+        all
     }
 
     /// Where the file is.

@@ -41,7 +41,7 @@ impl OperatorArgs {
         if !self.all {
             return self.remote.named()?.into_iter().map(as_operator).collect();
         }
-        let contexts = Contexts::load(&Contexts::path()?)?;
+        let contexts = self.remote.contexts()?;
         let timeout = Duration::from_secs(self.remote.timeout);
         every_operator(&contexts, timeout)
     }
@@ -68,14 +68,9 @@ fn every_operator(contexts: &Contexts, timeout: Duration) -> Outcome<Vec<Target>
             .hint("choose one with `quorate config use-context NAME`"));
         }
     };
-    let mut endpoints = BTreeSet::new();
-    let targets = contexts.contexts.iter().filter(|(_, context)| {
-        // Skip a second context for the same node, or the node would get the request twice.
-        context.operator_cert.is_some()
-            && context.cluster_id == *cluster
-            && endpoints.insert(&context.endpoint)
-    });
-    let targets: Vec<_> = targets
+    let targets: Vec<_> = contexts
+        .one_per_node(|it| it.operator_cert.is_some() && it.cluster_id == *cluster)
+        .into_iter()
         .map(|(name, context)| Target {
             name: name.clone(),
             context: context.clone(),
@@ -157,6 +152,15 @@ mod tests {
             targets[0].context.cert,
             std::path::Path::new("operator.crt")
         );
+        for (current, fuller) in [("a1-again", "a1"), ("a3", "a1-again")] {
+            let mut all = contexts(Some(current));
+            let side = context("h:5", "c", true).as_account();
+            let fuller = all.contexts.get_mut(fuller).unwrap();
+            fuller.accounts.insert("side".into(), side);
+            let targets = every_operator(&all, Duration::ZERO).unwrap();
+            let names: Vec<_> = targets.iter().map(|t| &*t.name).collect();
+            assert_eq!(names, ["a1-again", "a3"]);
+        }
         let failure = every_operator(&contexts(None), Duration::ZERO).unwrap_err();
         assert!(failure.message().contains("several clusters"), "{failure}");
         let mut none = contexts(Some("a2"));

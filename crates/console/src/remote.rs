@@ -223,7 +223,7 @@ impl RemoteArgs {
     /// # Errors
     /// When --account names no account.
     pub fn on_every_account(&self, trustees: Vec<Target>) -> Outcome<Vec<Target>> {
-        match self.account.is_some() || self.cluster_id.is_some() {
+        match self.names_an_account() {
             true => trustees.into_iter().map(|it| self.choose(it)).collect(),
             false => Ok(trustees.iter().flat_map(Target::each_account).collect()),
         }
@@ -283,14 +283,26 @@ impl RemoteArgs {
             return self.targets();
         }
         let own = self.trustee()?.context;
-        let mut targets: Vec<Target> = Vec::new();
-        for (name, context) in Contexts::load(&Contexts::path()?)?.contexts {
-            let is_known = |other: &Target| other.context.endpoint == context.endpoint;
-            if context.cluster_id == own.cluster_id && !targets.iter().any(is_known) {
-                targets.push(self.target_at(name, context));
-            }
+        let contexts = self.contexts()?;
+        let all = contexts.one_per_node(|it| it.cluster_id == own.cluster_id);
+        all.into_iter()
+            .map(|(name, it)| self.choose(self.target_at(name.clone(), it.clone())))
+            .collect()
+    }
+
+    /// The user's contexts, in which --context replaces the current one.
+    pub(crate) fn contexts(&self) -> Outcome<Contexts> {
+        let mut contexts = Contexts::load(&Contexts::path()?)?;
+        if let Some(name) = &self.context {
+            contexts.named(name)?;
+            contexts.current = Some(name.clone());
         }
-        targets.into_iter().map(|it| self.choose(it)).collect()
+        Ok(contexts)
+    }
+
+    /// Whether a flag limits the command to one account.
+    pub fn names_an_account(&self) -> bool {
+        self.account.is_some() || self.cluster_id.is_some()
     }
 
     /// The one node that a command with a single answer asks.

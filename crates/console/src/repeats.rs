@@ -12,6 +12,7 @@ use quorate_wire::v1::{BallotState, Payment, RequestItem};
 
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
+use crate::output::on_account;
 
 /// A payment that has failed.
 pub struct Failed {
@@ -106,11 +107,13 @@ impl Failed {
 
 /// Completes the item that repeats a failed payment. Its id and its memo are kept if it has them.
 pub async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem) -> Outcome {
+    let command = |id: &str| on_account(&format!("`quorate status {id}`"), client.account());
+    let own = command(tx_id.as_str());
     let Some(rules) = with_markers(client).await? else {
         let message = "--again needs a cluster that votes on Ethereum calls. In this cluster two \
                        attempts cannot share a payment marker, so both could be paid";
         return Err(Failure::named("NO_SHARED_MARKER", message).hint(format!(
-            "`quorate status {tx_id}` says whether and how the payment may be repeated"
+            "{own} says whether and how the payment may be repeated"
         )));
     };
     let found = Failed::find(client, &rules, tx_id).await;
@@ -124,7 +127,7 @@ pub async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem) -> Ou
             format!("{tx_id} is not a payment that has FAILED"),
         )
         .hint(format!(
-            "see `quorate status {tx_id}`. A CONFIRMED request is already paid, an open one is \
+            "see {own}. A CONFIRMED request is already paid, an open one is \
              tried again by itself, and an expired one can be requested under the same id"
         ))
     })?;
@@ -133,9 +136,7 @@ pub async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem) -> Ou
         && (next == failed.first.as_str() || !item.tx_id.is_empty() && item.tx_id != next)
     {
         let message = format!("the same payment is {status} as {next}");
-        return Err(
-            Failure::named("NOT_FAILED", message).hint(format!("see `quorate status {next}`"))
-        );
+        return Err(Failure::named("NOT_FAILED", message).hint(format!("see {}", command(&next))));
     }
     if item.tx_id.is_empty() {
         item.tx_id = next;

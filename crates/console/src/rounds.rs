@@ -86,15 +86,21 @@ impl<A> Round<A> {
         {
             return Err(failure);
         }
+        let mut failures = self.answers.iter().filter_map(|it| it.1.as_ref().err());
+        let is_temporary =
+            failures.any(|it| matches!(it.exit(), Exit::Unavailable | Exit::Deadline));
         let exit = match bad == all {
             true => Exit::Unavailable,
             false => Exit::Failed,
         };
+        let next = match is_temporary {
+            true => "It is safe to repeat the command",
+            false => "Fix what they name before you repeat the command",
+        };
         Err(
-            Failure::new(exit, format!("{bad} of {all} nodes have not {done}")).hint(
-                "see the results above for the nodes that failed. It is safe to repeat the \
-                     command",
-            ),
+            Failure::new(exit, format!("{bad} of {all} nodes have not {done}")).hint(format!(
+                "see the results above for the nodes that failed. {next}"
+            )),
         )
     }
 }
@@ -140,6 +146,13 @@ mod tests {
         assert_eq!(some.message(), "1 of 2 nodes have not acted");
         let none = round(&[false, false]).end("acted").unwrap_err();
         assert_eq!(none.exit(), Exit::Unavailable);
+        assert!(!none.advice().unwrap().contains("safe to repeat"));
+        for exit in [Exit::Unavailable, Exit::Deadline] {
+            let mut down = round(&[false, false]);
+            down.answers[1].1 = Err(Failure::new(exit, "it is down"));
+            let failure = down.end("acted").unwrap_err();
+            assert!(failure.advice().unwrap().contains("safe to repeat"));
+        }
     }
 
     #[test]

@@ -186,7 +186,16 @@ fn read(args: &BackupArgs, accounts: &[Account], out: Out) -> Outcome<Vec<Part>>
 }
 
 fn not_made(error: anyhow::Error) -> Failure {
-    Failure::from(error).hint(
+    let failure = Failure::from(error);
+    let said = failure.message();
+    if said.starts_with("age: ") && said.contains("recipient") {
+        return failure.hint("give --encrypt-to the public key that `age-keygen -y FILE` prints");
+    }
+    // This message has its own advice.
+    if said.starts_with("cannot run the program") {
+        return failure;
+    }
+    failure.hint(
         "give a path that does not exist yet, in a directory that has free space, as a user who \
          can read the trustee's files. The node must have run at least once",
     )
@@ -309,6 +318,7 @@ fn write(args: &BackupArgs, parts: &mut [Part], to: &Path, out: Out) -> Result<V
 }
 
 fn recipient(text: &str) -> Result<String, &'static str> {
+    let text = text.trim();
     // `run` refuses a private key, because the error of clap would repeat it.
     (text.starts_with("age1") || text.starts_with("ssh-") || text.contains("AGE-SECRET-KEY"))
         .then(|| text.to_owned())

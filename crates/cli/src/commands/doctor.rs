@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use futures_util::future::join_all;
 use quorate_console::configs;
 
-use crate::accounts::warn_of_missed;
-use crate::doctor::{Findings, accounts, machine, nodes};
+use crate::doctor::{Findings, Level, accounts, machine, nodes};
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
 use crate::output::Out;
@@ -88,9 +86,6 @@ pub(crate) async fn run(mut args: DoctorArgs, out: Out) -> Outcome {
     if named || args.config.is_none() {
         args.operator.all |= !named;
         let trustees = args.operator.nodes()?;
-        if args.all_accounts {
-            join_all(trustees.iter().map(|it| warn_of_missed(it, out))).await;
-        }
         let mut by_account = BTreeMap::<_, Vec<_>>::new();
         for target in args.operator.remote.on_every_account(trustees.clone())? {
             by_account
@@ -104,6 +99,19 @@ pub(crate) async fn run(mut args: DoctorArgs, out: Out) -> Outcome {
             accounts::label(&mut findings.0[before..], account.as_ref());
         }
         accounts::compare(&trustees, &mut findings).await;
+        // An unreachable node has already failed the command, and would only delay it again.
+        let is_down = findings
+            .0
+            .iter()
+            .any(|it| it.check == "node" && it.level == Level::Bad);
+        if args.all_accounts || !(is_down || args.operator.remote.names_an_account()) {
+            // A script may check one account after the other, each with its own context.
+            let level = match args.all_accounts {
+                true => Level::Bad,
+                false => Level::Warn,
+            };
+            accounts::missed(&trustees, level, &mut findings).await;
+        }
     }
     findings.merged().report(out, args.verbose)
 }

@@ -17,7 +17,7 @@ use crate::args::TxArg;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
-use crate::output::{Out, Tone};
+use crate::output::{Out, Tone, on_account};
 use crate::remote::Target;
 use crate::rounds::each;
 
@@ -40,6 +40,10 @@ make them arrive sooner, so a paused node signs for them only after your choice.
 that are already signed are listed too, because they are sent even during a pause.
 
 It is safe to repeat the command. You cannot withdraw the request.";
+
+const OLD_NODE: &str = "nothing was given up at this node. To cancel now, run `quorate give-up TX` \
+    for each unwanted payment, the earliest first, because a cancellation can make the others \
+    arrive sooner. To list or choose related payments, upgrade the node";
 
 /// Ask to cancel a submitted payment. It takes t trustees, and the payment may still be made first
 #[derive(Debug, Args)]
@@ -96,7 +100,11 @@ fn listed_id(related: &[RelatedPayment], typed: &str) -> String {
 async fn resolve(args: &GiveUpArgs, target: &Target) -> Outcome<ResolveRelatedResponse> {
     let client = Client::connect(target)?;
     let mut request = without_choice(args);
-    let mut listed = client.resolve_related(request.clone()).await?;
+    let listed = client.resolve_related(request.clone()).await;
+    let mut listed = listed.map_err(|it| match it.code() {
+        Some(tonic::Code::Unimplemented) => it.hint(on_account(OLD_NODE, client.account())),
+        _ => it,
+    })?;
     [request.give_up, request.let_pay] = [&args.also, &args.let_pay]
         .map(|all| Vec::from_iter(all.iter().map(|it| listed_id(&listed.related, it.trim()))));
     for it in listed

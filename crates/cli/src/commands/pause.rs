@@ -8,6 +8,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use prost::Message as _;
 use quorate_console::configs;
+use quorate_engine::Engine;
 use quorate_node::Config;
 use quorate_node::offline::backup::UNCONFIRMED;
 use quorate_wire::v1::{BallotState, PauseRequest, ResumeRequest, RulesDocument};
@@ -18,7 +19,7 @@ use crate::accounts::{missed_by, warn_of_missed};
 use crate::client::{Client, current};
 use crate::failure::{Failure, Outcome};
 use crate::operator::OperatorArgs;
-use crate::output::Out;
+use crate::output::{Out, clock};
 use crate::remote::{RemoteArgs, Target};
 use crate::rounds::{Round, each};
 
@@ -32,7 +33,8 @@ Examples:
 The node withdraws its trustee's approvals. It then signs no approval, no vote for a value and no
 decision until an operator runs `quorate resume`, even after a restart. Any approver may pause. If the
 trustee runs several accounts, all are paused, unless --account names one. The command warns if
-a node knows an account that it has not reached.
+a node knows an account that it has not reached. With --json, `missed_accounts` lists such accounts,
+or is null if they are unknown.
 
 The cluster stops only when N - t + 1 trustees have paused. A payment that already has t chain keys'
 signatures can still be sent by anybody.";
@@ -105,9 +107,9 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
         })
         .unzip();
     let round = Round { answers };
-    out.json_pretty(&json!({ "nodes": round.json("PauseResponse") }));
-    let names_one = args.remote.account.is_some() || args.remote.cluster_id.is_some();
-    if names_one || round.good().next().is_none() {
+    let nodes = round.json("PauseResponse");
+    let (mut missed, mut is_known) = (Vec::new(), round.good().next().is_some());
+    if args.remote.names_an_account() || !is_known {
         trustees.clear();
     }
     // The pause has succeeded even if the rules cannot be read.
@@ -135,6 +137,8 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
         .zip(&trustees)
     {
         let name = &trustee.name;
+        is_known &= names.is_some();
+        missed.extend(names.clone().unwrap_or_default());
         match names.map(|it| it.join(", ")) {
             Some(names) if names.is_empty() => {}
             Some(names) => out.note(format!(
@@ -146,6 +150,9 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
             )),
         }
     }
+    missed.sort();
+    missed.dedup();
+    out.json_pretty(&json!({ "nodes": nodes, "missed_accounts": is_known.then_some(missed) }));
     shown
 }
 
@@ -225,7 +232,21 @@ pub(crate) async fn resume(mut args: ResumeArgs, out: Out) -> Outcome {
     if let Some(Target { context, .. }) = targets.first().filter(|_| !args.all_accounts) {
         configs::name_others(context.account.as_ref(), context.account_names(), out);
     }
-    let act = async |target: &Target| Client::connect(target)?.resume(ResumeRequest {}).await;
+    let act = async |target: &Target| -> Outcome<_> {
+        let client = Client::connect(target)?;
+        let before = timeout(PATIENCE, client.get_policy(Default::default())).await;
+        let answer = client.resume(ResumeRequest {}).await?;
+        let ended = before.ok().and_then(|it| it.ok()?.paused);
+        if let Some(it) = ended.filter(|it| it.client != Engine::RESTORER) {
+            let (name, since) = (&target.name, clock(it.since_ms));
+            let note = format!(
+                "note: {name} had been paused by {} at {since}. {}",
+                it.client, it.reason
+            );
+            out.note(note.trim_end());
+        }
+        Ok(answer)
+    };
     let round = each(targets, act).await;
     out.json_pretty(&json!({ "nodes": round.json("ResumeResponse") }));
     round.shown(out, |answer| {

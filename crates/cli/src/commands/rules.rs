@@ -25,7 +25,7 @@ use crate::client::{Client, current};
 use crate::config_file;
 use crate::failure::{Failure, Outcome};
 use crate::handover;
-use crate::output::{Out, Tone, message_json, short_hex};
+use crate::output::{Out, Tone, message_json, on_account, short_hex};
 use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
@@ -103,31 +103,7 @@ struct ShowArgs {
     remote: RemoteArgs,
 }
 
-/// Adds the account to each command that a text quotes, unless it names one or covers them all.
-pub(super) fn on_account(text: &str, account: Option<&str>) -> String {
-    let is_whole = |it: &str| {
-        [
-            "--account",
-            "--config",
-            " rules change",
-            " setup ",
-            " certs ",
-            " config ",
-            " dev",
-        ]
-        .iter()
-        .any(|word| it.contains(word))
-    };
-    let parts = text.split('`').map(|it| match account {
-        Some(name) if it.starts_with("quorate ") && !is_whole(it) => {
-            format!("{it} --account {name}")
-        }
-        _ => it.to_owned(),
-    });
-    Vec::from_iter(parts).join("`")
-}
-
-/// The same for the advice of a failure.
+/// Adds the account to the commands in the advice of a failure.
 fn advised(failure: Failure, client: &Client) -> Failure {
     match failure.advice().map(|it| on_account(it, client.account())) {
         Some(advice) => failure.hint(advice),

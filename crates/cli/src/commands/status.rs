@@ -17,7 +17,7 @@ use super::requests::{payments_json, print_request};
 use crate::args::OptionalTxArg;
 use crate::client::Client;
 use crate::failure::Outcome;
-use crate::output::{Out, message_json, print_advice, print_ballot};
+use crate::output::{Out, message_json, on_account, print_advice, print_ballot};
 use crate::remote::RemoteArgs;
 use crate::repeats::{Failed, with_markers};
 
@@ -83,11 +83,11 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
                     .as_ref()
                     .is_none_or(|it| it.tx_id != payment.ballot_id)
             {
-                print_advice(out, &payment.advice);
+                print_advice(out, &payment.advice, client.account());
             }
         }
         if let Some(ballot) = &ballot {
-            print_ballot(out, ballot);
+            print_ballot(out, ballot, client.account());
             if ballot.state() == BallotState::Failed
                 && let Err(failure) = print_sequel(&client, &tx_id, &ballot.advice, out).await
             {
@@ -133,7 +133,7 @@ async fn print_sequel(client: &Client, tx_id: &str, advice: &str, out: Out) -> O
         && let Some((_, sequel)) = failed.sequel(client).await?
         && !advice.contains(&sequel)
     {
-        out.line(sequel);
+        out.line(on_account(&sequel, client.account()));
     }
     Ok(())
 }

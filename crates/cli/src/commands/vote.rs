@@ -292,7 +292,9 @@ fn print(
         .flatten()
         .filter_map(|answer| answer.ballot.as_ref());
     if let Some(ballot) = latest.max_by_key(|ballot| ballot.revision) {
-        print_ballot(out, ballot);
+        let several = targets.iter().find(|it| !it.context.accounts.is_empty());
+        let account = several.and_then(|it| it.context.account.as_deref());
+        print_ballot(out, ballot, account);
     }
 }
 

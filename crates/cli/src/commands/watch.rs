@@ -89,7 +89,7 @@ pub(crate) async fn run(args: WatchArgs, out: Out) -> Outcome {
             if !out.is_json()
                 && let Ok(ballot) = client.status(&event.tx_id).await
             {
-                print_advice(out, &ballot.advice);
+                print_advice(out, &ballot.advice, client.account());
             }
             return Ok(());
         }

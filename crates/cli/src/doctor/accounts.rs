@@ -7,7 +7,8 @@ use quorate_console::findings::Finding;
 use quorate_protocol::Rules;
 use quorate_wire::v1::InfoRequest;
 
-use super::{Findings, health, upkeep};
+use super::{Findings, Level, health, upkeep};
+use crate::accounts::missed_by;
 use crate::client::{Client, current};
 use crate::failure::Outcome;
 use crate::remote::Target;
@@ -21,6 +22,21 @@ pub(crate) fn label(findings: &mut [Finding], account: Option<&String>) {
         .filter(|it| !it.subject.ends_with(&label))
     {
         finding.subject += &label;
+    }
+}
+
+/// Reports the accounts that a trustee's nodes know and its context lacks.
+pub(crate) async fn missed(trustees: &[Target], level: Level, findings: &mut Findings) {
+    let all = futures_util::future::join_all(trustees.iter().map(missed_by)).await;
+    for (Target { name, .. }, names) in trustees.iter().zip(all) {
+        let names = names.unwrap_or_default().join(", ");
+        if !names.is_empty() {
+            let found =
+                format!("not all accounts were checked, because {name} does not reach {names}");
+            let advice = "use a context that has all accounts, or add them to this one \
+                 (see docs/operate/accounts.md)";
+            findings.add(level, "accounts", ("context", found), advice);
+        }
     }
 }
 

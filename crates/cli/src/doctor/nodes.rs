@@ -120,7 +120,6 @@ fn one(node: &Seen, findings: &mut Findings) {
         return;
     }
     expiry(findings, name, info.certificate_not_after_ms, clock_ms());
-    versions(node, findings);
     let cluster_id = hex::encode(&info.cluster_id);
     if let Some(pinned) = node.pinned.as_ref().filter(|pinned| **pinned != cluster_id) {
         let found =
@@ -133,17 +132,22 @@ fn one(node: &Seen, findings: &mut Findings) {
 
 /// Names the members that have another version than this command. A trustee can ask only its own
 /// node, which knows the versions of the peers that it has reached.
-fn versions(node: &Seen, findings: &mut Findings) {
+fn versions(seen: &[Seen], findings: &mut Findings) {
     let own = env!("CARGO_PKG_VERSION");
-    let mut all = vec![(&node.info.node_id, &node.info.version)];
-    all.extend(node.peers.iter().map(|it| (&it.node_id, &it.version)));
-    for (name, version) in all {
-        if !version.is_empty() && version != own {
-            let found = format!("last reported {version}, but this command has {own}");
-            let advice = "finish the upgrade of the nodes and of this command \
-                 (see docs/operate/upgrading.md)";
-            findings.warn("version", (name, found), advice);
-        }
+    let mut others = Vec::new();
+    for node in seen {
+        others.push((&node.info.node_id, &node.info.version));
+        others.extend(node.peers.iter().map(|it| (&it.node_id, &it.version)));
+    }
+    others.retain(|it| !it.1.is_empty() && it.1 != own);
+    if others.is_empty() && !seen.is_empty() {
+        findings.good("version", format!("{} nodes", seen.len()), own);
+    }
+    for (name, version) in others {
+        let found = format!("last reported {version}, but this command has {own}");
+        let advice = "finish the upgrade of the nodes and of this command \
+             (see docs/operate/upgrading.md)";
+        findings.warn("version", (name, found), advice);
     }
 }
 
@@ -171,12 +175,7 @@ fn together(seen: &[Seen], findings: &mut Findings) {
          same rules, and a node in an earlier epoch must first catch up with the replicated log",
         findings,
     );
-    alike(
-        &of(|info| info.version.clone()),
-        ("version", Level::Warn),
-        "finish the upgrade, so that all nodes run the same version (see docs/operate/upgrading.md)",
-        findings,
-    );
+    versions(seen, findings);
 }
 
 fn clocks(seen: &[Seen], findings: &mut Findings) {
@@ -315,6 +314,16 @@ mod tests {
         assert_eq!(
             levels(&findings, "version"),
             [("2 nodes".to_owned(), Level::Good)]
+        );
+        let mut nodes = [seen("a", 0), seen("b", 0)];
+        nodes[0].info.version = env!("CARGO_PKG_VERSION").into();
+        nodes[1].info.version = "0.0.1".into();
+        nodes[1].info.node_id = "bob".into();
+        let mut findings = Findings::default();
+        together(&nodes, &mut findings);
+        assert_eq!(
+            levels(&findings, "version"),
+            [("bob".to_owned(), Level::Warn)]
         );
     }
 

@@ -9,7 +9,7 @@ use quorate_wire::v1::{BallotState, ListRequest};
 use super::Findings;
 use crate::client::Client;
 use crate::failure::Outcome;
-use crate::output::{clock, clock_ms};
+use crate::output::{clock, clock_ms, on_account};
 use crate::remote::Target;
 use crate::repeats::{Failed, with_markers};
 
@@ -79,7 +79,7 @@ async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
         let found = format!("FAILED at {}: {}", clock(ballot.since_ms), ballot.reason);
         let advice = format!(
             "{}. If it is no longer owed, do nothing, because this warning ends after a week",
-            advice.trim_end_matches('.')
+            on_account(advice.trim_end_matches('.'), client.account())
         );
         findings.warn("payments", (tx_id, found), &advice);
     }

@@ -95,6 +95,22 @@ pub(crate) fn policy(name: &str, mode: PolicyMode, findings: &mut Findings) {
     }
 }
 
+/// The node's warnings about tokens whose decimals contradict the chain. Other checks report a node
+/// that does not answer, and a book that cannot be read.
+pub(crate) async fn wrong_decimals(client: &Client) -> Vec<String> {
+    // Only the second call asks the chain.
+    let silent = |_, _| ();
+    let node = client.session(&silent).client;
+    let book = node.get_address_book(Default::default());
+    let assets = book.await.unwrap_or_default().assets;
+    if assets.iter().all(|it| it.token.is_empty()) {
+        return Vec::new();
+    }
+    let mut all = client.get_address_book().await.unwrap_or_default().warnings;
+    all.retain(|it| it.contains(quorate_invoice::Finding::WrongDecimals.reason()));
+    all
+}
+
 /// When the TLS certificate in a file expires.
 pub(crate) fn certificate_ends(path: &Path) -> Result<u64, String> {
     Ok(facts(path)?.not_after_ms)
@@ -134,6 +150,13 @@ pub(super) async fn of_node(
     findings: &mut Findings,
 ) {
     let name = &target.name;
+    if let Ok(client) = Client::connect(target) {
+        for found in wrong_decimals(&client).await {
+            let advice = "check the token's address, and correct its entry in the address book. \
+                 Then check the amounts of its open requests and earlier payments";
+            findings.warn("payments", (name, found), advice);
+        }
+    }
     if is_dev(&info.cluster_name, &info.listen_addr) {
         return;
     }

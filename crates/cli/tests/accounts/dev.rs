@@ -260,12 +260,13 @@ fn no_account_is_guessed(home: &Home, dev: &Dev) {
         &says(home, 0, "addresses --proposed --all-accounts --node own"),
         &["own does not reach bitcoin, solana"],
     );
-    for command in ["resume", "doctor"] {
-        has(
-            &try_run(home, &format!("{command} --all-accounts --node own")).stderr,
-            &["own does not reach bitcoin, solana"],
-        );
+    let missed = ["own does not reach bitcoin, solana"];
+    for command in ["resume --all-accounts", "status"] {
+        let said = try_run(home, &format!("{command} --node own")).stderr;
+        has(&said, &missed);
     }
+    has(&says(home, 1, "doctor --all-accounts --node own"), &missed);
+    has(&try_run(home, "doctor --context own").stdout, &missed);
     home.run(&[
         "status",
         "c",
@@ -311,6 +312,23 @@ fn an_id_is_used_on_one_account(home: &Home) {
     has(
         &says(home, 4, "status a --account Solana"),
         &["It may be on another account"],
+    );
+    has(
+        &says(home, 2, "request --again c --account cosmos"),
+        &["`quorate status c --account cosmos`"],
+    );
+    // An open request does not hide that the invoice is paid.
+    let same = "--pay acme --amount 12ATOM --account cosmos";
+    says(home, 0, &format!("request C {same} --yes"));
+    let said = says(home, 2, &format!("request third {same}"));
+    let (before, _) = said.split_once("as C (open").expect(&said);
+    has(before, &["as c (paid"]);
+    has(
+        &says(home, 2, &request("C", "solana")),
+        &[
+            "also OPEN on the account cosmos",
+            "from c, which is CONFIRMED on the account cosmos",
+        ],
     );
     // A request alone claims nothing, but the review finds it.
     says(home, 0, &format!("{} --yes", request("twice", "solana")));
@@ -524,6 +542,8 @@ fn a_pause_on_the_pages_covers_all_accounts(home: &Home, ui: &Ui) {
         &says(home, 0, "pause --node own --reason outdated-context"),
         &missed,
     );
+    let paused = run(home, "pause --node own");
+    assert_eq!(paused["missed_accounts"], json!(["bitcoin", "solana"]));
     says(home, 0, "pause --node own --account atom");
     let partial = Ui::start_with(home, &["--node", "own"]);
     let cancel = "/run?by=node1&expires=1&act=cancel";

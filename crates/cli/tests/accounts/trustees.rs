@@ -218,7 +218,10 @@ fn trustees_add_an_account_and_pay_no_id_twice() {
     );
     has(
         &all[0].try_run("give-up moved --account hub").stderr,
-        &["quorate withdraw moved --account hub"],
+        &[
+            "knows no submitted payment with this id on the account hub",
+            "quorate withdraw moved --account hub",
+        ],
     );
     all[0].run("withdraw moved --account hub");
     all[0].run("approve moved --account votes --yes");
@@ -279,6 +282,7 @@ fn trustees_add_an_account_and_pay_no_id_twice() {
     all[0].run(&format!("{replace} bob.hub.enrolment"));
     for (more, warning) in [
         ("", "lacks an enrolment for the account hub"),
+        ("", "has had the keys in bob.enrolment since epoch 1"),
         (
             "bob.hub.enrolment --account hub",
             "only one of your accounts",

@@ -187,6 +187,7 @@ fn the_inbox_shows_duplicates_a_low_balance_and_a_failing_call(it: &Stage) {
             .then_some(())
     });
     has(&it.ui.page("/"), &["3 exceptions"]);
+    has(&it.says("addresses"), &["ODD has 9 decimals on the chain"]);
     for shown in [it.says("inbox"), it.ui.page("/requests")] {
         assert_eq!(
             shown.matches("the same payment also appears").count(),

@@ -94,6 +94,15 @@ fn a_held_approval_is_named_and_goes_on_when_the_book_is_corrected(it: &Stage) {
     let warning = until(words, || Some(ready()).filter(|it| it.contains(words)));
     has(&warning, &["WRONG_DECIMALS"]);
     assert!(!it.has_approved("misread"));
+    has(
+        &it.says("approve misread"),
+        &["really pay 3 ODD, and not 0.003 ODD"],
+    );
+    let wrong = "ODD has 6 decimals on the chain, but 9";
+    for command in ["addresses", "doctor", "export"] {
+        has(&it.says(command), &[wrong]);
+    }
+    has(&it.ui.page("/balances"), &[wrong]);
     it.edit("address-book.toml", WRONG, RIGHT);
     it.until("misread", |it| it.own_answer() == RequestAct::Approve);
     until("the warning to end", || {

@@ -141,6 +141,7 @@ fn give_up(stage: &Stage<'_>, dialect: &Dialect, id: &str) {
     for (flag, advice) in [
         (None, "must be upgraded"),
         (Some("--dry-run"), "upgrade the node"),
+        (Some("--related=give-up"), "for each unwanted payment"),
     ] {
         let mut new = stage
             .trustee(OLD)

@@ -11,17 +11,18 @@ use super::{
     Out, Tone, ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,
 };
 
-/// Prints the whole ballot.
-pub fn print_ballot(out: Out, ballot: &Ballot) {
+/// Prints the whole ballot. Its advice names the account, if one is given.
+pub fn print_ballot(out: Out, ballot: &Ballot, account: Option<&str>) {
     let now = clock_ms();
     let (state, tone) = state_word(ballot.state());
     let (tx_id, state) = (&ballot.tx_id, out.paint(tone, state));
     if ballot.is_collected() {
         out.line(format!("{}  {state}  more than a day ago", out.bold(tx_id)));
-        out.line(format!(
+        let advice = format!(
             "  `quorate trace {tx_id}` shows its history, and `quorate certificate {tx_id}` gets \
              its proof"
-        ));
+        );
+        out.line(on_account(&advice, account));
         return;
     }
     out.line(format!(
@@ -33,7 +34,7 @@ pub fn print_ballot(out: Out, ballot: &Ballot) {
     if !ballot.reason.is_empty() {
         out.line(format!("  {}", ballot.reason));
     }
-    print_advice(out, &ballot.advice);
+    print_advice(out, &ballot.advice, account);
     for (name, text) in facts(out, ballot, now) {
         out.line(format!(
             "{} {text}",
@@ -60,10 +61,36 @@ pub fn print_ballot(out: Out, ballot: &Ballot) {
 }
 
 /// Prints what the node says about a failed or undone payment, if it says anything.
-pub fn print_advice(out: Out, advice: &str) {
+pub fn print_advice(out: Out, advice: &str, account: Option<&str>) {
     if !advice.is_empty() {
+        let advice = on_account(advice, account);
         out.line(format!("  {}", out.paint(Tone::Warn, advice)));
     }
+}
+
+/// Adds the account to each command that a text quotes, unless it names one or covers them all.
+pub fn on_account(text: &str, account: Option<&str>) -> String {
+    let is_whole = |it: &str| {
+        [
+            "--account",
+            "--all-accounts",
+            "--config",
+            " rules change",
+            " setup ",
+            " certs ",
+            " config ",
+            "quorate dev",
+        ]
+        .iter()
+        .any(|word| it.contains(word))
+    };
+    let parts = text.split('`').map(|it| match account {
+        Some(name) if it.starts_with("quorate ") && !is_whole(it) => {
+            format!("{it} --account {name}")
+        }
+        _ => it.to_owned(),
+    });
+    Vec::from_iter(parts).join("`")
 }
 
 /// The states that a ballot went through, in one line.

@@ -274,5 +274,5 @@ fn print(
         table.add_row([out.cell(Tone::Faint, name), out.cell(tone, text)]);
     }
     out.line(table);
-    print_ballot(out, ballot);
+    print_ballot(out, ballot, None);
 }

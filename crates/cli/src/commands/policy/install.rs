@@ -18,10 +18,9 @@ use serde_json::json;
 use super::{AccountArgs, EXAMPLES, warn};
 use crate::client::Client;
 use crate::commands::chain::configured;
-use crate::commands::rules::on_account;
 use crate::failure::{Failure, Outcome};
 use crate::files;
-use crate::output::{Out, clock_ms};
+use crate::output::{Out, clock_ms, on_account};
 use crate::remote::RemoteArgs;
 use crate::waiting::until_some;
 

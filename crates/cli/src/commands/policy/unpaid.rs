@@ -14,9 +14,8 @@ use serde_json::json;
 use super::FileArgs;
 use crate::client::Client;
 use crate::commands::requests::count;
-use crate::commands::rules::on_account;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::{Out, Tone};
+use crate::output::{Out, Tone, on_account};
 use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\

@@ -19,6 +19,7 @@ use serde_json::json;
 use super::{count, payments_json};
 use crate::accounts::AccountsArgs;
 use crate::client::Client;
+use crate::doctor::upkeep::wrong_decimals;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{self, Out, message_json};
 
@@ -144,6 +145,17 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
     };
     keep_accounts_with(&mut source, &request.asset).await?;
     warn_of_unknown_names(&source, &request, out).await?;
+    for client in &source.clients {
+        let account = client
+            .account()
+            .map(|it| format!("account {it}: "))
+            .unwrap_or_default();
+        for why in wrong_decimals(client).await {
+            out.note(format!(
+                "warning: {account}{why}. Correct the book, and export again"
+            ));
+        }
+    }
     let client = source.clients.first().filter(|_| args.statement);
     let statement = client.map(|client| statement::Wanted {
         client,

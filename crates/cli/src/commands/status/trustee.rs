@@ -15,6 +15,7 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
+use crate::accounts::warn_of_missed;
 use crate::client::{Client, channel, current};
 use crate::doctor::{Findings, Level, expiry, health, upkeep};
 use crate::failure::{Exit, Failure, Outcome};
@@ -99,6 +100,9 @@ pub(super) async fn run(remote: &RemoteArgs, out: Out) -> Outcome {
         out.line(out.bold(&target.name));
         let rows = account.rows.iter().map(|it| (&*it.0, it.1, it.2.clone()));
         out.line(format!("{}\n", out.pairs(rows).trim_fmt()));
+    }
+    if !remote.names_an_account() && all.iter().all(|it| it.failure.is_none()) {
+        warn_of_missed(&trustee, out).await;
     }
     let (why, command) = super::next::step(&all, remote, &trustee.name);
     out.line(format!("{} {why}\n  {command}", out.bold("Next:")));
