@@ -66,6 +66,11 @@ impl Peer {
         self.connected && self.grafted
     }
 
+    /// Whether it is disconnected, and would be in the mesh again if it came back now.
+    pub(crate) fn is_awaited(&self, patience: u32) -> bool {
+        !self.connected && self.grafted && self.down < patience
+    }
+
     pub(crate) fn enters_mesh(&mut self, chosen: bool) {
         self.grafted = true;
         self.chosen = chosen;

@@ -563,7 +563,10 @@ impl Engine {
                 batches.push(std::mem::take(&mut batch));
             }
         }
-        for vote in self.writer.backlog.held_votes() {
+        // In a large cluster, a node that reconnects would otherwise get each vote from every peer.
+        let peer = self.peers.stream(id).map(|it| &it.peer);
+        let of_peers = self.mesh.is_none() || peer == self.writer.first.as_ref();
+        for vote in self.writer.backlog.held_votes(of_peers) {
             batch.votes.push(wire::TracedVote {
                 vote: Some(vote.clone()),
                 traceparent: String::new(),

@@ -82,7 +82,9 @@ impl<P: Clone + Ord, M: Clone> Mesh<P, M> {
         let mut degree = self.degree();
         let chosen = self.those(|peer| peer.is_in_mesh() && peer.chosen).len();
         let wants_own = chosen < self.params.degree_own && degree < self.params.degree_most;
-        if degree + 1 < self.params.degree || wants_own {
+        // Replacing every peer whose stream breaks briefly would let the mesh grow without limit.
+        let awaited = self.those(|peer| peer.chosen && peer.is_awaited(self.params.patience));
+        if (degree + 1 < self.params.degree || wants_own) && awaited.len() < self.params.degree {
             // One at a time: others graft too, and two for each missing one would be
             // too many.
             let able =

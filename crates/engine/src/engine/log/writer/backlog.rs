@@ -294,9 +294,10 @@ impl Backlog {
         self.shares.values().sum()
     }
 
-    /// The votes that wait.
-    pub(crate) fn held_votes(&self) -> impl Iterator<Item = &SignedStatement> {
+    /// The votes that wait, with or without those of peers.
+    pub(crate) fn held_votes(&self, of_peers: bool) -> impl Iterator<Item = &SignedStatement> {
         let waiting = self.waiting.values();
+        let waiting = waiting.filter(move |it| of_peers || it.vote.is_none());
         waiting.filter_map(|waiting| match &waiting.message.said {
             Some(Said::Vote(vote)) => Some(vote),
             _ => None,
