@@ -18,7 +18,8 @@ const SPACING: (Duration, Duration) = (Duration::from_millis(50), Duration::from
 const REPORTED: Duration = Duration::from_secs(60);
 
 /// A limit that lasts this long is taken to count by the minute, if so many requests have caused it.
-const LONG: Duration = Duration::from_secs(12);
+/// A limit of 10 s can seem to last for 15 s, because the pauses double.
+const LONG: Duration = Duration::from_secs(20);
 const BUSY: usize = 50;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -193,20 +194,37 @@ mod tests {
         assert!((0..98).all(|_| budget.take(now).is_ok()));
     }
 
-    #[test]
-    fn a_limit_by_the_minute_is_spread_over_the_minute() {
+    /// When requests are served in half an hour, if the endpoint allows 100 in each window.
+    fn served_with(window: Duration) -> Vec<Instant> {
         let (mut throttle, start) = (Throttle::default(), Instant::now());
         let (mut now, mut served) = (start, Vec::<Instant>::new());
         while now < start + 30 * MINUTE {
             now = throttle.due(now).unwrap_or(now);
             throttle.sent(now);
-            if served.iter().filter(|at| **at + MINUTE > now).count() < 100 {
+            if served
+                .iter()
+                .nth_back(99)
+                .is_none_or(|at| *at + window <= now)
+            {
                 throttle.answered(now);
                 served.push(now);
             } else {
                 now = throttle.limited(now, "slow down", None);
             }
         }
+        served
+    }
+
+    #[test]
+    fn a_limit_for_ten_seconds_is_not_spread_over_a_minute() {
+        let served = served_with(Duration::from_secs(10));
+        let took = served[400] - served[0];
+        assert!(took.as_secs() < 90, "{took:?}");
+    }
+
+    #[test]
+    fn a_limit_by_the_minute_is_spread_over_the_minute() {
+        let served = served_with(MINUTE);
         let longest = served[101..]
             .windows(2)
             .map(|it| it[1] - it[0])
