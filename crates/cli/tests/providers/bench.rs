@@ -57,6 +57,9 @@ fn measure<'a>(name: &str, chain: Chain<'a>, plan: Plan, settings: &[(&str, &str
         "{name}: the statement took {first:.0?} and agrees; fees and rent were {fees} {symbol}"
     );
     assert!(paid <= ALLOWED);
+    for it in &stage.club.trustees {
+        assert!(!it.read("log").contains("its simulation fails"));
+    }
     stage
 }
 

@@ -16,6 +16,7 @@ use quorate_solana_rules::{Payment, Payments, Prospect, Pubkey, fee_at, message_
 
 use crate::account::account_of;
 use crate::follower::{Solana, State};
+use crate::rpc::MARKED;
 
 /// How many nonces are prepared at a time, and how many in one poll under a rate limit.
 const WINDOW: usize = 128;
@@ -309,6 +310,11 @@ impl Solana {
             let advice = if key.1 { "" } else { ", or give it up" };
             prospect = match simulated {
                 Ok(Ok(())) => prospect,
+                // The payment has landed since the last poll, so nobody should give it up.
+                Ok(Err(why)) if why == MARKED => Err((
+                    Cause::Block,
+                    "its payment marker is set in a block that this node has not read yet".into(),
+                )),
                 Ok(Err(why)) => Err((
                     Cause::Failure,
                     format!("its simulation fails ({why}): wait until that changes{advice}"),

@@ -29,6 +29,10 @@ const PATIENCE: u32 = 120;
 /// Agave's code for a transaction whose simulation has failed.
 const WOULD_FAIL: i64 = -32_002;
 
+/// The failure of an attempt whose payment marker is set already, because its second instruction
+/// mints to that marker. The token program's code for a frozen account is 17.
+pub(crate) const MARKED: &str = "the account of the second instruction is frozen";
+
 /// Agave's codes for a slot without a block. QuickNode also uses the first for its rate limit.
 pub(crate) const SKIPPED: [i64; 2] = [-32_007, -32_009];
 
@@ -332,6 +336,9 @@ impl Node {
                     Value::Null => Ok(()),
                     // The endpoint has chosen that blockhash itself.
                     error if error == "BlockhashNotFound" => return None,
+                    error if error["InstructionError"] == json!([1, { "Custom": 17 }]) => {
+                        Err(MARKED.into())
+                    }
                     error => Err(server.quoted(&said.map_or(error.to_string(), str::to_owned))),
                 })
             })
