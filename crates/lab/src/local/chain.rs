@@ -143,7 +143,8 @@ impl Software {
         find(file).ok_or_else(|| {
             let name = file.trim_start_matches("bin/");
             Failure::failed(format!("{name} is not installed on this machine")).hint(format!(
-                "run this in a checkout to install it: tools/setup {part}"
+                "run `tools/setup {part}` in a checkout to install it. If this program was not built \
+                 there, set QUORATE_TOOLS_DIR to the checkout's target/tools"
             ))
         })
     }
