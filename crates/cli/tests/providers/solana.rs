@@ -6,7 +6,7 @@ use std::process::Stdio;
 use quorate_testkit::devnet::Devnet;
 use quorate_testkit::servers::DevnetNode;
 use quorate_testkit::servers::provider::{Plan, Reply};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::chain::Chain;
 use super::stage::{ALICE, Stage, lacks};
@@ -68,6 +68,21 @@ fn an_unanswered_simulation_does_not_condemn_token_2022(stage: &mut Stage<'_>, _
     }
 }
 
+fn nobody_is_advised_to_give_up_a_payment_that_has_landed(stage: &mut Stage<'_>, _: &Dialect) {
+    let frozen = json!({ "value": { "err": { "InstructionError": [1, { "Custom": 17 }] } } });
+    for provider in &stage.club.endpoints {
+        provider.answer("simulateTransaction", Reply::Result(frozen.clone()));
+    }
+    stage.order(1);
+    stage.until("the reason for the wait", || {
+        let said = stage.status(ALICE).to_string();
+        lacks(&said, &["give it up"]);
+        said.contains("its payment marker is set")
+    });
+    stage.reset(UNLIMITED);
+    stage.confirm();
+}
+
 fn a_fall_of_the_rent_changes_no_statement(stage: &mut Stage<'_>, _: &Dialect) {
     let before = stage.whole_statement().totals(0, 9);
     stage.provider(ALICE).rewrite(|it, result| {
@@ -116,6 +131,7 @@ fn nodes_cope_with_their_providers() {
             a_refused_send_is_named_and_a_refused_price_stops_nothing,
             a_slot_without_a_time_is_not_pruned_history,
             an_unanswered_simulation_does_not_condemn_token_2022,
+            nobody_is_advised_to_give_up_a_payment_that_has_landed,
             a_fall_of_the_rent_changes_no_statement,
         ],
     );

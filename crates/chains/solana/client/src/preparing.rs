@@ -16,7 +16,7 @@ use quorate_solana_rules::{Payment, Payments, Prospect, Pubkey, fee_at, message_
 
 use crate::account::account_of;
 use crate::follower::{Solana, State};
-use crate::rpc::MARKED;
+use crate::rpc::Failure;
 
 /// How many nonces are prepared at a time, and how many in one poll under a rate limit.
 const WINDOW: usize = 128;
@@ -305,13 +305,13 @@ impl Solana {
             };
             let simulated = match message_of(rules, key.0, item, &parameters) {
                 Ok(message) => self.node.simulate(&message).await,
-                Err(why) => Ok(Err(why)),
+                Err(why) => Ok(Err(Failure::Other(why))),
             };
             let advice = if key.1 { "" } else { ", or give it up" };
             prospect = match simulated {
                 Ok(Ok(())) => prospect,
                 // The payment has landed since the last poll, so nobody should give it up.
-                Ok(Err(why)) if why == MARKED => Err((
+                Ok(Err(Failure::Marked)) => Err((
                     Cause::Block,
                     "its payment marker is set in a block that this node has not read yet".into(),
                 )),

@@ -29,10 +29,6 @@ const PATIENCE: u32 = 120;
 /// Agave's code for a transaction whose simulation has failed.
 const WOULD_FAIL: i64 = -32_002;
 
-/// The failure of an attempt whose payment marker is set already, because its second instruction
-/// mints to that marker. The token program's code for a frozen account is 17.
-pub(crate) const MARKED: &str = "the account of the second instruction is frozen";
-
 /// Agave's codes for a slot without a block. QuickNode also uses the first for its rate limit.
 pub(crate) const SKIPPED: [i64; 2] = [-32_007, -32_009];
 
@@ -55,6 +51,23 @@ const DIALECT: Dialect = Dialect {
     time: |_| Duration::from_secs(8),
     bytes: 32 << 20,
 };
+
+/// Why a simulation fails.
+pub(crate) enum Failure {
+    /// An attempt's payment marker is set already. Its second instruction mints to that marker, which
+    /// is then frozen. The token program's code for a frozen account is 17.
+    Marked,
+    Other(String),
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        to.write_str(match self {
+            Self::Marked => "the account of the second instruction is frozen",
+            Self::Other(why) => why,
+        })
+    }
+}
 
 /// How certain a state must be.
 #[derive(Clone, Copy)]
@@ -319,7 +332,10 @@ impl Node {
     }
 
     /// Simulates a message without signatures. The inner error says why it fails.
-    pub(crate) async fn simulate(&self, message: &Message) -> Result<Result<(), String>, RpcError> {
+    pub(crate) async fn simulate(
+        &self,
+        message: &Message,
+    ) -> Result<Result<(), Failure>, RpcError> {
         let options = json!({ "encoding": "base64", "commitment": "confirmed", "sigVerify": false, "replaceRecentBlockhash": true });
         let params = &json!([STANDARD.encode(message.signed(|_| None)), options]);
         let ask = |server| {
@@ -337,9 +353,11 @@ impl Node {
                     // The endpoint has chosen that blockhash itself.
                     error if error == "BlockhashNotFound" => return None,
                     error if error["InstructionError"] == json!([1, { "Custom": 17 }]) => {
-                        Err(MARKED.into())
+                        Err(Failure::Marked)
                     }
-                    error => Err(server.quoted(&said.map_or(error.to_string(), str::to_owned))),
+                    error => Err(Failure::Other(
+                        server.quoted(&said.map_or(error.to_string(), str::to_owned)),
+                    )),
                 })
             })
         };
