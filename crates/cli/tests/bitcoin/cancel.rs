@@ -46,6 +46,16 @@ fn a_pause_holds_up_no_cancellation_once_each_operator_has_chosen() {
     });
     assert!(shared.input.len() <= 2, "the small deposits are not needed");
 
+    for (it, late) in [
+        (alice, "withdraw wanted"),
+        (bob, "decline wanted --reason late"),
+    ] {
+        let said = it.try_run(late);
+        has(
+            &(said.stdout + &said.stderr),
+            &["changes nothing", "give it up"],
+        );
+    }
     let listed = alice.run("give-up wrong --dry-run --related give-up");
     let related = listed["nodes"][0]["answer"]["related"]
         .as_array()
@@ -109,4 +119,13 @@ fn a_pause_holds_up_no_cancellation_once_each_operator_has_chosen() {
         [1, 2, 3].map(|it| chain.received(&Bitcoin::payee(it)).len()),
         [1, 0, 0]
     );
+    // Neither the late answers nor the pause have changed the record of who approved.
+    for it in [alice, bob] {
+        let said = it.try_run("status wanted").expect(0).stdout;
+        let is_named = |line: &str| line.contains("our people") && line.contains("approved");
+        assert!(
+            said.lines().any(is_named) && !said.contains("declined"),
+            "{said}"
+        );
+    }
 }

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use quorate_engine::{Accepted, Caller, Engine, OperatorAct, Reject};
 use quorate_invoice::warning::item_error;
-use quorate_invoice::{Finding, Origin, id};
+use quorate_invoice::{Finding, Origin, Status, id};
 use quorate_protocol::request::{
     DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS, MAX_OPEN_REQUESTS, RequestError,
 };
 use quorate_protocol::statement::{RequestBody, check_memo};
 use quorate_protocol::wire::{
-    AnswerRequestsRequest, AnswerRequestsResponse, AnswerResult, CreateChallengeRequest,
-    CreateRequestsRequest, CreateRequestsResponse, ItemError, RequestAct, RequestName, RunId,
-    ShownWarnings,
+    AnswerRequestsRequest, AnswerRequestsResponse, AnswerResult, BallotState,
+    CreateChallengeRequest, CreateRequestsRequest, CreateRequestsResponse, ItemError, RequestAct,
+    RequestName, RunId, ShownWarnings,
 };
 use quorate_protocol::{Choice, TxId};
 use quorate_tls::PeerInfo;
@@ -380,16 +380,27 @@ impl<'a> Call<'a> {
         self.api.certificates.catch_up().await;
         let open = viewer.look_up(&names, |engine, (tx_id, digest)| {
             let request = engine.state().requested(tx_id)?.of_digest(digest)?;
+            let ballot = request
+                .tries
+                .last()
+                .and_then(|it| engine.state().ballot(it));
+            let is_submitted = ballot.is_some_and(|it| it.state == BallotState::Submitted);
             let is_approved = engine.approves(tx_id, request) && !engine.is_answering(tx_id);
             Some((
                 Item::of_request(tx_id, request),
                 request.expires_ms,
                 is_approved,
+                is_submitted,
             ))
         });
         let open = open.await?.into_iter().enumerate().filter_map(|(at, it)| {
-            let (item, expires_ms, is_approved) = it?;
-            (!is_approved || act != RequestAct::Approve).then_some(((at, expires_ms), item))
+            let (item, expires_ms, is_approved, is_submitted) = it?;
+            let has_effect = match act {
+                RequestAct::Approve => !is_approved,
+                // It would not stop the payment, but would erase who has approved it.
+                _ => !is_submitted,
+            };
+            has_effect.then_some(((at, expires_ms), item))
         });
         let (open, items): (Vec<_>, Vec<_>) = open.unzip();
         let errors = match act {
@@ -466,11 +477,12 @@ impl<'a> Call<'a> {
                 continue;
             };
             let is_shown = answer_of(&request, own) == shown || !held.is_empty();
+            let is_late = act != RequestAct::Approve && facts.is_decided();
             let was_in_time = match act {
                 RequestAct::Approve => is_shown && (!request.closed || facts.is_decided()),
-                _ => !request.closed && !facts.is_decided(),
+                _ => !request.closed && !is_late,
             };
-            if error.is_none() && !is_shown && !request.closed {
+            if error.is_none() && !is_shown && !request.closed && !is_late {
                 return Err(repeat());
             }
             let payment = viewer.payment(&tx_id, facts);
@@ -491,8 +503,14 @@ impl<'a> Call<'a> {
                     .add(|| Notice::new(Kind::Held, request, text));
             }
             if error.is_none() && !was_in_time {
+                let advice = match Status::of(&payment) {
+                    Status::Submitted => {
+                        ". If it must not be paid, ask your operator at once to give it up"
+                    }
+                    _ => "",
+                };
                 let message = format!(
-                    "{tx_id} is already {}, so this answer changes nothing",
+                    "{tx_id} is already {}, so this answer changes nothing{advice}",
                     payment.status
                 );
                 error = Some(item_error("tx_id", "TOO_LATE", message));
