@@ -266,7 +266,7 @@ impl Engine {
         if now.wall_ms < self.votes_from_ms {
             let why = format!(
                 "this node's clock was set back to {} before the end of its quarantine, so a vote \
-                 could count as double voting: check the clock",
+                 could count as double voting: correct the clock before you restart the node",
                 duration(self.votes_from_ms - now.wall_ms)
             );
             return Err(unavailable("NODE_CLOCK_OFF", &why));
