@@ -130,6 +130,8 @@ fn competing_requests_need_a_digest_and_direct_ballots_are_in_the_inbox() {
     let digest = second["payments"][0]["digest"].as_str().expect("a digest");
     let unclear = home.run(&["approve", "b", "--yes"]).expect(2).stderr;
     assert!(unclear.contains(digest), "{unclear}");
+    let unclear = home.run(&["cancel", "b"]).expect(2).stderr;
+    assert!(unclear.contains("the mistaken request"), "{unclear}");
     home.vote(&["decline", "b", "--digest", digest]);
     home.vote(&["withdraw", "b", "--digest", digest]);
     home.vote(&["approve", "b", "--digest", digest, "--yes"]);

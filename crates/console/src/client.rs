@@ -20,7 +20,7 @@ use tonic::{Code, Status, Streaming};
 
 use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::Out;
+use crate::output::{Out, on_account};
 use crate::remote::Target;
 
 /// A client of one node. The calls of `OperatorService` need an operator certificate.
@@ -157,6 +157,17 @@ impl Client {
         self.explained_with_upgrade(self.inner.get_payment(request).await)
     }
 
+    /// The same for somebody who answers or cancels a request.
+    pub async fn get_payment_to_answer(&self, tx_id: &str) -> Outcome<GetPaymentResponse> {
+        let request = GetPaymentRequest {
+            compare: false,
+            tx_id: tx_id.to_owned(),
+        };
+        let message = format!("nothing was changed, because the node knows no request {tx_id}");
+        self.explained_if_unknown(self.inner.get_payment(request).await, &message)
+            .map_err(explain_old_node)
+    }
+
     /// The same, with the warnings that the inbox has for the open requests.
     pub async fn get_compared_payment(&self, tx_id: &str) -> Outcome<GetPaymentResponse> {
         let request = GetPaymentRequest {
@@ -193,7 +204,16 @@ impl Client {
 
     /// Turns the error of a call into a failure with advice.
     pub fn explained<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
-        explained(&self.endpoint, answer).map_err(|it| self.with_other_accounts(it))
+        explained(&self.endpoint, answer).map_err(|it| self.with_other_accounts(self.advised(it)))
+    }
+
+    /// Adds the account to the commands that a failure quotes.
+    pub fn advised(&self, mut failure: Failure) -> Failure {
+        if let Some(advice) = failure.advice().map(|it| on_account(it, self.account())) {
+            failure = failure.hint(advice);
+        }
+        let message = on_account(failure.message(), self.account());
+        failure.reworded(message)
     }
 
     /// Says where else to look for something that was not found.
@@ -201,9 +221,9 @@ impl Client {
         let Some(own) = self.account().filter(|_| failure.exit() == Exit::NotFound) else {
             return failure;
         };
-        let others = Vec::from_iter(self.others.iter().map(|it| &*it.0)).join(", ");
+        let others = Vec::from_iter(self.others.iter().map(|it| &*it.0)).join(" or --account ");
         let message = format!(
-            "{} on the account {own}. It may be on another account: {others}",
+            "{}. Only the account {own} was searched. To search another, use --account {others}",
             failure.message()
         );
         failure.reworded(message)
@@ -211,15 +231,17 @@ impl Client {
 
     /// Explains the answer to somebody who cancels a payment. For an unknown id, the node itself
     /// would advise repeating the vote.
-    fn explained_for_give_up<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
-        explained(&self.endpoint, answer).map_err(|it| {
-            if it.reason() != Some("UNKNOWN_TRANSACTION") {
-                return it;
-            }
-            let message =
-                "nothing was given up, because the node knows no submitted payment with this id";
-            self.with_other_accounts(it.reworded(message.into()))
+    fn explained_if_unknown<A>(&self, answer: Result<A, Error>, message: &str) -> Outcome<A> {
+        self.explained(answer).map_err(|it| match it.reason() {
+            Some("UNKNOWN_TRANSACTION") => self.with_other_accounts(it.reworded(message.into())),
+            _ => it,
         })
+    }
+
+    fn explained_for_give_up<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
+        let message =
+            "nothing was given up, because the node knows no submitted payment with this id";
+        self.explained_if_unknown(answer, message)
     }
 
     /// Explains the answer of a service that older nodes lack.

@@ -152,7 +152,9 @@ pub enum RequestError {
     NotOwn(NodeId),
     /// The request has been released, so nodes may have voted for it.
     #[error(
-        "{0} has had enough approvals, so it can no longer be cancelled and may be paid: see \
+        "{0} has had enough approvals, so it can no longer be cancelled and may be paid. While it \
+         still waits, its approvers can withdraw their approvals. If it is SUBMITTED, run \
+         `quorate give-up {0}` at once. Neither is certain to stop it, so see \
          `quorate status {0}`"
     )]
     Released(TxId),

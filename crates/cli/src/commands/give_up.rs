@@ -42,8 +42,9 @@ that are already signed are listed too, because they are sent even during a paus
 It is safe to repeat the command. You cannot withdraw the request.";
 
 const OLD_NODE: &str = "nothing was given up at this node. To cancel now, run `quorate give-up TX` \
-    for each unwanted payment, the earliest first, because a cancellation can make the others \
-    arrive sooner. To list or choose related payments, upgrade the node";
+    for each unwanted payment, although a cancellation can make the others arrive sooner. On \
+    Ethereum and Cosmos, give up a stuck payment last, because it holds back the signed payments \
+    after it. To list or choose related payments, upgrade the node";
 
 /// Ask to cancel a submitted payment. It takes t trustees, and the payment may still be made first
 #[derive(Debug, Args)]

@@ -34,7 +34,7 @@ The node withdraws its trustee's approvals. It then signs no approval, no vote f
 decision until an operator runs `quorate resume`, even after a restart. Any approver may pause. If the
 trustee runs several accounts, all are paused, unless --account names one. The command warns if
 a node knows an account that it has not reached. With --json, `missed_accounts` lists such accounts,
-or is null if they are unknown.
+or is null if they are unknown or you have named one account.
 
 The cluster stops only when N - t + 1 trustees have paused. A payment that already has t chain keys'
 signatures can still be sent by anybody.";
@@ -108,8 +108,9 @@ pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
         .unzip();
     let round = Round { answers };
     let nodes = round.json("PauseResponse");
-    let (mut missed, mut is_known) = (Vec::new(), round.good().next().is_some());
-    if args.remote.names_an_account() || !is_known {
+    let mut missed = Vec::new();
+    let mut is_known = round.good().next().is_some() && !args.remote.names_an_account();
+    if !is_known {
         trustees.clear();
     }
     // The pause has succeeded even if the rules cannot be read.

@@ -103,14 +103,6 @@ struct ShowArgs {
     remote: RemoteArgs,
 }
 
-/// Adds the account to the commands in the advice of a failure.
-fn advised(failure: Failure, client: &Client) -> Failure {
-    match failure.advice().map(|it| on_account(it, client.account())) {
-        Some(advice) => failure.hint(advice),
-        None => failure,
-    }
-}
-
 pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
     match args.command {
         RulesCommand::Init(args) => init::init(*args, out).await,

@@ -311,7 +311,14 @@ fn an_id_is_used_on_one_account(home: &Home) {
     }
     has(
         &says(home, 4, "status a --account Solana"),
-        &["It may be on another account"],
+        &["Only the account solana", "--account anvil"],
+    );
+    let said = says(home, 4, "cancel a --account solana");
+    has(&said, &["knows no request a.", "--account anvil"]);
+    assert!(!said.contains("repeat that vote"), "{said}");
+    has(
+        &says(home, 2, &request("c", "cosmos")),
+        &["ID_USED", "`quorate status c --account cosmos`"],
     );
     has(
         &says(home, 2, "request --again c --account cosmos"),
@@ -544,7 +551,8 @@ fn a_pause_on_the_pages_covers_all_accounts(home: &Home, ui: &Ui) {
     );
     let paused = run(home, "pause --node own");
     assert_eq!(paused["missed_accounts"], json!(["bitcoin", "solana"]));
-    says(home, 0, "pause --node own --account atom");
+    let paused = run(home, "pause --node own --account atom");
+    assert_eq!(paused["missed_accounts"], Value::Null);
     let partial = Ui::start_with(home, &["--node", "own"]);
     let cancel = "/run?by=node1&expires=1&act=cancel";
     has(&partial.page(cancel), &["does not reach bitcoin, solana"]);
@@ -591,67 +599,4 @@ fn one_trustee_pays_on_four_chains() {
     a_stopped_account_is_named_and_stops_no_other(home, ui);
     a_pause_on_the_pages_covers_all_accounts(home, ui);
     every_account_starts_with_its_own_policy(home);
-}
-
-#[test]
-#[ignore = "needs anvil"]
-fn members_change_while_one_chain_stands_still() {
-    let home = &Home::new();
-    let dev = Dev::start(
-        home,
-        &[
-            "--chain",
-            "anvil,bitcoin",
-            "--nodes",
-            "3",
-            "--threshold",
-            "2",
-        ],
-    );
-    let chain = Chain::of(&dev);
-    chain.stand_still();
-    let stages = |node: &str| {
-        let all = run(
-            home,
-            &format!("rules change --remove node3 --yes --node {node}"),
-        );
-        [0, 1].map(|at| text(&all["accounts"][at]["stage"]).to_owned())
-    };
-    has(
-        &says(home, 2, "rules change --remove node9 --threshold 2 --yes"),
-        &["never been a trustee"],
-    );
-    has(&says(home, 2, "rules change --remove node3"), &["--yes"]);
-    assert_eq!([stages("node1"), stages("node1")], [["voted"; 2]; 2]);
-    for name in ["anvil", "bitcoin"] {
-        until("the proposal", || {
-            says(
-                home,
-                0,
-                &format!("rules diff --node node2 --account {name}"),
-            )
-            .contains("voted")
-            .then_some(())
-        });
-    }
-    stages("node2");
-    until("Bitcoin's handover", || {
-        (stages("node1") == ["handover", "done"]).then_some(())
-    });
-    let doctor = || try_run(home, "doctor --account bitcoin --node node1").stdout;
-    has(
-        &doctor(),
-        &["anvil has 2 of node1, node2, node3; bitcoin has 2 of node1, node2"],
-    );
-    has(
-        &says(home, 0, "pause --node node1"),
-        &["2 of its 3", "1 of their 2", "1 of its 2"],
-    );
-    run(home, "resume --all-accounts --node node1");
-
-    let _: Value = chain.ask("anvil_setIntervalMining", json!([1]));
-    until("the change of the Safe", || {
-        (stages("node1") == ["done"; 2]).then_some(())
-    });
-    assert!(!doctor().contains("the accounts differ"));
 }

@@ -3,6 +3,7 @@
 mod bench;
 mod ceremony;
 mod dev;
+mod members;
 mod trustees;
 
 use crate::common::{Home, Run};

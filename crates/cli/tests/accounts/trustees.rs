@@ -219,7 +219,7 @@ fn trustees_add_an_account_and_pay_no_id_twice() {
     has(
         &all[0].try_run("give-up moved --account hub").stderr,
         &[
-            "knows no submitted payment with this id on the account hub",
+            "knows no submitted payment with this id. Only the account hub",
             "quorate withdraw moved --account hub",
         ],
     );

@@ -143,6 +143,15 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
     is("alice", "reverts.2", "CONFIRMED");
     until_policy(home, "alice", |it| it["limits"][0]["paid"] == "10");
     assert_eq!(run(home, again)["already_paid"], 1);
+    let used = format!(
+        "request reverts --pay {} --amount 2ETH --node alice",
+        payee(5)
+    );
+    let said = home.run(&Vec::from_iter(used.split(' '))).expect(2).stderr;
+    assert!(
+        said.contains("Do not repeat it") && !said.contains("--again"),
+        "{said}"
+    );
     let advice = run(home, "status reverts --node alice")["advice"].to_string();
     assert!(advice.contains(&repeat_is("CONFIRMED")), "{advice}");
     assert!(

@@ -1,7 +1,7 @@
 //! Prints one transaction's ballot in human-readable form: its state, tally, submission and each
 //! trustee's vote.
 
-use quorate_invoice::outcome::evidence_word;
+use quorate_invoice::outcome::{evidence_word, on_account};
 use quorate_protocol::words::violation_word;
 use quorate_wire::v1::{
     Ballot, BallotState, DissentPolicy, FailureEvidence, Submission, Violation,
@@ -66,31 +66,6 @@ pub fn print_advice(out: Out, advice: &str, account: Option<&str>) {
         let advice = on_account(advice, account);
         out.line(format!("  {}", out.paint(Tone::Warn, advice)));
     }
-}
-
-/// Adds the account to each command that a text quotes, unless it names one or covers them all.
-pub fn on_account(text: &str, account: Option<&str>) -> String {
-    let is_whole = |it: &str| {
-        [
-            "--account",
-            "--all-accounts",
-            "--config",
-            " rules change",
-            " setup ",
-            " certs ",
-            " config ",
-            "quorate dev",
-        ]
-        .iter()
-        .any(|word| it.contains(word))
-    };
-    let parts = text.split('`').map(|it| match account {
-        Some(name) if it.starts_with("quorate ") && !is_whole(it) => {
-            format!("{it} --account {name}")
-        }
-        _ => it.to_owned(),
-    });
-    Vec::from_iter(parts).join("`")
 }
 
 /// The states that a ballot went through, in one line.

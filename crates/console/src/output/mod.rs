@@ -15,10 +15,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use comfy_table::{Cell, Color, ContentArrangement, Table, presets};
 use serde_json::Value;
 
-pub use ballot::{on_account, path_text, print_advice, print_ballot};
+pub use ballot::{path_text, print_advice, print_ballot};
 pub use events::{event_line, event_text, message_line};
 pub use json::{message_json, message_json_as};
 pub use pbft::pbft_text;
+pub use quorate_invoice::outcome::on_account;
 pub use words::{
     ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,
     stream_word,

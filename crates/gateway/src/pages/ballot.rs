@@ -66,7 +66,7 @@ pub(super) async fn page(
     let main = html! {
         div #ballot data-live data-spoken={ (tx_id) " is " (state_name(ballot.state())) } {
             p #state { (state(ballot.state())) (outcome(ballot.failure(), ballot.undone_ms)) " " (ballot.reason) }
-            (advice(&ballot.advice))
+            (advice(&view, &ballot.advice))
             @if !ballot.continued_as.is_empty() {
                 p .notice.warn {
                     "The request continued in the ballot " a href=(ballot_url(&ballot.continued_as)) { (ballot.continued_as) }

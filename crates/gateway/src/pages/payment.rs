@@ -144,7 +144,7 @@ fn standing(view: &View, payment: &Payment) -> Markup {
         @if is_pending && waiting.is_none() && !payment.waits_for.is_empty() {
             p .small.faint { (sentence(&findings::plain(&payment.waits_for))) }
         }
-        @if view.operates() { (advice(&payment.advice)) } @else if !payment.advice.is_empty() {
+        @if view.operates() { (advice(view, &payment.advice)) } @else if !payment.advice.is_empty() {
             p .notice.warn { "Ask your operator to look at this payment. Do not request it under a new reference, because it could then be paid twice." }
         }
         @if let Some(due) = &payment.due_vote {
@@ -206,7 +206,7 @@ fn details(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
             @if let Some(url) = explorer.filter(|it| it.starts_with("http")) { a href=(url) rel="noreferrer" { "Open in the block explorer" } }
         }
         (technical(&html! {
-            @if !view.operates() { (advice(&payment.advice)) }
+            @if !view.operates() { (advice(view, &payment.advice)) }
             dl .facts {
                 dt { "State" } dd { (payment.status) " " (payment.waits_for) }
                 @if let Some(ruling) = &payment.policy { dt { "Policy" } dd { (ruling.message) } }

@@ -114,7 +114,9 @@ pub(super) fn outcome(failure: wire::FailureEvidence, undone_ms: u64) -> Markup 
 }
 
 /// The node's advice, in which backticks enclose commands.
-pub(super) fn advice(text: &str) -> Markup {
+pub(super) fn advice(view: &super::View, text: &str) -> Markup {
+    let account = (!view.accounts.is_empty()).then_some(&*view.node.account);
+    let text = quorate_invoice::outcome::on_account(text, account);
     let parts = text.split('`').zip([false, true].into_iter().cycle());
     html! {
         @if !text.is_empty() {

@@ -200,8 +200,9 @@ pub(crate) async fn run(args: DevArgs, out: Out) -> Outcome {
                 && !others.is_empty()
             {
                 out.note(format!(
-                    "note: this applies only to the account {first}, and --account selects {}",
-                    others.join(" or ")
+                    "note: this applies only to the account {first}. `quorate dev` ignores \
+                     QUORATE_ACCOUNT, so for another account add --account {}",
+                    others.join(" or --account ")
                 ));
             }
             dev_act::run(

@@ -23,8 +23,8 @@ impl LocalEtcd {
     pub(crate) async fn start(dir: &Path) -> Outcome<Self> {
         let binary = find("bin/etcd").ok_or_else(|| {
             Failure::failed("etcd is not installed on this machine").hint(
-                "build it with `tools/setup test` in a checkout, install it (Debian: \
-                 etcd-server), or use a running etcd with --etcd HOST:PORT",
+                "install it (Debian: etcd-server), use a running etcd with --etcd HOST:PORT, or run \
+                 `tools/setup test` in a checkout and set QUORATE_TOOLS_DIR to its target/tools",
             )
         })?;
         let mut tool = Tool {

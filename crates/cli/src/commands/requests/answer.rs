@@ -147,13 +147,15 @@ impl Which {
         }
         let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
         for id in &self.ids {
-            let known = client.get_payment(id.as_str()).await;
+            let known = client.get_payment_to_answer(id.as_str()).await;
             let explain = |it: Failure| match it.exit() {
                 Exit::NotFound => it.hint("check the id. `quorate inbox` lists the open requests"),
                 _ => it,
             };
-            let payments = known.map_err(explain)?.payments;
-            let payment = self.choose(id, payments, act)?;
+            let chosen = known
+                .map_err(explain)
+                .and_then(|it| self.choose(id, it.payments, act));
+            let payment = chosen.map_err(|it| client.advised(it))?;
             if seen.insert(payment.tx_id.clone()) {
                 found.push(payment);
             }
@@ -180,8 +182,15 @@ impl Which {
                 |it: &Payment| format!("\n  {}  {}", hex::encode(&it.digest), it.description);
             let lines: String = all.iter().map(line).collect();
             let message = format!("{id} has requests for different values:{lines}\n");
-            return Err(Failure::named("COMPETING_REQUESTS", message)
-                .hint("check which value is right, and add --digest with its digest"));
+            let which = match act {
+                RequestAct::Cancel => "the mistaken request, which will be cancelled",
+                RequestAct::Decline => "the request that must not be paid",
+                RequestAct::Withdraw => "the request whose approval or decline you take back",
+                _ => "the request that should be paid",
+            };
+            return Err(Failure::named("COMPETING_REQUESTS", message).hint(format!(
+                "check the values, and add --digest with the digest of {which}"
+            )));
         }
         all.pop().ok_or_else(|| {
             let with = self.digest.map_or("", |_| " with this digest");
@@ -203,7 +212,8 @@ async fn send(
         .session(&progress(out, "signing"))
         .answer(act, reason, &picks)
         .await;
-    let report = report.or_else(|it| client.interrupted(it))?;
+    let mut report = report.or_else(|it| client.interrupted(it))?;
+    review::name_account(client, &mut report.skipped);
     for (tx_id, why) in &report.held {
         out.line(out.paint(Tone::Warn, format!("held: {tx_id}: {why}")));
     }
@@ -296,7 +306,7 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
         if let Ok((report, _)) = &approved
             && let Err(failure) = finish(report, out, (&part.label(), "approved"))
         {
-            results.fail(account, failure);
+            results.fail(account, part.client.advised(failure));
         }
         results.add(account, approved.map(|it| it.1));
     }
@@ -371,7 +381,7 @@ async fn answer(
     let report = send(&client, act, payments.iter().map(Pick::from).collect(), out).await?;
     show::print_table(out, &report.recorded);
     out.json_pretty(&to_json(&report, out));
-    finish(&report, out, ("", done))
+    finish(&report, out, ("", done)).map_err(|it| client.advised(it))
 }
 
 #[cfg(test)]

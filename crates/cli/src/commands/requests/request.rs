@@ -23,7 +23,6 @@ use crate::commands::vote;
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::remote::RemoteArgs;
-use crate::repeats::with_markers;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -272,12 +271,6 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
             .flat_map(|it| it.sheet.iter().flat_map(|sheet| it.plan.errors(sheet)));
         return Err(match &args.file {
             Some(path) => file::invalid(path, &Vec::from_iter(errors)),
-            None if first.error.reason == "ID_USED"
-                && with_markers(&parts[0].client).await?.is_some() =>
-            {
-                Failure::named("ID_USED", &first.error.message)
-                    .hint("if that payment has FAILED, repeat it with `quorate request --again ID`")
-            }
             None => Failure::named(&first.error.reason, &first.error.message),
         });
     }

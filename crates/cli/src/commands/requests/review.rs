@@ -9,7 +9,7 @@ use super::{count, file, progress, show};
 use crate::accounts::Results;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
-use crate::output::{Out, Tone, message_json};
+use crate::output::{Out, Tone, message_json, on_account};
 use crate::prompt;
 use crate::remote::{RemoteArgs, Target};
 
@@ -81,7 +81,16 @@ impl Part {
 async fn plan(client: &Client, act: RequestAct, source: Source<'_>, out: Out) -> Outcome<Plan> {
     let plan = Plan::new(client.session(&progress(out, "checking")), act, source).await;
     let plan = plan.or_else(|error| client.interrupted(Interrupted { done: 0, error }));
-    plan.map_err(|it| it.on_account(client.account()))
+    let mut plan = plan.map_err(|it| it.on_account(client.account()))?;
+    name_account(client, &mut plan.skipped);
+    Ok(plan)
+}
+
+/// Adds the account to the commands that the node's refusals quote.
+pub(super) fn name_account(client: &Client, all: &mut [Skipped]) {
+    for Skipped { error, .. } in all {
+        error.message = on_account(&error.message, client.account());
+    }
 }
 
 /// Prints the plans, and has the user confirm them unless `yes` does. `yes` cannot accept a doubt.

@@ -21,9 +21,9 @@ use serde_json::json;
 
 use super::init::{Dissent, Silence};
 use super::review::{Review, at_present, preview};
+use super::start;
 use super::start::Access;
 use super::voter::{ALLOW, Voter, request};
-use super::{advised, start};
 use crate::chains::{confirm_threshold, needs_verified_creation};
 use crate::client::{Client, current};
 use crate::commands::vote::{Wait, cast};
@@ -431,7 +431,7 @@ pub(super) async fn vote(mut args: VoteArgs, out: Out) -> Outcome {
     let voted = vote_at(args, &client, targets, out).await;
     voted.map_err(|it| match it.reason() {
         Some("POLICY_REFUSED") => it.hint(ALLOW),
-        _ => advised(it, &client),
+        _ => client.advised(it),
     })
 }
 

@@ -14,9 +14,9 @@ use serde_json::{Value, json};
 
 use super::change::{Terms, amended, check_and_propose, member_in, reviews, with_new_start};
 use super::review::Review;
+use super::start;
 use super::start::Access;
 use super::voter::{Voter, answer_late, request};
-use super::{advised, start};
 use crate::accounts::{Results, warn_of_missed};
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
@@ -218,7 +218,7 @@ impl ChangeArgs {
             // A step takes several calls, and fails if the handover ends between two of them.
             match client.rules().await {
                 Ok(later) if later.summary != answer.summary => answer = later,
-                _ => return Err(advised(failure, &client)),
+                _ => return Err(client.advised(failure)),
             }
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_engine::Engine;
+use quorate_invoice::outcome::on_account;
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::wire::{
     Ballot, BallotState, BoardEntry, BoardEvent, Payment, Request, RequestChange,
@@ -71,7 +72,7 @@ impl Notifier {
                 // Advice is about the present, so it does not fit an event that is out of date.
                 if let Some(ballot) = ballot.filter(|it| it.since_ms <= event.time_ms) {
                     payment.failure = ballot.failure;
-                    payment.advice.clone_from(&ballot.advice);
+                    payment.advice = on_account(&ballot.advice, self.account.as_deref());
                 }
                 if let (Kind::Withdrawn, Some(Event::RequestChanged(changed))) =
                     (kind, &event.event)

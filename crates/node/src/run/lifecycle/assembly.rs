@@ -214,6 +214,7 @@ pub(super) async fn assemble(
     if let Some(webhook) = common.webhook.clone() {
         let notifier = Notifier {
             webhook,
+            account: common.account.clone(),
             pages: parts
                 .pages_url
                 .map(|it| it.of_account(accounts.map(|it| &*it.name))),
