@@ -55,7 +55,7 @@ async fn third_parties_may_deliver_first() {
         node.deliver(payment.clone());
     }
     bench.show(&[&node]).await;
-    // In the same block, and before ours, for it pays more.
+    // This transaction comes before ours in the same block, because it pays more.
     let outsider = Anvil::wallet(5);
     let sent = json!([{
         "from": outsider.address.to_lower(),
