@@ -2,11 +2,12 @@
 //! assumptions `trustees` and `upgraded`. Under the assumption `progress`, a request that t honest
 //! trustees approve does not expire unpaid.
 //!
-//! On Solana, the time during a change of rules does not count. No request is released then, and each
-//! transaction that does not land delays the change by 30 s. `liveness` checks that the change ends.
+//! No request is released during a change of rules. On Solana, liars can delay the handover and each
+//! payment before it, so that time does not count, up to [`DELAY_MS`] for each liar and transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_protocol::ballot::is_final;
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{Request, RequestState};
 use quorate_protocol::{NodeId, TxId};
@@ -21,6 +22,9 @@ use crate::world::happening::{Happening, Invariant, Sort};
 /// How long after the faults an approved request may stay unpaid.
 const PAID_WITHIN_MS: u64 = 50_000;
 
+/// How long one liar can delay a payment or a handover on Solana.
+const DELAY_MS: u64 = 30_000;
+
 /// From this try on, the wait before the next one can be longer than [`PAID_WITHIN_MS`].
 const SLOW_TRY: usize = 3;
 
@@ -33,8 +37,8 @@ pub(super) struct Single {
     /// When a change of rules last lowered the threshold, or was under way on Solana. A request may have
     /// been ready for its release only since then.
     ready_ms: u64,
-    /// Whether a change was under way on Solana at the previous entry.
-    was_changing: bool,
+    /// Until when liars can delay the change that is under way on Solana.
+    delayed_until_ms: Option<u64>,
 }
 
 impl Invariant for Single {
@@ -52,12 +56,15 @@ impl Invariant for Single {
             Happening::Mined(_) => return self.ends(world),
             _ => return Ok(()),
         };
+        if let Some(until_ms) = self.delayed_until_ms {
+            self.ready_ms = self.ready_ms.max(world.now_ms().min(until_ms));
+        }
         let is_changing = world.plan().chain == ChainKind::Solana
             && world.store().views()[0].state().changing().is_some();
-        if is_changing || self.was_changing {
-            self.ready_ms = world.now_ms();
-        }
-        self.was_changing = is_changing;
+        self.delayed_until_ms = is_changing.then(|| {
+            self.delayed_until_ms
+                .unwrap_or_else(|| delayed_until_ms(world))
+        });
         for event in &entry.events {
             if let Some(Event::RulesChanged(_)) = &event.event
                 && let Some(before) = world.rules().previous()
@@ -104,6 +111,15 @@ impl Invariant for Single {
         }
         Ok(())
     }
+}
+
+/// Until when liars can delay a change that begins now. Only reserved payments come before it.
+fn delayed_until_ms(world: &World) -> u64 {
+    let ballots = world.store().views()[0].state().ballots();
+    let payments = ballots
+        .filter(|it| !it.tx_id.is_rules() && it.reservation.is_some() && !is_final(it.state));
+    let delays = ((payments.count() + 1) * world.plan().liars.len()) as u64;
+    world.now_ms().max(world.plan().calm_ms) + delays * DELAY_MS
 }
 
 /// Whether another value under the same id can have t approvals too, which needs 2t ≤ N. Only one of
