@@ -157,17 +157,6 @@ impl Client {
         self.explained_with_upgrade(self.inner.get_payment(request).await)
     }
 
-    /// The same for somebody who answers or cancels a request.
-    pub async fn get_payment_to_answer(&self, tx_id: &str) -> Outcome<GetPaymentResponse> {
-        let request = GetPaymentRequest {
-            compare: false,
-            tx_id: tx_id.to_owned(),
-        };
-        let message = format!("nothing was changed, because the node knows no request {tx_id}");
-        self.explained_if_unknown(self.inner.get_payment(request).await, &message)
-            .map_err(explain_old_node)
-    }
-
     /// The same, with the warnings that the inbox has for the open requests.
     pub async fn get_compared_payment(&self, tx_id: &str) -> Outcome<GetPaymentResponse> {
         let request = GetPaymentRequest {
@@ -229,19 +218,22 @@ impl Client {
         failure.reworded(message)
     }
 
-    /// Explains the answer to somebody who cancels a payment. For an unknown id, the node itself
-    /// would advise repeating the vote.
-    fn explained_if_unknown<A>(&self, answer: Result<A, Error>, message: &str) -> Outcome<A> {
-        self.explained(answer).map_err(|it| match it.reason() {
-            Some("UNKNOWN_TRANSACTION") => self.with_other_accounts(it.reworded(message.into())),
-            _ => it,
-        })
+    /// Rewords the failure for an unknown id, for somebody who answers or cancels a payment. The
+    /// node itself would advise repeating the vote.
+    pub fn if_unknown(&self, failure: Failure, message: &str) -> Failure {
+        match failure.reason() {
+            Some("UNKNOWN_TRANSACTION") => {
+                self.with_other_accounts(failure.reworded(message.into()))
+            }
+            _ => failure,
+        }
     }
 
     fn explained_for_give_up<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
         let message =
             "nothing was given up, because the node knows no submitted payment with this id";
-        self.explained_if_unknown(answer, message)
+        self.explained(answer)
+            .map_err(|it| self.if_unknown(it, message))
     }
 
     /// Explains the answer of a service that older nodes lack.

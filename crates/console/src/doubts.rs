@@ -14,7 +14,7 @@ use tonic::Code;
 
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::Out;
+use crate::output::{Out, on_account};
 use crate::remote::Target;
 
 /// Scripts read the reason of the first warning that holds a vote, so these come first. Only the
@@ -76,6 +76,9 @@ impl Intended<'_> {
         if let Some(own) = ballot.submission.map(|_| None).or(self.simulated) {
             warnings.retain(|it| SIMULATED.iter().all(|kind| it.reason != *kind));
             warnings.extend(own);
+        }
+        for it in &mut warnings {
+            it.message = on_account(&it.message, client.account());
         }
         let holds = |it: &Warning| {
             Finding::of(&it.reason).is_some_and(|it| {

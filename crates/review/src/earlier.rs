@@ -88,6 +88,8 @@ pub(crate) async fn under_prefix(
         }
         answer => answer?.matches,
     };
+    // For each row, the other account that has its similar request.
+    let mut places = vec![None; all.len()];
     for (name, other) in session.others {
         // A file that names its accounts may pay one payee on several, so the other account's own
         // rows compete for its requests.
@@ -108,7 +110,8 @@ pub(crate) async fn under_prefix(
             continue;
         };
         let found = rows.into_iter().zip(found.matches);
-        for (own, (row, found)) in all.iter_mut().zip(found.filter(|it| !is_theirs(it.0))) {
+        let found = found.filter(|it| !is_theirs(it.0));
+        for ((own, place), (row, found)) in all.iter_mut().zip(&mut places).zip(found) {
             let id = match found.requested {
                 true => &found.tx_id,
                 false => &found.similar_tx_id,
@@ -118,23 +121,22 @@ pub(crate) async fn under_prefix(
             }
             if row.account.is_none() {
                 // With the id that it has on another account, a row is refused here.
-                *own = found;
+                (*own, *place) = (found, Some(name));
             } else if *id != own.tx_id {
-                // Only the message below reads this field, so no program takes the text for an id.
-                own.similar_tx_id = format!("{id} on the account {name}");
+                (own.similar_tx_id, *place) = (id.clone(), Some(name));
             }
         }
     }
-    for (row, found) in sheet
-        .rows
-        .iter()
-        .zip(&all)
-        .filter(|it| !it.1.similar_tx_id.is_empty())
-    {
+    for ((row, found), place) in sheet.rows.iter().zip(&all).zip(places) {
+        let id = &found.similar_tx_id;
+        if id.is_empty() {
+            continue;
+        }
+        let [on, flag] = ["on the account", "--account"]
+            .map(|words| place.map_or(String::new(), |name| format!(" {words} {name}")));
         let message = format!(
-            "{} pays the same payee in the same asset, and may be this row under another name. If it is, \
-             leave the row out, because both would be paid. `quorate status` with that id shows it",
-            found.similar_tx_id
+            "{id}{on} pays the same payee in the same asset, and may be this row under another name. If it is, \
+             leave the row out, because both would be paid. See `quorate status {id}{flag}`"
         );
         notices.push(Notice {
             row: Some(row.line),

@@ -77,7 +77,7 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
             out.line(out.bold(format!("according to {}:", target.name)));
         }
         for payment in &known.payments {
-            print_request(out, payment, &known.ballots);
+            print_request(out, payment, &known.ballots, client.account());
             if payment.undone_ms > 0
                 && ballot
                     .as_ref()

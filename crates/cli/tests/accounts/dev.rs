@@ -468,6 +468,7 @@ fn another_spelling_is_found_on_another_account(home: &Home) {
         let said = try_run(home, approve).stderr;
         let doubt = "on the account cosmos pays the same payee";
         assert_eq!(said.contains(doubt), has_moved, "{said}");
+        assert_eq!(said.contains(" --account cosmos`"), has_moved, "{said}");
     }
 }
 
@@ -517,6 +518,12 @@ fn a_stopped_account_is_named_and_stops_no_other(home: &Home, ui: &Ui) {
         "{said}"
     );
     assert_eq!(said.matches("1 of its 1").count(), 3, "{said}");
+    for command in ["status C --account cosmos", "inbox --all-accounts"] {
+        has(
+            &try_run(home, command).stdout,
+            &["`quorate resume --account cosmos`"],
+        );
+    }
     run(home, "dev start node1 --account bitcoin --data-dir cluster");
     assert_eq!(
         says(home, 0, "resume --all-accounts")

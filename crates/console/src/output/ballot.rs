@@ -32,7 +32,7 @@ pub fn print_ballot(out: Out, ballot: &Ballot, account: Option<&str>) {
         ago(ballot.since_ms, now)
     ));
     if !ballot.reason.is_empty() {
-        out.line(format!("  {}", ballot.reason));
+        out.line(format!("  {}", on_account(&ballot.reason, account)));
     }
     print_advice(out, &ballot.advice, account);
     for (name, text) in facts(out, ballot, now) {

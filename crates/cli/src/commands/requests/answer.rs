@@ -17,7 +17,7 @@ use crate::args::parse_tx_id;
 use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::as_operator;
-use crate::output::{Out, Tone};
+use crate::output::{Out, Tone, on_account};
 use crate::remote::{RemoteArgs, Target};
 
 const APPROVE: &str = "\
@@ -147,7 +147,9 @@ impl Which {
         }
         let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
         for id in &self.ids {
-            let known = client.get_payment_to_answer(id.as_str()).await;
+            let unknown = format!("nothing was changed, because the node knows no request {id}");
+            let known = client.get_payment(id.as_str()).await;
+            let known = known.map_err(|it| client.if_unknown(it, &unknown));
             let explain = |it: Failure| match it.exit() {
                 Exit::NotFound => it.hint("check the id. `quorate inbox` lists the open requests"),
                 _ => it,
@@ -215,6 +217,7 @@ async fn send(
     let mut report = report.or_else(|it| client.interrupted(it))?;
     review::name_account(client, &mut report.skipped);
     for (tx_id, why) in &report.held {
+        let why = on_account(why, client.account());
         out.line(out.paint(Tone::Warn, format!("held: {tx_id}: {why}")));
     }
     review::print_skipped(out, &report.skipped);
@@ -241,7 +244,7 @@ pub(super) fn already_paid(decided: usize, unconfirmed: usize) -> String {
 }
 
 /// Prints the summary, and fails if anything was skipped.
-fn finish(report: &Answered, out: Out, (label, done): (&str, &str)) -> Outcome {
+fn finish(client: &Client, report: &Answered, out: Out, (label, done): (&str, &str)) -> Outcome {
     let paid = match report.paid {
         0 => String::new(),
         paid => format!(", {}", already_paid(paid, report.unconfirmed)),
@@ -257,14 +260,15 @@ fn finish(report: &Answered, out: Out, (label, done): (&str, &str)) -> Outcome {
     if let [only] = &report.recorded[..]
         && !only.waits_for.is_empty()
     {
-        out.line(format!("{}: {}", only.tx_id, only.waits_for));
+        let waits_for = on_account(&only.waits_for, client.account());
+        out.line(format!("{}: {waits_for}", only.tx_id));
     }
     match report.skipped.len() {
         0 => Ok(()),
-        skipped => Err(
+        skipped => Err(client.advised(
             Failure::failed(format!("{} could not be {done}", count(skipped, "item")))
                 .hint("the output says why for each, and `quorate status ID` shows the details"),
-        ),
+        )),
     }
 }
 
@@ -304,9 +308,9 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
             part.client.account(),
         );
         if let Ok((report, _)) = &approved
-            && let Err(failure) = finish(report, out, (&part.label(), "approved"))
+            && let Err(failure) = finish(&part.client, report, out, (&part.label(), "approved"))
         {
-            results.fail(account, part.client.advised(failure));
+            results.fail(account, failure);
         }
         results.add(account, approved.map(|it| it.1));
     }
@@ -381,7 +385,7 @@ async fn answer(
     let report = send(&client, act, payments.iter().map(Pick::from).collect(), out).await?;
     show::print_table(out, &report.recorded);
     out.json_pretty(&to_json(&report, out));
-    finish(&report, out, ("", done)).map_err(|it| client.advised(it))
+    finish(&client, &report, out, ("", done))
 }
 
 #[cfg(test)]

@@ -62,22 +62,15 @@ pub(crate) async fn run(args: InboxArgs, out: Out) -> Outcome {
         if page.payments.is_empty() {
             out.line(nothing);
         }
-        print(
-            out,
-            &page,
-            &client
-                .account()
-                .map(|it| format!(" --account {it}"))
-                .unwrap_or_default(),
-        );
+        print(out, &page, client.account());
         message_json("ListPaymentsResponse", &page)
     };
     args.nodes.show(out, ask, show).await
 }
 
-/// `on` is what a command needs in order to reach the page's account.
-fn print(out: Out, page: &ListPaymentsResponse, on: &str) {
-    review::print_around(out, &review::notices(&page.payments), || {
+fn print(out: Out, page: &ListPaymentsResponse, account: Option<&str>) {
+    let on = &account.map_or(String::new(), |it| format!(" --account {it}"));
+    review::print_around(out, &review::notices(&page.payments), account, || {
         show::print_table(out, &page.payments)
     });
     let unchecked = page.payments.iter().filter(|it| it.unchecked);

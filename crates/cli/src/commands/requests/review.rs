@@ -99,7 +99,7 @@ pub(super) async fn confirm(out: Out, parts: &[Part], verb: &str, yes: bool) -> 
     let is_refused = !doubts.is_empty() && (yes || !prompt::can_ask(out));
     for part in parts.iter().filter(|_| !(is_refused && yes)) {
         part.client.announce(out).await?;
-        print(out, &part.plan);
+        print(out, &part.plan, part.client.account());
     }
     if is_refused {
         let message = format!(
@@ -127,7 +127,7 @@ pub(super) async fn confirm(out: Out, parts: &[Part], verb: &str, yes: bool) -> 
     )
 }
 
-fn print(out: Out, plan: &Plan) {
+fn print(out: Out, plan: &Plan, account: Option<&str>) {
     let with_memo = |it: &Entry| {
         let mut payment = it.payment.clone();
         payment.request.get_or_insert_with(|| Request {
@@ -136,7 +136,7 @@ fn print(out: Out, plan: &Plan) {
         });
         payment
     };
-    print_around(out, &plan.notices, || {
+    print_around(out, &plan.notices, account, || {
         for Entry { row, payment, .. } in &plan.done {
             let place = row.map(|row| format!("row {row}, ")).unwrap_or_default();
             let standing = quorate_invoice::status::standing(payment);
@@ -212,7 +212,12 @@ pub(super) fn notices(payments: &[Payment]) -> Vec<Notice> {
 }
 
 /// Prints the notices that could change a decision, then the payments, and then the other notices.
-pub(super) fn print_around(out: Out, notices: &[Notice], print_payments: impl FnOnce()) {
+pub(super) fn print_around(
+    out: Out,
+    notices: &[Notice],
+    account: Option<&str>,
+    print_payments: impl FnOnce(),
+) {
     let print = |group: &Group<'_>| {
         let tone = if group.is_decisive {
             Tone::Bad
@@ -221,7 +226,7 @@ pub(super) fn print_around(out: Out, notices: &[Notice], print_payments: impl Fn
         };
         let shown = group.shown.iter().map(|it| format!("{}: {it}", it.kind));
         for line in shown.chain(group.rest().map(|it| format!("warning: {it}"))) {
-            out.line(out.paint(tone, line));
+            out.line(out.paint(tone, on_account(&line, account)));
         }
     };
     let groups = groups(notices);

@@ -21,7 +21,7 @@ use crate::accounts::{Results, warn_of_missed};
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::as_operator;
-use crate::output::Out;
+use crate::output::{Out, on_account};
 use crate::prompt;
 use crate::remote::{RemoteArgs, Target};
 use crate::setup_files::Enrolment;
@@ -313,7 +313,8 @@ impl ChangeArgs {
                 );
             }
         };
-        out.line(format!("  {stage:<8} {}", ballot.reason));
+        let reason = on_account(&ballot.reason, client.account());
+        out.line(format!("  {stage:<8} {reason}"));
         Ok(
             json!({ "stage": stage, "epoch": now.epoch(), "waits_for": ballot.reason, "proposal": review.json() }),
         )
