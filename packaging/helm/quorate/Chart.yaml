@@ -3,5 +3,5 @@ name: quorate
 description: The nodes of one Quorate trustee, one for each account, and its gateway
 type: application
 version: 0.3.0
-appVersion: 0.2.0
+appVersion: 0.3.0
 kubeVersion: ">=1.23.0-0"
