@@ -17,12 +17,14 @@
 //! - [`proof`] verifies proofs offline.
 //! - [`settlement`], [`attempt`] and [`payment`] define what each chain must supply.
 //! - [`batch`] handles the batches that peers exchange, and [`words`] formats names for messages.
+//! - [`advice`] builds the commands that messages quote.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)
 )]
 
 mod address;
+pub mod advice;
 pub mod ballot;
 pub mod batch;
 pub mod chain_key;
