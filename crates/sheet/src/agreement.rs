@@ -19,6 +19,10 @@ use crate::rows::Row;
 /// One doubt stops a file, so the search ends after this many.
 const MOST_DOUBTS: usize = 50;
 
+/// A first name that is also the code of the Romanian leu. "Total Ron" is the sum that a person is
+/// paid, whereas "Total RON" and "total ron" name the currency.
+const FIRST_NAME_LIKE_A_CURRENCY: &str = "Ron";
+
 /// What a node says about the account that it pays from.
 #[derive(Clone, Debug, Default)]
 pub struct Payer {
@@ -292,7 +296,7 @@ impl<'a> Judge<'a> {
             let is_meant = is_stated
                 || !is_everyday
                 || is_symbol && is_plain(after)
-                || word.follows("total") && *written != "Ron"
+                || word.follows("total") && *written != FIRST_NAME_LIKE_A_CURRENCY
                 || self.units.contains_key(before)
                 || self.units.contains_key(after) && lower != "000";
             // Fees in a currency are what a payee charges, and fees in an asset are the network's.
