@@ -53,24 +53,3 @@ impl Script {
 pub fn plan_of(text: &str) -> Result<Plan, PlanTextError> {
     text.split_once(CUT).map_or(text, |(plan, _)| plan).parse()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn scripts_have_names_plans_and_stories() {
-        assert!(scripts().count() > 0);
-        for script in scripts() {
-            let plan = script.plan().expect(script.name);
-            assert!(!plan.steps.is_empty(), "{}", script.name);
-            assert!(script.story().contains(" s "), "{}", script.name);
-            assert!(
-                script.about().ends_with('.'),
-                "{}: {}",
-                script.name,
-                script.about()
-            );
-        }
-    }
-}

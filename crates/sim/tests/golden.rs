@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_sim::golden::CUT;
+use quorate_sim::golden::{self, CUT};
 use quorate_sim::hunt::Runner;
 use quorate_sim::liars::LiarKind;
 use quorate_sim::plan::Plan;
@@ -141,5 +141,21 @@ fn every_liar_has_a_script() {
         let script = script.unwrap_or_else(|| panic!("no golden/{name}.txt"));
         let liars = &script.plan.liars;
         assert!(liars.values().any(|liar| liar == kind), "{name} has none");
+    }
+}
+
+#[test]
+fn scripts_have_names_plans_and_stories() {
+    assert!(golden::scripts().count() > 0);
+    for script in golden::scripts() {
+        let plan = script.plan().expect(script.name);
+        assert!(!plan.steps.is_empty(), "{}", script.name);
+        assert!(script.story().contains(" s "), "{}", script.name);
+        assert!(
+            script.about().ends_with('.'),
+            "{}: {}",
+            script.name,
+            script.about()
+        );
     }
 }

@@ -4,6 +4,8 @@
 mod corpus;
 mod documented;
 mod golden;
+mod hunt;
+mod invariants;
 mod large;
 mod liars;
 mod pbft;

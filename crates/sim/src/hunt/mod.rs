@@ -19,7 +19,7 @@ use crate::world::story::Story;
 use crate::world::{Outcome, World};
 
 pub use crate::world::panics::PANIC;
-pub use many::{Hunt, many};
+pub use many::{Hunt, many, many_by};
 pub use tally::{Count, Found, Size, Tally, command};
 
 /// How many clusters a runner caches. A long run uses about 17,000 different ones.
@@ -131,57 +131,5 @@ fn options(plan: &Plan) -> Options {
             options.chain.confirmations = shape.confirmations;
             options
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::world::happening::Happening;
-    use crate::world::happening::Sort;
-
-    /// Panics when a client has an answer.
-    struct Panics;
-
-    impl Invariant for Panics {
-        fn name(&self) -> &'static str {
-            "panics"
-        }
-
-        fn watches(&self) -> &'static [Sort] {
-            &[Sort::Answered]
-        }
-
-        fn sees(&mut self, _world: &World, what: &Happening<'_>) -> Result<(), String> {
-            if let Happening::Answered { client, .. } = what {
-                panic!("client {client}");
-            }
-            Ok(())
-        }
-    }
-
-    #[test]
-    fn a_panic_fails_its_schedule_and_keeps_its_story() {
-        let plan = "nodes 3\nat 100 vote node1 tx-1 42\n".parse::<Plan>();
-        let plan = Arc::new(plan.expect("a plan"));
-        let mut runner = Runner::watched_by(|| vec![Box::new(Panics)]);
-        let (outcome, story) = runner.tell(&plan);
-        let failure = outcome.failure.expect("a failure");
-        assert_eq!(failure.invariant, PANIC);
-        assert!(failure.detail.starts_with("client 0 ("), "{failure:?}");
-        assert!(
-            story.lines.iter().any(|line| line.contains("node1")),
-            "{story:?}"
-        );
-        // The next schedule is none the worse for it.
-        assert_eq!(runner.run(&plan).failure, Some(failure));
-    }
-
-    #[test]
-    fn rules_that_are_none_are_told() {
-        let plan = |text: &str| text.parse::<Plan>().expect("a plan");
-        assert_eq!(Runner::check(&plan("nodes 3\n")), Ok(()));
-        let wrong = Runner::check(&plan("nodes 3\ntimeout 1\n")).unwrap_err();
-        assert!(wrong.to_string().contains("vote_timeout_ms"), "{wrong}");
     }
 }

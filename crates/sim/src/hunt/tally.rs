@@ -255,21 +255,3 @@ fn once_each(counts: &mut BTreeMap<&'static str, u64>, names: impl Iterator<Item
         *counts.entry(name).or_default() += 1;
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_seed_in_its_own_family_needs_no_scenario() {
-        for family in Family::ALL {
-            let command = command(7, *family);
-            let rest = command.strip_prefix("quorate sim --seed 7");
-            let expected = match draw::family(7) == *family {
-                true => String::new(),
-                false => format!(" --scenario {}", family.name()),
-            };
-            assert_eq!(rest, Some(&*expected));
-        }
-    }
-}

@@ -17,10 +17,8 @@ use crate::world::happening::Invariant;
 use parsed::parse;
 
 mod ledger;
-mod parsed;
+pub mod parsed;
 mod reported;
-#[cfg(test)]
-mod tests;
 
 /// The store keeps one log and shows it as it is.
 fn honest_store(world: &World) -> bool {
@@ -131,11 +129,6 @@ macro_rules! invariants {
         pub fn all() -> Vec<Box<dyn Invariant>> {
             vec![$(Box::<$module::$type>::default()),*]
         }
-
-        /// Their names, and what they are written as.
-        #[cfg(test)]
-        const SOURCES: &[(&str, &str)] =
-            &[$((stringify!($module), include_str!(concat!(stringify!($module), ".rs")))),*];
     };
 }
 

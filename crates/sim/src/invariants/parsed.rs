@@ -9,7 +9,7 @@ use quorate_protocol::Domain;
 use quorate_protocol::statement::{Body, Header, StatementError};
 
 /// How many statements each thread remembers.
-const REMEMBERED: usize = 512;
+pub const REMEMBERED: usize = 512;
 
 /// The length of the prefix that all statements under the same rules share.
 const ALIKE: usize = 64;
@@ -27,9 +27,7 @@ struct Known {
 }
 
 /// What [`quorate_protocol::statement::parse`] gives, which is the same each time.
-pub(super) fn parse<B: Body + Clone + 'static>(
-    statement: &[u8],
-) -> Result<(Header, B), StatementError> {
+pub fn parse<B: Body + Clone + 'static>(statement: &[u8]) -> Result<(Header, B), StatementError> {
     let place = place(statement);
     let known = KNOWN.with_borrow(|all| {
         let known = all.get(place)?.as_ref()?;
@@ -67,31 +65,4 @@ fn place(statement: &[u8]) -> usize {
         .iter()
         .fold(digest, |digest, byte| stir(digest, u64::from(*byte)));
     digest as usize % REMEMBERED
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_protocol::Choice;
-    use quorate_protocol::statement::{self, DecisionBody, VoteBody};
-    use quorate_testkit::{Cluster, number, tx};
-
-    use super::*;
-
-    #[test]
-    fn what_is_remembered_is_what_is_parsed() {
-        let cluster = Cluster::new(4, 3);
-        for _ in 0..2 {
-            for time_ms in 0..3 * REMEMBERED as u64 {
-                let choice = Choice::Value(number(time_ms % 3));
-                let vote = cluster.vote(time_ms as usize % 4, &tx("tx-0"), choice, time_ms);
-                let bytes = &vote.statement;
-                assert_eq!(parse::<VoteBody>(bytes), statement::parse(bytes));
-                // Bytes that are no vote, and a vote that is taken for a decision.
-                let cut = &bytes[..bytes.len() - 1];
-                assert_eq!(parse::<VoteBody>(cut), statement::parse(cut));
-                let other = parse::<DecisionBody>(bytes);
-                assert_eq!(other, statement::parse(bytes));
-            }
-        }
-    }
 }

@@ -22,7 +22,7 @@ mod look;
 pub(crate) mod multisig;
 mod net;
 mod operators;
-pub(crate) mod panics;
+pub mod panics;
 mod paying;
 mod pbft;
 mod people;

@@ -18,7 +18,7 @@ pub const PANIC: &str = "panic";
 /// Runs `work`, and returns the message and location of its panic, if any. The panic is also
 /// printed if `aloud` is set and a backtrace is requested. Panics on other threads are printed as
 /// usual.
-pub(crate) fn caught<T>(aloud: bool, work: impl FnOnce() -> T) -> Result<T, String> {
+pub fn caught<T>(aloud: bool, work: impl FnOnce() -> T) -> Result<T, String> {
     HOOK.call_once(|| {
         let previous = take_hook();
         set_hook(Box::new(move |info| {
@@ -45,24 +45,5 @@ fn words(info: &PanicHookInfo<'_>) -> String {
     match info.location() {
         Some(at) => format!("{message} ({}:{})", at.file(), at.line()),
         None => message.to_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_panic_says_what_and_where() {
-        assert_eq!(caught(false, || 7), Ok(7));
-        let said = caught(false, || panic!("no {}", "way")).unwrap_err();
-        assert!(said.starts_with("no way ("), "{said}");
-        assert!(said.contains("panics.rs:"), "{said}");
-        // Inner ones do not end the listening of outer ones.
-        let said = caught(false, || {
-            caught(false, || panic!("inner")).unwrap_err();
-            panic!("outer")
-        });
-        assert!(said.unwrap_err().starts_with("outer ("));
     }
 }

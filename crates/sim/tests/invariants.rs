@@ -1,18 +1,19 @@
 //! Tests of the invariants themselves. They construct violations that a correct product never
 //! causes in a schedule.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_engine::{Effect, StreamId, Ticket};
+use quorate_protocol::statement::{self, DecisionBody, VoteBody};
 use quorate_protocol::wire::{self, AbortReason, DissentPolicy, Reservation, SilencePolicy};
 use quorate_protocol::{Choice, Domain, Value};
+use quorate_sim::invariants::all;
+use quorate_sim::invariants::parsed::{REMEMBERED, parse};
+use quorate_sim::plan::{ChainKind, Noise, Plan, Shape};
+use quorate_sim::world::World;
+use quorate_sim::world::happening::{Happening, Invariant, Sort};
 use quorate_testkit::{Cluster, NOW, number, tx};
-
-use super::{SOURCES, agreement, all, guard};
-use crate::plan::{ChainKind, Noise, Plan, Shape};
-use crate::world::World;
-use crate::world::happening::{Happening, Invariant, Sort};
 
 fn world() -> (World, Arc<Cluster>) {
     let cluster = Arc::new(Cluster::new(4, 3));
@@ -42,11 +43,16 @@ fn world() -> (World, Arc<Cluster>) {
     (world, cluster)
 }
 
+fn named(name: &str) -> Box<dyn Invariant> {
+    let found = all().into_iter().find(|invariant| invariant.name() == name);
+    found.expect("an invariant of this name")
+}
+
 fn sign(domain: Domain, statement: Vec<u8>) -> Effect {
     let (generation, number) = (1, 1);
     Effect::Sign {
         ticket: Ticket { generation, number },
-        key: quorate_protocol::statement::KeyRole::Node,
+        key: statement::KeyRole::Node,
         domain,
         statement,
         approves: None,
@@ -99,10 +105,13 @@ fn names_of(sort: Sort) -> Vec<String> {
 
 #[test]
 fn invariants_are_shown_what_they_judge() {
-    let invariants = all();
-    assert_eq!(invariants.len(), SOURCES.len());
-    for (invariant, (name, source)) in invariants.iter().zip(SOURCES) {
-        assert_eq!(invariant.name(), *name);
+    let mut seen = BTreeSet::new();
+    for invariant in all() {
+        let name = invariant.name();
+        assert!(seen.insert(name), "two invariants are called {name}");
+        let path = format!("{}/src/invariants/{name}.rs", env!("CARGO_MANIFEST_DIR"));
+        let source = std::fs::read_to_string(path).expect("a file named after the invariant");
+        assert!(source.contains(&format!("{name:?}")), "{name}");
         for sort in Sort::ALL {
             // As code names them: followed by their fields.
             let names = |what: &String| {
@@ -141,16 +150,16 @@ fn what_a_third_party_could_put_together_is_judged() {
     let last: [&dyn Fn(usize) -> Effect; 3] =
         [&abort, &|i| decision(i, 2, 7), &|i| decision(i, 1, 8)];
     for contradiction in last {
-        let mut agreement = agreement::Agreement::default();
+        let mut agreement = named("agreement");
         for i in 0..3 {
-            assert_eq!(sees(&mut agreement, &world, &decision(i, 1, 7)), Ok(()));
+            assert_eq!(sees(&mut *agreement, &world, &decision(i, 1, 7)), Ok(()));
         }
         for i in 0..2 {
-            assert_eq!(sees(&mut agreement, &world, &contradiction(i)), Ok(()));
+            assert_eq!(sees(&mut *agreement, &world, &contradiction(i)), Ok(()));
             // Twice is once.
-            assert_eq!(sees(&mut agreement, &world, &contradiction(i)), Ok(()));
+            assert_eq!(sees(&mut *agreement, &world, &contradiction(i)), Ok(()));
         }
-        assert!(sees(&mut agreement, &world, &contradiction(2)).is_err());
+        assert!(sees(&mut *agreement, &world, &contradiction(2)).is_err());
     }
 }
 
@@ -176,9 +185,30 @@ fn two_choices_within_the_window_are_seen() {
             },
         }
     };
-    let mut guard = guard::Guard::default();
-    assert_eq!(sees(&mut guard, &world, &says(1, NOW)), Ok(()));
-    assert_eq!(sees(&mut guard, &world, &says(1, NOW + 5)), Ok(()));
-    assert_eq!(sees(&mut guard, &world, &says(2, NOW + 6 + window)), Ok(()));
-    assert!(sees(&mut guard, &world, &says(1, NOW + 7 + window)).is_err());
+    let mut guard = named("guard");
+    assert_eq!(sees(&mut *guard, &world, &says(1, NOW)), Ok(()));
+    assert_eq!(sees(&mut *guard, &world, &says(1, NOW + 5)), Ok(()));
+    assert_eq!(
+        sees(&mut *guard, &world, &says(2, NOW + 6 + window)),
+        Ok(())
+    );
+    assert!(sees(&mut *guard, &world, &says(1, NOW + 7 + window)).is_err());
+}
+
+#[test]
+fn what_is_remembered_is_what_is_parsed() {
+    let cluster = Cluster::new(4, 3);
+    for _ in 0..2 {
+        for time_ms in 0..3 * REMEMBERED as u64 {
+            let choice = Choice::Value(number(time_ms % 3));
+            let vote = cluster.vote(time_ms as usize % 4, &tx("tx-0"), choice, time_ms);
+            let bytes = &vote.statement;
+            assert_eq!(parse::<VoteBody>(bytes), statement::parse(bytes));
+            // Bytes that are no vote, and a vote that is taken for a decision.
+            let cut = &bytes[..bytes.len() - 1];
+            assert_eq!(parse::<VoteBody>(cut), statement::parse(cut));
+            let other = parse::<DecisionBody>(bytes);
+            assert_eq!(other, statement::parse(bytes));
+        }
+    }
 }
