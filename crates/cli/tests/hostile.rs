@@ -174,13 +174,10 @@ fn as_who_may_not_write(home: &Home) -> Command {
         assert!(status.success(), "{program}");
     };
     run("chown", &["-R", "65534:65534"]);
-    let mut command = Command::new("setpriv");
+    let mut command = home.command_of("setpriv");
     command
         .args(["--reuid=65534", "--regid=65534", "--clear-groups"])
-        .arg(binary)
-        .env("HOME", home.path())
-        .current_dir(home.path())
-        .stdin(Stdio::null());
+        .arg(binary);
     command
 }
 

@@ -1,10 +1,11 @@
 //! Runs the commands in the manual, and compares their output with what the manual shows.
 
-use std::process::Command;
+use quorate_testkit::servers::{use_usual_umask, usual_command};
 
 fn is_true(pages: &[&str]) {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-    let mut session = Command::new(format!("{root}/tools/session"));
+    use_usual_umask();
+    let mut session = usual_command(format!("{root}/tools/session"));
     session
         .arg(env!("CARGO_BIN_EXE_quorate"))
         .args(pages)

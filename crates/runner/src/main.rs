@@ -35,6 +35,10 @@ struct Args {
     #[arg(long, env = "TEST_CLOCK", value_name = "OFFSET")]
     clock: Option<String>,
 
+    /// Start each test through this program, such as tools/awkward-env
+    #[arg(long, env = "TEST_WRAPPER", value_name = "PATH")]
+    wrapper: Option<PathBuf>,
+
     /// End a test as failed after this many seconds
     #[arg(long, default_value_t = 900)]
     timeout: u64,
@@ -76,7 +80,9 @@ fn run(args: &Args) -> Result<bool> {
         args.clock.is_none() || args.tests == Selection::Plain,
         "TEST_CLOCK works only with `make test`, because outside programs keep the real clock"
     );
-    let scratch = scratch::Scratch::new(args.clock.clone())?;
+    // Each test runs in its crate's directory.
+    let wrapper = args.wrapper.as_ref().map(std::path::absolute).transpose()?;
+    let scratch = scratch::Scratch::new(args.clock.clone(), wrapper)?;
     let mut tests = list::all(&args.cargo, &scratch)?;
     for text in &args.only {
         let matches = tests.iter().any(|it| it.name.contains(text));

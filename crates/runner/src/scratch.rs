@@ -22,14 +22,17 @@ const ROOM: u64 = 3 << 30;
 /// Removes the directory `$1`. The test servers remove their own directories in it, and get some
 /// time for that, because they need those files to stop.
 const CLEAN_UP: &str = r#"for _ in $(seq 30); do
-    rm -rf "$1/bin" "$1"/.tmp*; rmdir "$1" && exit; sleep 1
+    rm -rf "$1/bin" "$1/shared" "$1"/.tmp*; rmdir "$1" && exit; sleep 1
 done; rm -rf "$1""#;
 
 pub(crate) struct Scratch {
-    /// The tests' temporary directory. Its folder `bin` has links to the base programs.
+    /// The tests' temporary directory. Its folder `bin` has links to the base programs, and tests
+    /// leave files for later tests in its folder `shared`.
     dir: PathBuf,
     /// The offset of the tests' clock, as `faketime` takes it.
     clock: Option<String>,
+    /// The program that starts each test.
+    wrapper: Option<PathBuf>,
     _cleaner: Child,
 }
 
@@ -44,7 +47,7 @@ pub(crate) fn watchdog(script: &str) -> Command {
 }
 
 impl Scratch {
-    pub(crate) fn new(clock: Option<String>) -> Result<Self> {
+    pub(crate) fn new(clock: Option<String>, wrapper: Option<PathBuf>) -> Result<Self> {
         let unfit = StatVfsMountFlags::NOEXEC | StatVfsMountFlags::RDONLY;
         let fits = statvfs(MEMORY)
             .is_ok_and(|it| it.f_bavail * it.f_frsize >= ROOM && !it.f_flag.intersects(unfit));
@@ -57,6 +60,7 @@ impl Scratch {
         // PostgreSQL runs as another user if the tests run as root.
         std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(0o755))?;
         std::fs::create_dir(dir.join("bin"))?;
+        std::fs::create_dir(dir.join("shared"))?;
         let path = std::env::var_os("PATH").unwrap_or_default();
         for name in BASE_PROGRAMS.split(' ').chain(["faketime"]) {
             let mut places = std::env::split_paths(&path).map(|it| it.join(name));
@@ -72,6 +76,7 @@ impl Scratch {
         Ok(Self {
             dir,
             clock,
+            wrapper,
             _cleaner,
         })
     }
@@ -86,11 +91,17 @@ impl Scratch {
             test.args(["-m", "--exclude-monotonic", "-f", offset])
                 .arg(program);
         }
+        if let Some(wrapper) = &self.wrapper {
+            let mut wrapped = Command::new(wrapper);
+            wrapped.arg(test.get_program()).args(test.get_args());
+            test = wrapped;
+        }
         // Every node would read the system's CAs a second time from this directory.
         test.env_remove("SSL_CERT_DIR");
         // Users of the SDKs set this variable, but the tests must check the binary of this build.
         test.env_remove("QUORATE_BIN");
         test.env("TMPDIR", &self.dir);
+        test.env("QUORATE_TEST_SHARED", self.dir.join("shared"));
         if is_plain {
             test.env("PATH", self.dir.join("bin"));
             test.env("QUORATE_TEST_PLAIN", "1")

@@ -29,6 +29,7 @@ fn check(source: &str, flags: &str, succeeds: bool, parts: &[&str]) {
             format!("{toolchain}:{}", std::env::var("PATH").unwrap()),
         )
         .env_remove("TEST_CLOCK")
+        .env_remove("TEST_WRAPPER")
         .env_remove("LD_PRELOAD")
         .env("CARGO_TARGET_DIR", dir.path())
         .output()

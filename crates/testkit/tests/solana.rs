@@ -7,7 +7,7 @@ fn the_test_chain_serves_solanas_own_client() {
         env!("CARGO_MANIFEST_DIR"),
         "/../../tools/solana/check.test.mjs"
     );
-    let status = std::process::Command::new("node")
+    let status = quorate_testkit::servers::usual_command("node")
         .args(["--test", script])
         .status();
     assert!(status.expect("this test needs Node.js").success());

@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 
 use prost::Message as _;
 use quorate_protocol::wire::Payload;
+use quorate_testkit::servers::{use_usual_umask, usual_command};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -86,6 +87,7 @@ pub(crate) struct Home {
 
 impl Home {
     pub(crate) fn new() -> Self {
+        use_usual_umask();
         let dir = tempfile::tempdir().expect("a directory");
         Self {
             dir,
@@ -132,7 +134,7 @@ impl Home {
 
     /// The same for another program.
     pub(crate) fn command_of(&self, program: &str) -> Command {
-        let mut command = Command::new(program);
+        let mut command = usual_command(program);
         for (name, _) in std::env::vars_os() {
             let name = name.to_string_lossy().into_owned();
             // Where `dev --etcd` finds its etcd.

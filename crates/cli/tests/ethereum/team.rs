@@ -3,7 +3,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::process::Command;
 
 use quorate_ethereum_rules::ChainAddress;
 use serde_json::Value;
@@ -31,7 +30,7 @@ pub(super) fn commands() -> BTreeSet<String> {
 /// Runs `tools/safe-owners.mjs`, and returns its output or its errors.
 fn owners(endpoint: &str, args: &[&str]) -> Result<String, String> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tools/safe-owners.mjs");
-    let ended = Command::new("node")
+    let ended = quorate_testkit::servers::usual_command("node")
         .arg(script)
         .args(args)
         .env("RPC_URL", endpoint)

@@ -11,7 +11,7 @@ mod setup;
 mod solana;
 
 use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use quorate_testkit::devnet::Devnet;
 use quorate_testkit::servers::DevnetNode;
@@ -29,7 +29,7 @@ fn start(kind: fn(u16) -> Devnet) -> DevnetNode {
 
 /// Runs a script in `tools`, which answers each line with a line of JSON.
 fn judge(script: &str, lines: impl Iterator<Item = String>) -> Vec<Value> {
-    let mut command = Command::new("node");
+    let mut command = quorate_testkit::servers::usual_command("node");
     command.arg(format!(
         "{}/../../tools/{script}",
         env!("CARGO_MANIFEST_DIR")

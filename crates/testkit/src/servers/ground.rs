@@ -8,6 +8,8 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use super::usual_command;
+
 /// A user of this machine, as whom a server runs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct User {
@@ -76,7 +78,7 @@ impl Ground {
 
     /// A command that runs here, as the server's user.
     pub(super) fn command(&self, program: &Path) -> Command {
-        let mut command = Command::new(program);
+        let mut command = usual_command(program);
         if let Some(User { uid, gid }) = self.user {
             command.gid(gid).uid(uid);
         }

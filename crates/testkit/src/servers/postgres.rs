@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use super::ground::{Ground, find, signal};
 use super::ports::free_port;
+use super::usual_command;
 
 /// How long a server may take until it answers; the slowest machines are meant.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -71,11 +72,8 @@ impl Postgres {
         let version = version.unwrap_or_else(|error| panic!("postgres --version: {error}"));
         let ground = Ground::new("postgres", &["postgres", "nobody"], LAST_WORDS)
             .unwrap_or_else(|error| panic!("cannot create a directory for PostgreSQL: {error}"));
-        let mut initdb = ground.command(&binaries.path("initdb"));
-        initdb.args("-D data -A trust -U postgres -E UTF8 --locale=C --no-sync".split(' '));
-        if let Err(error) = text_of(&mut initdb) {
-            panic!("initdb: {error}");
-        }
+        create_data(&ground, &binaries)
+            .unwrap_or_else(|error| panic!("cannot create PostgreSQL's data directory: {error}"));
         let server = Self {
             ground,
             binaries,
@@ -235,6 +233,28 @@ impl Postgres {
     }
 }
 
+/// Creates the directory `data`. A copy takes a tenth of the time of `initdb`, so the first test of
+/// a run leaves a template in the directory that the test runner provides.
+fn create_data(ground: &Ground, binaries: &Binaries) -> Result<(), String> {
+    let mut initdb = ground.command(&binaries.path("initdb"));
+    initdb.args("-D data -A trust -U postgres -E UTF8 --locale=C --no-sync".split(' '));
+    let Some(shared) = std::env::var_os("QUORATE_TEST_SHARED") else {
+        return text_of(&mut initdb).map(drop);
+    };
+    let copy = |from: &Path, to: &Path| text_of(Command::new("cp").arg("-a").args([from, to]));
+    let data = ground.path().join("data");
+    let template = Path::new(&shared).join("postgres");
+    if template.exists() {
+        return copy(&template, &data).map(drop);
+    }
+    text_of(&mut initdb)?;
+    let draft = tempfile::tempdir_in(&shared).map_err(|error| error.to_string())?;
+    copy(&data, draft.path())?;
+    // Other tests must see the whole template or none. This fails if one of them was quicker.
+    let _ = fs::rename(draft.path().join("data"), template);
+    Ok(())
+}
+
 /// A database of its own for one test.
 pub struct Database {
     name: String,
@@ -290,7 +310,7 @@ fn psql(
     how: &str,
     what: &str,
 ) -> Result<String, String> {
-    let mut command = Command::new(program);
+    let mut command = usual_command(program);
     let port = port.to_string();
     command.args(["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1"]);
     command.args(["-h", "127.0.0.1", "-U", "postgres", "-p", &port]);

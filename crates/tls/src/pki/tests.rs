@@ -85,6 +85,8 @@ fn verify_now(cert: &Path, ca: &Path, crl: Option<&Path>) -> Result<CertFacts, V
 
 #[test]
 fn enrolment_makes_the_files_that_are_promised_and_keys_are_private() {
+    // A stricter umask would make the public files private too.
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     let dir = Dir::new();
     sign_request(&dir.sign("node1")).unwrap();
     issue(&dir.issue("node1", PersonRole::Client, "alice")).unwrap();
