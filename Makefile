@@ -47,7 +47,7 @@ build: ## Build the binary target/debug/quorate
 
 .PHONY: demo
 demo: build ## Build, then run and check nine scenarios on five trustees
-	$(QUORATE) demo
+	$(strip $(TEST_WRAPPER) $(QUORATE)) demo
 
 .PHONY: dev
 dev: build ## Build, then run five trustees with sample invoices until Ctrl-C
@@ -76,7 +76,7 @@ cluster-down: ## Stop what `make cluster` started and keep its data (`tools/clus
 .PHONY: quick
 quick: ## Check formatting and lints, and run the fast tests of the pure crates
 	rustfmt --edition 2024 --check $$(git ls-files "*.rs")
-	cargo clippy --workspace --all-targets --locked -- -D warnings
+	cargo clippy $(WORKSPACE) --all-targets -- -D warnings
 	cargo test --locked --quiet --tests -p quorate-protocol -p quorate-engine -p quorate-pbft -- $(addprefix --skip ,$(SLOW))
 
 # The long tests that `cargo test` runs often wait for servers, so run one more test than there are cores.
@@ -163,12 +163,14 @@ spec-mutants: build-traces ## Check that the TLA+ specification refuses the runs
 	@tools/setup mutants
 	tools/spec --mutants
 
-.PHONY: verify
-verify: ## Run every check that needs no test: formatting, lints, docs and dependencies
+.PHONY: verify verify-sources verify-crates
+verify: verify-sources verify-crates ## Run every check that needs no test: formatting, lints, docs and dependencies
+
+# These checks compile nothing, so CI can run them beside a build.
+verify-sources:
 	@tools/setup verify
 	rustfmt --edition 2024 --check $$(git ls-files "*.rs")
 	$(MAKE) help >/dev/null
-	tools/check-arrows
 	tools/check-circles
 	tools/check-protos
 	tools/check-alerts
@@ -178,18 +180,29 @@ verify: ## Run every check that needs no test: formatting, lints, docs and depen
 	sdk/typescript/node_modules/.bin/tsc --project tools/solana
 	tools/mutants --check-patches
 	tools/pbft-mutants --check
-	cargo clippy --workspace --all-targets --locked -- -D warnings
-	cargo clippy --workspace --all-targets --locked --no-default-features -- -D warnings
-	$(MAKE) build
+
+# A check links nothing, so it can skip the build script that compiles jemalloc.
+SKIP_JEMALLOC = --config "target.$$(rustc --print host-tuple).jemalloc.rustc-link-lib=[]"
+# `cargo clippy -- -D warnings` sets these variables. Without them, `cargo doc` would check every
+# crate again before it documents the crates above it.
+AS_CLIPPY = RUSTC_WORKSPACE_WRAPPER="$$(rustc --print sysroot)/bin/clippy-driver" \
+	CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
+
+verify-crates: build
+	tools/check-arrows
+	tools/check-targets
 	tools/surface $(QUORATE)
+	cargo clippy $(WORKSPACE) --all-targets -- -D warnings
 	@# Naming an example selects the features of the tests, so cargo reuses what clippy has checked.
-	RUSTDOCFLAGS=-Dwarnings cargo doc --no-deps --workspace --locked --lib --bins --example seeds
+	$(AS_CLIPPY) RUSTDOC="$(CURDIR)/tools/rustdoc-check" cargo doc $(WORKSPACE) --no-deps --lib --bins --example seeds
+	@# tools/release packages the node with these features. Selecting the workspace would add the lab's.
+	cargo clippy --locked -p quorate-cli --no-default-features --features jemalloc $(SKIP_JEMALLOC) -- -D warnings
 
 .PHONY: fix
 fix: ## Fix formatting and simple lints automatically
 	@tools/setup verify
 	$(TOOLS)/bin/buf format -w
-	cargo clippy --workspace --all-targets --locked --fix --allow-dirty --allow-staged
+	cargo clippy $(WORKSPACE) --all-targets --fix --allow-dirty --allow-staged
 	rustfmt --edition 2024 $$(git ls-files "*.rs")
 
 .PHONY: mutants
@@ -224,9 +237,9 @@ release: ## Build quorate, quorate-node and the Debian package reproducibly, int
 .PHONY: interop
 interop: build ## Test a dev cluster with grpcurl
 	@tools/setup interop
-	python3 tools/interop/run.py $(QUORATE) $(TOOLS)
-	PATH=$(TOOLS)/bin:$$PATH tools/session $(QUORATE) docs/operate/by-hand.md docs/build/clients.md
-	PATH=$(TOOLS)/bin:$$PATH tools/session $(QUORATE) tools/interop/dev.md README.md
+	tools/usual-env python3 tools/interop/run.py $(QUORATE) $(TOOLS)
+	PATH=$(TOOLS)/bin:$$PATH tools/usual-env tools/session $(QUORATE) docs/operate/by-hand.md docs/build/clients.md
+	PATH=$(TOOLS)/bin:$$PATH tools/usual-env tools/session $(QUORATE) tools/interop/dev.md README.md
 
 # SDKS selects languages, and SDK_SEED selects the mutated proofs and random calls.
 SDKS ?= java swift typescript python go dart c
@@ -243,24 +256,27 @@ sdk-build:
 build-vectors:
 	cargo build $(WORKSPACE) --example vectors
 
-.PHONY: sdk
-sdk: build build-vectors sdk-build ## Test the SDKs against the vectors and a real cluster, and run their README examples
+# The part of `make sdk` that needs cargo. It links the C library from the crates that are compiled already.
+.PHONY: sdk-inputs
+sdk-inputs:
+	cargo build $(WORKSPACE) --lib --example vectors
 	$(VECTORS) $(TARGET)/vectors/fixed
 	diff -q --to-file proto/vectors $(TARGET)/vectors/fixed/* || { echo "Run 'make vectors'." >&2; exit 1; }
 	$(VECTORS) $(TARGET)/vectors $(SDK_SEED)
-	QUORATE_VECTORS=$(TARGET)/vectors cargo test $(WORKSPACE) --lib conformance_vectors
-	@# This links the C library from the crates that are compiled already.
-	cargo build $(WORKSPACE) --lib --example seeds
+	QUORATE_VECTORS=$(TARGET)/vectors cargo test $(WORKSPACE) --tests conformance_vectors
+
+.PHONY: sdk
+sdk: build sdk-inputs sdk-build ## Test the SDKs against the vectors and a real cluster, and run their README examples
 	$(MAKE) --jobs 2 --output-sync $(addprefix sdk-test-,$(SDKS))
 
 sdk-test-%:
-	QUORATE_VECTORS=$(TARGET)/vectors tools/sdk test,install $*
+	QUORATE_VECTORS=$(TARGET)/vectors tools/usual-env --downloads tools/sdk test,install $*
 
 .PHONY: c-library
 c-library: build ## Build the C library alone into target/release, and check every proof of the vectors under valgrind
 	@tools/setup c
 	cargo build --locked --release -p quorate-ffi
-	QUORATE_LIBRARY=$(TARGET)/release/libquorate_ffi.so VALGRIND_STEP=1 tools/sdk test,install c
+	QUORATE_LIBRARY=$(TARGET)/release/libquorate_ffi.so VALGRIND_STEP=1 tools/usual-env --downloads tools/sdk test,install c
 
 .PHONY: sdk-lint
 sdk-lint: sdk-build ## Lint and type-check the SDKs, and check that their generated code is current
@@ -278,16 +294,16 @@ sdk-generate: ## Regenerate the committed code of the SDKs, and format them
 vectors: build-vectors ## Rewrite the conformance vectors of proofs and calls
 	$(VECTORS) proto/vectors
 
+# SUITES selects files in tools/browser.
+SUITES ?= run lists requests runs people payees proxy
+
 .PHONY: browser
 browser: build ## Test the web pages and the HTTP API in Chromium, and save screenshots in target/pictures
 	@tools/setup browser bitcoin
-	node tools/browser/run.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
-	node tools/browser/lists.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
-	node tools/browser/requests.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
-	node tools/browser/runs.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
-	node tools/browser/people.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
-	node tools/browser/payees.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
-	node tools/browser/proxy.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
+	$(MAKE) --jobs 2 --output-sync $(addprefix browser-,$(SUITES))
+
+browser-%:
+	tools/usual-env node tools/browser/$*.mjs $(QUORATE) $(TOOLS) $(TARGET)/pictures
 
 .PHONY: deploy-test
 deploy-test: build ## Follow docs/operate/deploy.md with the Debian package and docs/recover/money.md, and check the Helm chart
@@ -296,22 +312,22 @@ deploy-test: build ## Follow docs/operate/deploy.md with the Debian package and 
 
 .PHONY: deploy-test-package deploy-test-withdrawal
 deploy-test-package:
-	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH python3 -B tools/deploy/test_page.py $(QUORATE) $(TOOLS)
-	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH $(TOOLS)/moto/bin/python -B tools/deploy/test_chart.py $(QUORATE)
+	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH tools/usual-env python3 -B tools/deploy/test_page.py $(QUORATE) $(TOOLS)
+	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH tools/usual-env $(TOOLS)/moto/bin/python -B tools/deploy/test_chart.py $(QUORATE)
 
 deploy-test-withdrawal:
-	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH $(TOOLS)/withdraw/bin/python -B tools/deploy/test_withdrawal.py $(QUORATE) $(TOOLS)
-	python3 -B tools/deploy/test_setup.py
+	PYTHONPATH=tools PATH=$(TOOLS)/bin:$$PATH tools/usual-env $(TOOLS)/withdraw/bin/python -B tools/deploy/test_withdrawal.py $(QUORATE) $(TOOLS)
+	tools/usual-env python3 -B tools/deploy/test_setup.py
 
 .PHONY: boot-test
 boot-test: build ## Run the Debian package under real systemd in QEMU, with two accounts, a gateway and a reboot
 	@tools/setup boot
-	tools/boot/run $(QUORATE) $(TOOLS)
+	tools/usual-env tools/boot/run $(QUORATE) $(TOOLS)
 
 .PHONY: compose-test
 compose-test: build ## Run the services of docker/compose.yaml as plain processes, and decide a ballot
 	@tools/setup compose
-	PYTHONPATH=tools python3 -B tools/compose/check.py $(QUORATE) $(TOOLS)
+	PYTHONPATH=tools tools/usual-env python3 -B tools/compose/check.py $(QUORATE) $(TOOLS)
 
 SYSTEMS ?= macos arm64
 
@@ -323,12 +339,12 @@ cross: ## Type-check the demo for macOS, and run it on emulated Linux arm64 (SYS
 .PHONY: trace
 trace: build ## Run four transactions with a real Jaeger, and check their traces
 	@tools/setup trace
-	python3 tools/trace/run.py $(QUORATE) $(TOOLS)/bin/jaeger $(if $(TRACE_TABLE),--write $(TRACE_TABLE))
+	tools/usual-env python3 tools/trace/run.py $(QUORATE) $(TOOLS)/bin/jaeger $(if $(TRACE_TABLE),--write $(TRACE_TABLE))
 
 .PHONY: scrape
 scrape: build ## Scrape a dev cluster with a real Prometheus, and run the queries of the dashboards and alerts
 	@tools/setup scrape
-	python3 tools/scrape/run.py $(QUORATE) $(TOOLS)
+	tools/usual-env python3 tools/scrape/run.py $(QUORATE) $(TOOLS)
 
 .PHONY: bench
 bench: ## Measure ballots a second, or run other benchmarks (ONLY=list names them)
