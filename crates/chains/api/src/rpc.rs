@@ -11,6 +11,7 @@
 //! Every request must be harmless when it is repeated. Errors name only an endpoint's host, because
 //! its URL may hold a key.
 
+mod failover;
 mod reply;
 mod server;
 mod throttle;
@@ -25,6 +26,7 @@ use quorate_http::{Endpoint, Http};
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
+use self::failover::Failover;
 pub use self::reply::{Class, Meaning, RpcError, mentions};
 use self::server::Member;
 pub use self::server::{REPEATS_MS, Server};
@@ -177,29 +179,14 @@ impl Pool {
         &'a self,
         ask: impl Fn(Server<'a>) -> F,
     ) -> Result<T, Vec<RpcError>> {
-        let (all, mut errors, mut limited) = (self.usable(), Vec::new(), Vec::new());
-        let is_alone = all.len() == 1;
-        if all.is_empty() {
-            return Err(self.left_out());
-        }
-        for server in all {
-            match ask(if is_alone { server } else { server.hasty() }).await {
-                Ok(answer) => return Ok(answer),
-                Err(RpcError::Unavailable(_)) if !is_alone && server.paused_until().is_some() => {
-                    limited.push(server);
-                }
-                Err(error) => errors.push(error),
-            }
-        }
-        limited.retain(|_| !errors.iter().any(RpcError::is_verdict));
-        limited.sort_by_cached_key(|it| it.paused_until());
-        for server in limited {
+        let mut failover = Failover::new(self);
+        while let Some(server) = failover.next_server() {
             match ask(server).await {
                 Ok(answer) => return Ok(answer),
-                Err(error) => errors.push(error),
+                Err(error) => failover.failed(server, error),
             }
         }
-        Err(errors)
+        Err(failover.into_errors())
     }
 
     /// The answer of the first endpoint that has one.

@@ -1,17 +1,20 @@
 //! Sends requests to one endpoint of a pool: it verifies the network, paces, repeats and splits.
 
 use std::fmt;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::future::BoxFuture;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use parking_lot::{Mutex, MutexGuard};
-use quorate_http::Endpoint;
+use quorate_http::{Answer, Endpoint};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::SemaphorePermit;
 use tokio::time::{sleep, sleep_until};
 
 use super::reply::{Meaning, Miss, RpcError, WORDS, result_in};
@@ -67,6 +70,25 @@ impl Member {
     }
 }
 
+/// A successful answer whose result has not been converted to the caller's type yet.
+struct RawResult<'a> {
+    answer: Answer,
+    /// Where the result is in the answer's body. A copy would double the memory for a large block.
+    range: Range<usize>,
+    /// The request keeps its turn until the body is dropped, because the turns bound that memory.
+    _turn: Option<SemaphorePermit<'a>>,
+}
+
+/// Runs `parse` once, and lets other tasks move to another thread if the answer is large.
+fn run_parser(answer: &Answer, parse: &mut dyn FnMut()) {
+    match Handle::current().runtime_flavor() {
+        RuntimeFlavor::MultiThread if answer.body.len() > LARGE_BYTES => {
+            tokio::task::block_in_place(parse);
+        }
+        _ => parse(),
+    }
+}
+
 /// One endpoint of a pool. It is displayed as its host.
 #[derive(Clone, Copy)]
 pub struct Server<'a> {
@@ -111,6 +133,11 @@ impl<'a> Server<'a> {
             waits: false,
             ..self
         }
+    }
+
+    /// Undoes [`Self::hasty`].
+    pub(super) fn patient(self) -> Self {
+        Self::new(self.pool, self.index)
     }
 
     /// "Not now", from this endpoint.
@@ -197,7 +224,8 @@ impl<'a> Server<'a> {
     pub async fn network(self) -> Result<String, RpcError> {
         let (method, params) = (self.pool.dialect.identify)();
         let read = |it: Value| (self.pool.dialect.network_in)(&it);
-        self.repeat(method, &params, read).await
+        let raw = self.repeat(method, &params).await?;
+        self.convert(method, raw, read)
     }
 
     pub(super) async fn verify(self) -> Result<(), RpcError> {
@@ -219,8 +247,8 @@ impl<'a> Server<'a> {
         method: &str,
         params: &Value,
     ) -> Result<T, RpcError> {
-        self.verify().await?;
-        self.repeat(method, params, Some).await
+        let raw = self.request(method, params).await?;
+        self.convert(method, raw, Some)
     }
 
     /// Calls a method, and converts its result with `read`.
@@ -230,8 +258,8 @@ impl<'a> Server<'a> {
         params: Value,
         read: impl Fn(Value) -> Option<T>,
     ) -> Result<T, RpcError> {
-        self.verify().await?;
-        self.repeat(method, &params, read).await
+        let raw = self.request(method, &params).await?;
+        self.convert(method, raw, read)
     }
 
     /// Asks about a list in parts of the length that the endpoint takes.
@@ -264,13 +292,45 @@ impl<'a> Server<'a> {
         Ok(all)
     }
 
-    async fn repeat<R: DeserializeOwned, T>(
+    /// Converts a result. This is the only step that is compiled once for each caller.
+    fn convert<R: DeserializeOwned, T>(
         self,
         method: &str,
-        params: &Value,
+        raw: RawResult<'_>,
         read: impl Fn(R) -> Option<T>,
     ) -> Result<T, RpcError> {
-        let (mut tries, mut pauses) = (0, REPEATS_MS.into_iter());
+        let json = &raw.answer.body[raw.range.clone()];
+        let mut converted = None;
+        run_parser(&raw.answer, &mut || {
+            converted = serde_json::from_slice(json).ok().and_then(&read);
+        });
+        converted.ok_or_else(|| self.invalid_result(method))
+    }
+
+    fn invalid_result(self, method: &str) -> RpcError {
+        self.unavailable(format!(
+            "it returned no valid result for {method}. If that lasts, add another endpoint"
+        ))
+    }
+
+    /// Verifies the network, and calls a method. The future is boxed so that the transport is
+    /// compiled once in this crate, and not again in each caller's.
+    #[inline(never)]
+    fn request(
+        self,
+        method: &'a str,
+        params: &'a Value,
+    ) -> BoxFuture<'a, Result<RawResult<'a>, RpcError>> {
+        Box::pin(async move {
+            self.verify().await?;
+            self.repeat(method, params).await
+        })
+    }
+
+    /// Sends a request until it has a result, or until repeating it is of no use.
+    async fn repeat(self, method: &str, params: &Value) -> Result<RawResult<'a>, RpcError> {
+        let mut tries = 0;
+        let mut pauses = REPEATS_MS.into_iter();
         let is_patient = !self.pool.patience.is_zero();
         loop {
             let paused = self.standing().throttle.paused(Instant::now());
@@ -288,7 +348,7 @@ impl<'a> Server<'a> {
                 }
                 sleep_until(until.into()).await;
             }
-            let result = match self.post(method, params, &read).await {
+            let result = match self.post(method, params).await {
                 None => continue,
                 Some(Err(Miss::Limited(said, wish))) => {
                     self.standing()
@@ -311,9 +371,7 @@ impl<'a> Server<'a> {
                 }
                 Some(Err(Miss::NotNow(why))) => Err(self.unavailable(why)),
                 Some(Err(Miss::Refused(error))) => Err(error),
-                Some(Ok(result)) => result.ok_or_else(|| {
-                    self.unavailable(format!("it returned no valid result for {method}. If that lasts, add another endpoint"))
-                }),
+                Some(Ok(raw)) => Ok(raw),
             };
             let mut standing = self.standing();
             standing.throttle.answered(Instant::now());
@@ -323,24 +381,17 @@ impl<'a> Server<'a> {
     }
 
     /// Sends a request when its turn has come, unless a rate limit has begun by then.
-    async fn post<R: DeserializeOwned, T>(
-        self,
-        method: &str,
-        params: &Value,
-        read: impl Fn(R) -> Option<T>,
-    ) -> Option<Result<Option<T>, Miss>> {
-        let (
-            pool,
-            Member {
-                endpoint, queue, ..
-            },
-        ) = (self.pool, self.member());
+    async fn post(self, method: &str, params: &Value) -> Option<Result<RawResult<'a>, Miss>> {
+        let pool = self.pool;
+        let Member {
+            endpoint, queue, ..
+        } = self.member();
         let first = queue.lock().await;
         let due = self.standing().throttle.due(Instant::now());
         if let Some(due) = due {
             sleep_until(due.into()).await;
         }
-        let _turn = pool.turns.acquire().await;
+        let turn = pool.turns.acquire().await.ok();
         if self.paused_until().is_some() {
             return None;
         }
@@ -369,26 +420,33 @@ impl<'a> Server<'a> {
                 Some(cookie) => endpoint.hide(&text.replace(cookie, "…"), most),
                 None => endpoint.hide(text, most),
             };
-            let parse = || {
-                let what = format!("endpoint {self} refuses {method}");
-                let result = result_in(&answer, &pool.dialect, &what, hide)?;
-                Ok(serde_json::from_str(result).ok().and_then(read))
-            };
-            match Handle::current().runtime_flavor() {
-                RuntimeFlavor::MultiThread if answer.body.len() > LARGE_BYTES => {
-                    tokio::task::block_in_place(parse)
-                }
-                _ => parse(),
-            }
+            let what = format!("endpoint {self} refuses {method}");
+            let mut range = Ok(0..0);
+            run_parser(&answer, &mut || {
+                range = result_in(&answer, &pool.dialect, &what, hide).map(|result| {
+                    // The result is a slice of the body.
+                    let start = result.as_ptr().addr() - answer.body.as_ptr().addr();
+                    start..start + result.len()
+                });
+            });
+            Ok(RawResult {
+                range: range?,
+                answer,
+                _turn: turn,
+            })
         };
         Some(sent.await)
     }
 
     /// The server writes a new cookie whenever it starts, so the file is read for every request.
     async fn cookie(self) -> Result<Option<String>, String> {
-        let Some(path) = self.pool.cookie.as_ref().filter(|_| self.index == 0) else {
+        let Some(path) = &self.pool.cookie else {
             return Ok(None);
         };
+        // The other endpoints may belong to somebody else.
+        if self.index != 0 {
+            return Ok(None);
+        }
         let text = tokio::fs::read_to_string(path).await.map_err(|why| {
             let home = match ["/home", "/root", "/run/user"].iter().any(|it| path.starts_with(it)) {
                 true => {
