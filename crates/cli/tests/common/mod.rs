@@ -8,6 +8,7 @@ pub(crate) mod club;
 pub(crate) mod http;
 pub(crate) mod invoices;
 pub(crate) mod people;
+pub(crate) mod release;
 pub(crate) mod search;
 pub(crate) mod source;
 pub(crate) mod statement;

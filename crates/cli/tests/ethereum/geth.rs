@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::common::by_hand::{Cluster, PBFT};
 use crate::common::chain::Chain;
+use crate::common::release::Release;
 use crate::common::test_chain::{ETHER, Ethereum};
 use crate::common::{Dev, Home, run, until, until_status};
 
@@ -129,7 +130,10 @@ fn two_hundred_invoices() {
 #[test]
 #[ignore = "make upgrade-test"]
 fn a_first_payment_that_an_old_version_left_stuck_is_paid_after_the_upgrade() {
-    let old = super::rolling::OLD.program();
+    if !Release::V0_1_0_P3.is_selected() {
+        return;
+    }
+    let old = Release::V0_1_0_P3.program();
     let (geth, home) = (Geth::start(Fork::Amsterdam, 1), Home::new());
     let database = Postgres::shared().database();
     let cluster = cluster(&home, &geth, &database);

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::bridge;
 use crate::common::by_hand::{Cluster, PBFT, with_etcd};
+use crate::common::release::Release;
 use crate::common::test_chain::{ETHER, start_anvil};
 use crate::common::trustee::Trustee;
 use crate::common::{
@@ -21,43 +22,10 @@ use crate::policy::until_policy;
 
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 
-/// An earlier release: the variable that names its program, and its newest protocol version.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) struct Release {
-    variable: &'static str,
-    protocol: u32,
-}
-
-/// Commit 8165bff.
-pub(super) const OLD: Release = Release {
-    variable: "OLD_QUORATE",
-    protocol: 3,
-};
-
-/// Commit e773596.
-pub(super) const LAST: Release = Release {
-    variable: "LAST_QUORATE",
-    protocol: 8,
-};
-
-/// Commit e47e296.
-const E47E296: Release = Release {
-    variable: "E47E296_QUORATE",
-    protocol: 9,
-};
-
-const RELEASES: [Release; 3] = [OLD, LAST, E47E296];
-
-impl Release {
-    pub(super) fn program(self) -> String {
-        std::env::var(self.variable).expect(self.variable)
-    }
-}
-
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_etcd_no_ballot_is_lost_or_doubled_after_the_upgrade() {
-    for release in RELEASES {
+    for release in Release::selected_since(Release::V0_1_0_P3) {
         roll_on_ethereum(release, &with_etcd("etcd"));
     }
 }
@@ -65,7 +33,7 @@ fn on_etcd_no_ballot_is_lost_or_doubled_after_the_upgrade() {
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_pbft_no_ballot_is_lost_or_doubled_after_the_upgrade() {
-    for release in RELEASES {
+    for release in Release::selected_since(Release::V0_1_0_P3) {
         roll_on_ethereum(release, PBFT);
     }
 }
@@ -73,7 +41,7 @@ fn on_pbft_no_ballot_is_lost_or_doubled_after_the_upgrade() {
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_etcd_the_ledger_has_each_ballot_once_after_the_upgrade() {
-    for release in RELEASES {
+    for release in Release::selected_since(Release::V0_1_0_P3) {
         roll_on_the_ledger(release, &with_etcd("etcd"));
     }
 }
@@ -81,7 +49,7 @@ fn on_etcd_the_ledger_has_each_ballot_once_after_the_upgrade() {
 #[test]
 #[ignore = "make upgrade-test"]
 fn on_pbft_the_ledger_has_each_ballot_once_after_the_upgrade() {
-    for release in RELEASES {
+    for release in Release::selected_since(Release::V0_1_0_P3) {
         roll_on_the_ledger(release, PBFT);
     }
 }
@@ -89,7 +57,7 @@ fn on_pbft_the_ledger_has_each_ballot_once_after_the_upgrade() {
 #[test]
 #[ignore = "make upgrade-test"]
 fn a_request_a_pause_a_limit_and_a_cursor_are_the_same_after_the_upgrade() {
-    for release in [LAST, E47E296] {
+    for release in Release::selected_since(Release::V0_1_0_P8) {
         roll_with_open_work(release);
     }
 }
@@ -253,7 +221,7 @@ fn roll_on_the_ledger(release: Release, store: &str) {
     println!("{voted} invoices were each paid once on the ledger during the upgrade");
 
     // The audit schema keeps out only the releases before protocol 4.
-    if release == OLD {
+    if release == Release::V0_1_0_P3 {
         drop(nodes.pop());
         let last = downgrade(&home, &cluster.trustees[4], voted);
         is_paid_up_to(last);
@@ -384,7 +352,7 @@ fn downgrade(home: &Home, member: &Trustee, voted: u64) -> u64 {
     let setting = format!("node.data_dir={}", data.display());
     // It would derive other entries, so the shared audit database refuses it.
     member.write("log", "");
-    let mut refused = member.start_with(&OLD.program(), &["--set", &setting]);
+    let mut refused = member.start_with(&Release::V0_1_0_P3.program(), &["--set", &setting]);
     let ended = until("the old node to exit", || refused.0.try_wait().ok()?);
     let said = member.read("log");
     assert!(
@@ -400,7 +368,7 @@ fn downgrade(home: &Home, member: &Trustee, voted: u64) -> u64 {
     let config = home.path().join(name).join("node.toml");
     let text = std::fs::read_to_string(&config).expect("a configuration");
     std::fs::write(&config, text.lines().map(own).collect::<String>()).expect("a file");
-    let _old = member.start_with(&OLD.program(), &["--set", &setting]);
+    let _old = member.start_with(&Release::V0_1_0_P3.program(), &["--set", &setting]);
     let is_refusal = |alert: &Value| {
         alert["name"] == "QuorateNoCommonVersion" && alert["detail"].to_string().contains(name)
     };

@@ -7,6 +7,7 @@ use quorate_engine::PROTOCOL_VERSION;
 use quorate_ethereum_rules::ChainAddress;
 
 use crate::common::by_hand::{Cluster, PBFT};
+use crate::common::release::Release;
 use crate::common::test_chain::{ETHER, start_anvil};
 use crate::common::{Home, run, until, until_status};
 use crate::requests::until_requests_work;
@@ -17,7 +18,10 @@ const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 #[test]
 #[ignore = "make upgrade-test"]
 fn no_row_is_paid_under_a_second_id_during_or_after_the_upgrade() {
-    let old = &*super::rolling::LAST.program();
+    if !Release::V0_1_0_P8.is_selected() {
+        return;
+    }
+    let old = &*Release::V0_1_0_P8.program();
     let (new, home) = (env!("CARGO_BIN_EXE_quorate"), &Home::new());
     let anvil = start_anvil(Duration::from_secs(1));
     let cluster = Cluster::on_anvil(home, &anvil, anvil.endpoint(), PBFT);

@@ -1,5 +1,5 @@
-//! Tests on every chain that a node of e47e296 and an upgraded node pay together. The cluster has no
-//! other trustee, so each transaction needs the signatures of both versions.
+//! Tests on every chain that a node of an earlier release and an upgraded node pay together. The
+//! cluster has no other trustee, so each transaction needs the signatures of both versions.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use super::outage::blocks_of_an_outage;
 use super::stage::{ALICE, BOB, Stage};
 use super::suite::Dialect;
 use super::{UNKNOWN, UNLIMITED};
+use crate::common::release::Release;
 use crate::common::test_chain::start_anvil;
 use crate::common::{Run, has};
 
@@ -20,8 +21,13 @@ const NEW: usize = ALICE;
 const OLD: usize = BOB;
 
 /// Runs all cases with each version as the proposer. The upgraded node is the last proposer.
-fn run<'a>(chain: Chain<'a>, dialect: &Dialect, settings: &[(&str, &str)]) -> Stage<'a> {
-    let old = std::env::var("E47E296_QUORATE").expect("E47E296_QUORATE");
+fn run<'a>(
+    release: Release,
+    chain: Chain<'a>,
+    dialect: &Dialect,
+    settings: &[(&str, &str)],
+) -> Stage<'a> {
+    let old = release.program();
     set_spike(chain, false);
     let mut stage = Stage::open_with(Some(&old), chain, 2, settings);
 
@@ -39,7 +45,7 @@ fn run<'a>(chain: Chain<'a>, dialect: &Dialect, settings: &[(&str, &str)]) -> St
         appoint(&mut stage, proposer);
         let usual = pay(&stage, proposer);
         println!("the {name} node has proposed a payment at {usual}");
-        give_up(&stage, dialect, name);
+        give_up(release, &stage, dialect, name);
         println!("the {name} node's payment is cancelled");
         let price = pay_after_an_outage(&stage, dialect);
         println!("the {name} node's payment has paid {price} after an outage");
@@ -91,7 +97,7 @@ fn set_spike(chain: Chain<'_>, is_on: bool) {
     }
 }
 
-/// On Bitcoin, makes final deposits that no payment needs. The versions gather them at different rates.
+/// On Bitcoin, makes final deposits that no payment needs. Releases differ in gathering them.
 fn deposit(stage: &Stage<'_>, coins: usize) {
     if let Chain::Bitcoin(chain, _) = stage.chain {
         chain.fund_many(&stage.club.account(), &vec![100_000; coins]);
@@ -125,7 +131,7 @@ fn pay(stage: &Stage<'_>, proposer: usize) -> u128 {
     price
 }
 
-fn give_up(stage: &Stage<'_>, dialect: &Dialect, id: &str) {
+fn give_up(release: Release, stage: &Stage<'_>, dialect: &Dialect, id: &str) {
     let (payee, symbol) = (stage.chain.payee(99), stage.chain.facts().1);
     deposit(stage, 5);
     lose_sends(stage, dialect);
@@ -137,7 +143,7 @@ fn give_up(stage: &Stage<'_>, dialect: &Dialect, id: &str) {
         let said = [OLD, NEW].map(|at| stage.trustee(at).run(&format!("give-up {id}")));
         said.iter().all(|it| it["given_up"] == true)
     });
-    // An old node cannot list related payments, and the new command says so.
+    // Only a node before 0.2.0 cannot list related payments, and the new command says so.
     for (flag, advice) in [
         (None, "must be upgraded"),
         (Some("--dry-run"), "upgrade the node"),
@@ -153,7 +159,11 @@ fn give_up(stage: &Stage<'_>, dialect: &Dialect, id: &str) {
                 .output()
                 .expect("a run"),
         );
-        has(&said.stderr, &[advice]);
+        if release == Release::V0_1_0_P9 {
+            has(&said.stderr, &[advice]);
+        } else {
+            assert!(!said.stderr.contains(advice), "{}", said.stderr);
+        }
     }
     // A send that was under way must still be lost.
     stage
@@ -169,7 +179,7 @@ fn give_up(stage: &Stage<'_>, dialect: &Dialect, id: &str) {
     });
 }
 
-/// The old node wants ever higher fees meanwhile, which must not keep the two from agreeing later.
+/// 0.1.0-p9 wants ever higher fees meanwhile, which must not keep the two from agreeing later.
 fn pay_after_an_outage(stage: &Stage<'_>, dialect: &Dialect) -> u128 {
     stage.answer(dialect.send.0, &Reply::Status(503));
     stage.order(1);
@@ -199,7 +209,7 @@ fn replace(stage: &Stage<'_>, dialect: &Dialect) -> u128 {
     stage.confirmed_price()
 }
 
-/// On Bitcoin, the old node would gather deposits even now. The upgraded node refuses that, so it
+/// On Bitcoin, 0.1.0-p9 would gather deposits even now. The upgraded node refuses that, so it
 /// must be able to make a later proposal of its own.
 fn pay_at_a_high_price(stage: &mut Stage<'_>) {
     if matches!(stage.chain, Chain::Bitcoin(..)) {
@@ -214,56 +224,68 @@ fn pay_at_a_high_price(stage: &mut Stage<'_>) {
 #[test]
 #[ignore = "make upgrade-test"]
 fn both_versions_sign_for_ethereum_after_the_upgrade_of_one_node() {
-    let anvil = start_anvil(Duration::from_secs(1));
-    let settings = [("chain.idle_requests_per_day", "300000")];
-    run(
-        Chain::Ethereum(&anvil),
-        &super::ethereum::dialect(),
-        &settings,
-    );
+    for release in Release::selected_since(Release::V0_1_0_P9) {
+        let anvil = start_anvil(Duration::from_secs(1));
+        let settings = [("chain.idle_requests_per_day", "300000")];
+        run(
+            release,
+            Chain::Ethereum(&anvil),
+            &super::ethereum::dialect(),
+            &settings,
+        );
+    }
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn both_versions_sign_for_bitcoin_after_the_upgrade_of_one_node() {
-    let chain = Bitcoin::start();
-    let nodes = [(); 2].map(|()| BitcoinProxy::plain(&chain));
-    let settings = [("chain.gather_ms", "500")];
-    let stage = run(
-        Chain::Bitcoin(&chain, &nodes),
-        &super::bitcoin::dialect(),
-        &settings,
-    );
+    for release in Release::selected_since(Release::V0_1_0_P9) {
+        let chain = Bitcoin::start();
+        let nodes = [(); 2].map(|()| BitcoinProxy::plain(&chain));
+        let settings = [("chain.gather_ms", "500")];
+        let stage = run(
+            release,
+            Chain::Bitcoin(&chain, &nodes),
+            &super::bitcoin::dialect(),
+            &settings,
+        );
 
-    // The old node's own transaction would exceed the ceiling, but it signs a smaller one.
-    nodes.iter().for_each(|it| it.set_estimate(Some(250)));
-    deposit(&stage, 49);
-    stage.order(1);
-    stage.confirm();
-    assert_eq!(
-        chain.transactions().pop().expect("a payment").input.len(),
-        1
-    );
+        // A proposal of 0.1.0-p9 would exceed the ceiling, but that release signs a smaller one.
+        nodes.iter().for_each(|it| it.set_estimate(Some(250)));
+        deposit(&stage, 49);
+        stage.order(1);
+        stage.confirm();
+        assert_eq!(
+            chain.transactions().pop().expect("a payment").input.len(),
+            1
+        );
+    }
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn both_versions_sign_for_cosmos_after_the_upgrade_of_one_node() {
-    let node = DevnetNode::start(Devnet::Cosmos, 500, "");
-    run(
-        Chain::Devnet(node.chain),
-        &super::cosmos::dialect(),
-        &[("chain.poll_ms", "250")],
-    );
+    for release in Release::selected_since(Release::V0_1_0_P9) {
+        let node = DevnetNode::start(Devnet::Cosmos, 500, "");
+        run(
+            release,
+            Chain::Devnet(node.chain),
+            &super::cosmos::dialect(),
+            &[("chain.poll_ms", "250")],
+        );
+    }
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn both_versions_sign_for_solana_after_the_upgrade_of_one_node() {
-    let node = DevnetNode::start(Devnet::Solana, 250, "");
-    run(
-        Chain::Devnet(node.chain),
-        &super::solana::dialect(),
-        &[("chain.poll_ms", "250")],
-    );
+    for release in Release::selected_since(Release::V0_1_0_P9) {
+        let node = DevnetNode::start(Devnet::Solana, 250, "");
+        run(
+            release,
+            Chain::Devnet(node.chain),
+            &super::solana::dialect(),
+            &[("chain.poll_ms", "250")],
+        );
+    }
 }

@@ -1,18 +1,17 @@
-//! Upgrades trustees of e47e296 with two accounts on every chain, one node at a time, and then
-//! restores a backup of that release. Every payment needs Alice, and the passkeys of Bob's two people.
+//! Upgrades trustees with two accounts on every chain, one node at a time, and then restores a
+//! backup of the earlier release. Every payment needs Alice, and the passkeys of Bob's two people.
 
 #[allow(dead_code, unreachable_pub, reason = "the node's tests use all of it")]
 #[path = "../../../node/tests/common/passkey.rs"]
 mod passkey;
 
-use std::ops::Range;
 use std::time::Duration;
 
 use quorate_client::Client;
 use quorate_console::contexts::Contexts;
 use quorate_review::{Answered, Pick, Session};
 use quorate_testkit::devnet::Devnet;
-use quorate_testkit::servers::{Bitcoin, BitcoinProxy, DevnetNode, free_port};
+use quorate_testkit::servers::{Anvil, Bitcoin, BitcoinProxy, DevnetNode, free_port};
 use quorate_wire::v1::{GetPaymentRequest, SignInRequest};
 use tokio::runtime::Runtime;
 
@@ -20,17 +19,32 @@ use self::passkey::{Passkey, URL};
 use super::chain::{Chain, Hosted};
 use super::stage::{ALICE, BOB};
 use crate::common::club::Club;
-use crate::common::test_chain::start_anvil;
+use crate::common::release::Release;
+use crate::common::test_chain::{ETHER, address, start_anvil};
 use crate::common::trustee::{CONFIG, Trustee, accept_with};
 use crate::common::{PATIENCE, Run, Running, text, until, until_named_as_old};
 
-/// The first account pays on the chain, and the second decides numbers.
-const ACCOUNTS: [&str; 2] = ["main", "deeds"];
+/// The first account pays on the chain under test, and the second pays on Ethereum.
+const ACCOUNTS: [&str; 2] = ["main", "payroll"];
+
+const SECOND_CONFIG: &str = "own/accounts/payroll/config.toml";
+
+const BLOCK_TIME: Duration = Duration::from_secs(1);
 
 /// With these times, a restored node is in quarantine for 50 s.
 const TERMS: &str = "--protocol latest --vote-timeout-ms 30000 --clock-skew-ms 5000";
 
 const RULE: &str = "rule = [{ name = 'two', kind = 'any', result = 'hold', approvers = ['ann', 'ben'], passkey = true }]";
+
+/// An account, and where it pays.
+#[derive(Clone, Copy)]
+struct Account<'a> {
+    name: &'static str,
+    chain: Chain<'a>,
+    /// The number of the first invoice's payee. The accounts have different payees, so that
+    /// balances show which account has paid even if both use one chain.
+    first_payee: u32,
+}
 
 /// One of Bob's people, with one session for both accounts.
 struct Person(Passkey, [Client; 2], Runtime);
@@ -91,61 +105,91 @@ impl Person {
     }
 }
 
-fn add_account(all: &[Trustee]) {
+/// Adds the second account, and creates and funds its Safe.
+fn add_account(all: &[Trustee], anvil: &Anvil) {
+    let url = anvil.endpoint();
     all[ALICE].run(&format!(
-        "setup invite --account deeds --first-account main --chain-id none {TERMS}"
+        "setup invite --account payroll --first-account main \
+         --chain-id 31337 --rpc-url {url} --yes {TERMS}"
     ));
-    let mut finish = "setup finish --account deeds".to_owned();
+    let mut finish = "setup finish --account payroll".to_owned();
     for it in all {
         let address = format!("127.0.0.1:{}", free_port());
-        all[ALICE].send("club.deeds.invitation", it);
+        all[ALICE].send("club.payroll.invitation", it);
         it.run(&format!(
-            "setup join club.deeds.invitation --address {address} --listen-addr {address}"
+            "setup join club.payroll.invitation --address {address} --listen-addr {address} \
+             --rpc-url {url}"
         ));
-        it.send(&format!("{}.deeds.enrolment", it.name), &all[ALICE]);
-        finish += &format!(" {}.deeds.enrolment", it.name);
+        it.send(&format!("{}.payroll.enrolment", it.name), &all[ALICE]);
+        finish += &format!(" {}.payroll.enrolment", it.name);
     }
     let id = all[ALICE].run(&finish)["cluster_id"].take();
-    let accept = format!("setup accept club.deeds.cluster --cluster-id {}", text(&id));
-    accept_with(all, "club.deeds", |it| it.run(&accept));
+    let accept = format!(
+        "setup accept club.payroll.cluster --cluster-id {}",
+        text(&id)
+    );
+    for accepted in accept_with(all, "club.payroll", |trustee| trustee.run(&accept)) {
+        anvil.set_balance(address(&accepted["gas_wallet"]), 100 * ETHER);
+    }
+    let created = all[ALICE].run(&format!("safe create --config {SECOND_CONFIG}"));
+    let safe = address(&created["account"]);
+    anvil
+        .send(&Anvil::wallet(0), safe, 100 * ETHER, &[])
+        .expect("a deposit");
+    anvil.mine(3);
 }
 
 fn start(trustee: &Trustee, account: usize) -> Option<Running> {
     Some(match account {
         0 => trustee.start(),
-        _ => trustee.start_at("own/accounts/deeds/config.toml", "none"),
+        _ => trustee.start_at(SECOND_CONFIG, "none"),
     })
 }
 
-fn request(chain: Chain<'_>, alice: &Trustee, id: &str, account: &str, invoice: u32) {
-    let (payee, units) = (chain.payee(invoice), chain.units(invoice));
-    let (symbol, width) = (chain.facts().1, chain.facts().2 as usize);
-    let value = match account {
-        "main" => format!("--pay {payee} --amount 0.{units:0width$}{symbol}"),
-        _ => format!("--value {units}"),
-    };
-    alice.run(&format!("request {id} {value} --account {account} --yes"));
+/// Bob's policy, with a limit in the chain's native asset.
+fn policy(chain: Chain<'_>) -> String {
+    let (_, symbol, _) = chain.facts();
+    format!("limit = [{{ name = 'daily', amount = '1 {symbol}', window = '24h' }}]\n{RULE}")
+}
+
+fn request(account: Account<'_>, alice: &Trustee, id: &str, invoice: u32) {
+    let Account {
+        name,
+        chain,
+        first_payee,
+    } = account;
+    let payee = chain.payee(first_payee + invoice);
+    let units = chain.units(first_payee + invoice);
+    let (_, symbol, decimals) = chain.facts();
+    let amount = format!("0.{units:0width$}{symbol}", width = decimals as usize);
+    alice.run(&format!(
+        "request {id} --pay {payee} --amount {amount} --account {name} --yes"
+    ));
 }
 
 /// Brings an invoice on each account so far that only Ben's approval is missing.
-fn order(chain: Chain<'_>, alice: &Trustee, ann: &Person, invoice: u32) {
-    for account in ACCOUNTS {
-        let id = format!("{account}-{invoice}");
-        request(chain, alice, &id, account, invoice);
-        alice.run(&format!("approve {id} --account {account} --yes"));
+fn order(accounts: [Account<'_>; 2], alice: &Trustee, ann: &Person, invoice: u32) {
+    for account in accounts {
+        let id = format!("{}-{invoice}", account.name);
+        request(account, alice, &id, invoice);
+        alice.run(&format!("approve {id} --account {} --yes", account.name));
     }
     assert_eq!(ann.approve(invoice), [true; 2]);
 }
 
-fn confirm(chain: Chain<'_>, bob: &Trustee, invoices: Range<u32>) {
-    for (invoice, account) in invoices.clone().flat_map(|it| ACCOUNTS.map(|on| (it, on))) {
-        let status = format!("status {account}-{invoice} --account {account}");
-        bob.until_json(&status, |it| {
-            chain.advance();
-            it["state"] == "CONFIRMED"
-        });
+/// Waits until so many invoices of each account are CONFIRMED, and checks that each was paid once.
+fn confirm(accounts: [Account<'_>; 2], bob: &Trustee, invoices: u32) {
+    for account in accounts {
+        for invoice in 0..invoices {
+            let command = format!("status {0}-{invoice} --account {0}", account.name);
+            bob.until_json(&command, |status| {
+                account.chain.advance();
+                status["state"] == "CONFIRMED"
+            });
+        }
+        let payees = account.first_payee..account.first_payee + invoices;
+        assert_eq!(account.chain.not_paid_once(payees), None);
     }
-    assert_eq!(chain.not_paid_once(invoices), None);
 }
 
 fn back_up(bob: &Trustee) {
@@ -160,35 +204,47 @@ fn back_up(bob: &Trustee) {
     ));
 }
 
-fn run(chain: Chain<'_>) {
+fn run(release: Release, chain: Chain<'_>, anvil: &Anvil) {
+    let main = Account {
+        name: ACCOUNTS[0],
+        chain,
+        first_payee: 0,
+    };
+    let payroll = Account {
+        name: ACCOUNTS[1],
+        chain: Chain::Ethereum(anvil),
+        first_payee: 100,
+    };
+    let accounts = [main, payroll];
     let names = ["alice", "bob", "carol"];
     let members = names.map(|name| {
         let mut it = Trustee::new(name);
-        it.home.release = Some(std::env::var("E47E296_QUORATE").expect("E47E296_QUORATE"));
+        it.home.release = Some(release.program());
         (it, String::new())
     });
     let flags = format!("--threshold 2 --yes {TERMS}");
     let mut club = Club::set_up(Hosted(chain, Default::default()), members.into(), &flags).open();
     let all = &mut club.trustees;
-    add_account(all);
+    add_account(all, anvil);
     club.nodes.clear();
-    let symbol = chain.facts().1;
-    let limit = format!("limit = [{{ name = 'daily', amount = '1 {symbol}', window = '24h' }}]");
-    all[BOB].write("own/data/policy.toml", &format!("{limit}\n{RULE}"));
-    std::fs::create_dir_all(all[BOB].home.path().join("own/accounts/deeds/data")).unwrap();
-    all[BOB].write("own/accounts/deeds/data/policy.toml", RULE);
+    all[BOB].write("own/data/policy.toml", &policy(main.chain));
+    std::fs::create_dir_all(all[BOB].home.path().join("own/accounts/payroll/data")).unwrap();
+    all[BOB].write(
+        "own/accounts/payroll/data/policy.toml",
+        &policy(payroll.chain),
+    );
     let start_both = |it: &Trustee| [start(it, 0), start(it, 1)];
     let mut nodes = Vec::from_iter(all.iter().map(start_both));
     all.iter().for_each(Trustee::until_ready);
     let [ann, ben] = ["ann", "ben"].map(|it| Person::enrol(&all[BOB], it));
-    for account in ACCOUNTS {
-        request(chain, &all[ALICE], "twice", account, 99);
+    for account in accounts {
+        request(account, &all[ALICE], "twice", 99);
     }
     all[ALICE].run("approve twice --account main --yes");
 
     // Each node stops while one invoice is half approved, and the earlier ones are under way.
     for invoice in 0..6_u32 {
-        order(chain, &all[ALICE], &ann, invoice);
+        order(accounts, &all[ALICE], &ann, invoice);
         let (at, account) = (invoice as usize / 2, invoice as usize % 2);
         if (at, account) == (BOB, 0) {
             back_up(&all[BOB]);
@@ -204,7 +260,7 @@ fn run(chain: Chain<'_>) {
             until_named_as_old(home, &["--account", ACCOUNTS[1]], &names);
         }
         until("the claim of the other account", || {
-            let run = all[ALICE].try_run("approve twice --account deeds --yes");
+            let run = all[ALICE].try_run("approve twice --account payroll --yes");
             assert_ne!(run.code, 0, "{}", run.stdout);
             let said = run.stdout + &run.stderr;
             said.contains("withdraw twice --account main").then_some(())
@@ -212,7 +268,7 @@ fn run(chain: Chain<'_>) {
         assert_eq!(ben.approve(invoice), [false; 2]);
     }
     let bob = &all[BOB];
-    confirm(chain, bob, 0..6);
+    confirm(accounts, bob, 6);
 
     // Bob loses his disk. The backup has his keys and his policies, but not his people.
     nodes[BOB] = [None, None];
@@ -228,38 +284,53 @@ fn run(chain: Chain<'_>) {
     ));
     bob.until_ready();
     let [ann, ben] = ["ann", "ben"].map(|it| Person::enrol(bob, it));
-    order(chain, &all[ALICE], &ann, 6);
+    order(accounts, &all[ALICE], &ann, 6);
     assert_eq!(ben.approve(6), [false; 2]);
-    confirm(chain, bob, 0..7);
-    bob.until_json("policy explain --account main", |it| {
-        text(&it["policy"]["limits"][0]["paid"]).starts_with("0.07")
-    });
+    confirm(accounts, bob, 7);
+    for name in ACCOUNTS {
+        bob.until_json(&format!("policy explain --account {name}"), |explained| {
+            text(&explained["policy"]["limits"][0]["paid"]).starts_with("0.07")
+        });
+    }
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn people_and_a_backup_work_on_ethereum_after_the_upgrade() {
-    run(Chain::Ethereum(&start_anvil(Duration::from_secs(1))));
+    for release in Release::selected_since(Release::V0_1_0_P9) {
+        let anvil = start_anvil(BLOCK_TIME);
+        run(release, Chain::Ethereum(&anvil), &anvil);
+    }
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn people_and_a_backup_work_on_bitcoin_after_the_upgrade() {
-    let chain = Bitcoin::start();
-    let nodes = [(); 3].map(|()| BitcoinProxy::plain(&chain));
-    run(Chain::Bitcoin(&chain, &nodes));
+    for release in Release::selected_since(Release::V0_1_0_P9) {
+        let chain = Bitcoin::start();
+        let nodes = [(); 3].map(|()| BitcoinProxy::plain(&chain));
+        run(
+            release,
+            Chain::Bitcoin(&chain, &nodes),
+            &start_anvil(BLOCK_TIME),
+        );
+    }
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn people_and_a_backup_work_on_cosmos_after_the_upgrade() {
-    let node = DevnetNode::start(Devnet::Cosmos, 500, "");
-    run(Chain::Devnet(node.chain));
+    for release in Release::selected_since(Release::V0_1_0_P9) {
+        let node = DevnetNode::start(Devnet::Cosmos, 500, "");
+        run(release, Chain::Devnet(node.chain), &start_anvil(BLOCK_TIME));
+    }
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
 fn people_and_a_backup_work_on_solana_after_the_upgrade() {
-    let node = DevnetNode::start(Devnet::Solana, 250, "");
-    run(Chain::Devnet(node.chain));
+    for release in Release::selected_since(Release::V0_1_0_P9) {
+        let node = DevnetNode::start(Devnet::Solana, 250, "");
+        run(release, Chain::Devnet(node.chain), &start_anvil(BLOCK_TIME));
+    }
 }
