@@ -32,12 +32,12 @@ help:
 
 help-all: ## List all targets
 	@awk -F ':.*## |: ' ' \
-		NR == FNR { if (/^[a-z-]+:.*## /) text[$$1] = substr($$0, index($$0, "## ") + 3); next } \
+		!grouping { if (/^[a-z-]+:.*## /) text[$$1] = substr($$0, index($$0, "## ") + 3); next } \
 		/^#: / { \
 			print gap $$2 ":"; gap = "\n"; count = split($$3, names, " "); \
 			for (i = 1; i <= count; i++) { printf "  make %-16s %s\n", names[i], text[names[i]]; delete text[names[i]] } \
 		} \
-		END { for (name in text) { print "Add " name " to a group at the top of the Makefile." > "/dev/stderr"; exit 1 } }' Makefile Makefile
+		END { for (name in text) { print "Add " name " to a group at the top of the Makefile." > "/dev/stderr"; exit 1 } }' Makefile tools/upgrade.mk grouping=1 Makefile
 
 .PHONY: build
 build: ## Build the binary target/debug/quorate
@@ -175,6 +175,8 @@ verify-sources:
 	tools/check-protos
 	tools/check-alerts
 	tools/check-links
+	tools/check-versions
+	$(TOOLS)/bin/actionlint
 	$(MAKE) docs
 	tools/check-scripts
 	sdk/typescript/node_modules/.bin/tsc --project tools/solana
@@ -383,20 +385,7 @@ load-test: ## Run 1,000 ballots on ten nodes with t = 7 and three liars, and che
 	@tools/setup build
 	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture three_liars_among_ten
 
-# The releases that `make upgrade-test` upgrades from. Set these variables to use existing binaries.
-export OLD_QUORATE ?= $(TARGET)/8165bff/target/debug/quorate
-export LAST_QUORATE ?= $(TARGET)/e773596/target/debug/quorate
-export E47E296_QUORATE ?= $(TARGET)/e47e296/target/debug/quorate
-
-$(TARGET)/%/target/debug/quorate:
-	mkdir -p $(TARGET)/$*
-	git archive $* | tar -x -C $(TARGET)/$*
-	cd $(TARGET)/$* && cargo build --locked --target-dir target -p quorate-cli
-
-.PHONY: upgrade-test
-upgrade-test: $(OLD_QUORATE) $(LAST_QUORATE) $(E47E296_QUORATE) ## Build earlier versions from git, and upgrade clusters of them, one node at a time under load and all at once
-	@tools/setup test
-	cargo test $(WORKSPACE) --test cli -- --ignored --nocapture after_the_upgrade
+include tools/upgrade.mk
 
 .PHONY: descriptor
 descriptor: ## Write the protobuf descriptor set of the API to target/quorate.binpb
