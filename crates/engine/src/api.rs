@@ -25,7 +25,7 @@ pub use policy::{
     Caller, Consents, Funding, Mandate, PolicyRecords, Ruled, Screening, Staff, Trust, Veto,
 };
 pub use quorate_protocol::settlement::Delivery;
-pub use stores::{ChainAnswer, ChainAsk, LookHint, Sighting, Written};
+pub use stores::{ChainAnswer, ChainAsk, Conclusion, LookHint, Sighting, Written};
 
 /// The two clocks, read by the driver with each event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

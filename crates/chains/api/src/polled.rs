@@ -36,18 +36,28 @@ const COMPARED: u64 = 5;
 
 /// Runs requests in their order and a few at a time, and starts none after [`SLICE`].
 pub fn sliced<F: Future>(pool: &Pool, all: Vec<F>) -> impl Stream<Item = F::Output> + use<F> {
-    let (began, at_once) = (Instant::now(), if pool.limits().is_empty() { 6 } else { 2 });
+    let began = Instant::now();
+    let at_once = if pool.limits().is_empty() { 6 } else { 2 };
     stream::iter(all.into_iter().take_while(move |_| began.elapsed() < SLICE)).buffered(at_once)
 }
 
 /// Says so if the last final block, whose time is given in seconds since the Unix epoch, is too old.
 pub fn stale(seconds: u64) -> Option<String> {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let age = Some(now.saturating_sub(Duration::from_secs(seconds))).filter(|it| *it > STALE)?;
+    let age = Some(now.saturating_sub(Duration::from_secs(seconds))).filter(|age| *age > STALE)?;
     Some(format!(
         "the last final block is {} old: check whether the chain has halted, or use another endpoint",
         duration(age.as_millis() as u64)
     ))
+}
+
+/// The last final block that a poll has read.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FinalBlock {
+    /// Its height.
+    pub height: u64,
+    /// Its time, in seconds since the Unix epoch.
+    pub seconds: u64,
 }
 
 /// What only the chain knows. The methods mean the same as those of [`Chain`] and its [`Parts`].
@@ -59,9 +69,8 @@ pub trait Follower: Send + Sync + 'static {
     /// Its endpoints.
     fn pool(&self) -> &Pool;
 
-    /// Reads the account, after it has compared the endpoints if `compares` is set. Returns the height
-    /// of the last final block, and its time in seconds since the Unix epoch.
-    async fn read(&self, work: &Work, compares: bool) -> Result<(u64, u64), Trouble>;
+    /// Reads the account, after it has compared the endpoints if `compares` is set.
+    async fn read(&self, work: &Work, compares: bool) -> Result<FinalBlock, Trouble>;
 
     /// Sends and simulates for a [`SLICE`] each, and returns whether more is due at once. A failure
     /// concerns one payment, and becomes the cause of its wait.
@@ -135,8 +144,8 @@ struct Polls {
     count: u64,
     /// When the last one had read the account, or had failed.
     ended: Option<Instant>,
-    /// The rules whose account was last read, and the height and the time of that block.
-    read: Option<(RulesDigest, (u64, u64))>,
+    /// The rules whose account was last read, and the block at which it was read.
+    read: Option<(RulesDigest, FinalBlock)>,
     /// Why nothing may be concluded now.
     unsure: Option<Trouble>,
 }
@@ -154,13 +163,14 @@ pub struct Polled<F> {
 async fn read<F: Follower>(follower: &F, polls: &Mutex<Polls>, work: &Work) -> bool {
     let Polls { count, unsure, .. } = polls.lock().clone();
     let compares = !work.items.is_empty() || unsure.is_some() || count.is_multiple_of(COMPARED);
-    let (block, polls) = (follower.read(work, compares).await, &mut *polls.lock());
+    let block = follower.read(work, compares).await;
+    let polls = &mut *polls.lock();
     polls.count += 1;
     polls.ended = Some(Instant::now());
     polls.unsure = match block {
         Ok(block) => {
             polls.read = Some((work.rules.digest(), block));
-            stale(block.1).map(|why| Trouble::new(TroubleKind::Stale, why))
+            stale(block.seconds).map(|why| Trouble::new(TroubleKind::Stale, why))
         }
         Err(trouble) => Some(trouble),
     };
@@ -178,8 +188,10 @@ impl<F: Follower> Polled<F> {
         if follower.pool().servers().len() == 1 {
             follower.pool().check_network().await?;
         }
-        let (follower, polls) = (Arc::new(follower), Arc::<Mutex<Polls>>::default());
-        let (shared, idle) = ((follower.clone(), polls.clone()), follower.clone());
+        let follower = Arc::new(follower);
+        let polls = Arc::<Mutex<Polls>>::default();
+        let shared = (follower.clone(), polls.clone());
+        let idle = follower.clone();
         let poll = move |work: Arc<Work>| {
             let (follower, polls) = shared.clone();
             async move {
@@ -273,8 +285,8 @@ impl<F: Follower> Chain for Polled<F> {
     /// The last final block, with nothing but its height.
     async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {
         self.rules().await?;
-        let block = self.polls.lock().read.map(|(_, (number, _))| Block {
-            number,
+        let block = self.polls.lock().read.map(|(_, block)| Block {
+            number: block.height,
             ..Block::default()
         });
         Ok(block.into_iter().take(limit).collect())
@@ -296,7 +308,8 @@ impl<F: Follower> Chain for Polled<F> {
 
 impl<F: Follower> Monitor for Polled<F> {
     fn report(&self) -> Report {
-        let (work, pool) = (self.poller.work(), self.follower.pool());
+        let work = self.poller.work();
+        let pool = self.follower.pool();
         let Polls { read, unsure, .. } = self.polls.lock().clone();
         let mut report = match read {
             Some((rules, _)) if rules == work.rules.digest() => self.follower.report(&work),
@@ -309,12 +322,12 @@ impl<F: Follower> Monitor for Polled<F> {
         report
             .troubles
             .extend(unsure.or(unread).into_iter().chain(pool.troubles()));
-        report.troubles.sort_by_key(|it| it.kind);
-        let (height, latest_seconds) = read.map_or((0, 0), |it| it.1);
+        report.troubles.sort_by_key(|trouble| trouble.kind);
+        let block = read.map(|(_, block)| block).unwrap_or_default();
         Report {
-            latest_block: height,
-            final_block: height,
-            latest_seconds,
+            latest_block: block.height,
+            final_block: block.height,
+            latest_seconds: block.seconds,
             requests: pool.requests(),
             ..report
         }
@@ -372,7 +385,11 @@ impl<F: Follower> Books for Polled<F> {
     }
 
     async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {
-        if let Some((_, time_ms)) = self.block_time.lock().filter(|it| it.0 == number) {
+        if let Some((_, time_ms)) = self
+            .block_time
+            .lock()
+            .filter(|(height, _)| *height == number)
+        {
             return Ok(Ok(time_ms));
         }
         let found = self.follower.block_time_ms(number).await?;

@@ -51,8 +51,9 @@ pub enum Sighting {
     /// The nonce is unused at the last final block, on a chain that reports finality. The height
     /// shows whether this endpoint lags behind others.
     Unused {
-        /// Height of that block.
-        final_block: u64,
+        /// Height of that block. It is `None` if no endpoint shows the blocks that matter, or if the
+        /// chain's results name no blocks.
+        final_block: Option<u64>,
     },
     /// The final result of the reservation, on a chain that reports finality.
     Final {
@@ -91,19 +92,42 @@ pub enum ChainAsk {
 /// search, and is never taken for an answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LookHint {
-    /// When the ballot was opened, in milliseconds since the Unix epoch, or 0 if not known.
-    pub opened_ms: u64,
-    /// If the ballot has ended: the block that t members observed, or 0 if they named none.
-    pub concluded: Option<u64>,
+    /// When the ballot was opened, in milliseconds since the Unix epoch, if that is known.
+    pub opened_ms: Option<u64>,
+    /// Where the ballot has ended, or `None` while it is open.
+    pub concluded: Option<Conclusion>,
+}
+
+/// Where on the chain a ballot has ended, according to the replicated log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Conclusion {
+    /// In the block with this number, which t members have observed.
+    InBlock(u64),
+    /// The log names no block.
+    WithoutBlock,
+}
+
+impl Conclusion {
+    /// The block that the log names.
+    pub fn block(self) -> Option<u64> {
+        match self {
+            Self::InBlock(number) => Some(number),
+            Self::WithoutBlock => None,
+        }
+    }
 }
 
 impl LookHint {
     /// The hint for a ballot.
     pub fn of(ballot: &Ballot) -> Self {
-        let block = ballot.observed.as_ref().map_or(0, |seen| seen.block_number);
+        // The signed and stored formats write an absent block or time as 0.
+        let conclusion = match &ballot.observed {
+            Some(seen) if seen.block_number > 0 => Conclusion::InBlock(seen.block_number),
+            _ => Conclusion::WithoutBlock,
+        };
         Self {
-            opened_ms: ballot.opened_ms,
-            concluded: (ballot.state != wire::BallotState::Submitted).then_some(block),
+            opened_ms: (ballot.opened_ms > 0).then_some(ballot.opened_ms),
+            concluded: (ballot.state != wire::BallotState::Submitted).then_some(conclusion),
         }
     }
 }

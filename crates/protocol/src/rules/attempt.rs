@@ -167,8 +167,8 @@ pub struct Work {
     pub rules: Arc<Rules>,
     /// The nonce for which the starting point of those rules stands.
     pub start_nonce: u64,
-    /// The nonce that the next ballot gets. It is `u64::MAX` if the log has not been read.
-    pub next_nonce: u64,
+    /// The nonce that the next ballot gets, or `None` if the log has not been read.
+    pub next_nonce: Option<u64>,
     /// A nonce since the starting point whose ballot has ended as NONCE_TAKEN.
     pub lost_nonce: Option<u64>,
     /// The waiting nonces.
@@ -181,9 +181,32 @@ pub struct Work {
     pub submits: bool,
     /// While this trustee has paused, the nonces that its operator lets be paid. The engine sets this.
     pub pause: Option<BTreeSet<u64>>,
-    /// What each slot counts towards this node's daily ceiling. The fees of dropped attempts are under
-    /// the nonce `u64::MAX`. The engine sets this.
-    pub daily_fees: BTreeMap<Slot, u64>,
+    /// What counts towards this node's daily ceiling. The engine sets this.
+    pub daily_fees: DailyFees,
+}
+
+/// The fees of the last 24 h that count towards a trustee's daily ceiling.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DailyFees {
+    /// The dearest fee of each slot, because the chain executes only one of a slot's rivals.
+    pub by_slot: BTreeMap<Slot, u64>,
+    /// The sum for the attempts that the replicated state no longer holds.
+    pub dropped: u64,
+}
+
+impl DailyFees {
+    /// The sum of all fees.
+    pub fn total(&self) -> u64 {
+        self.total_without(|_| false)
+    }
+
+    /// The sum without the slots whose attempts a new attempt would replace.
+    pub fn total_without(&self, is_replaced: impl Fn(Slot) -> bool) -> u64 {
+        let others = self.by_slot.iter().filter(|(slot, _)| !is_replaced(**slot));
+        others
+            .map(|(_, fee)| *fee)
+            .fold(self.dropped, u64::saturating_add)
+    }
 }
 
 impl Work {
@@ -192,14 +215,14 @@ impl Work {
         Self {
             rules,
             start_nonce: 0,
-            next_nonce: u64::MAX,
+            next_nonce: None,
             lost_nonce: None,
             items: BTreeMap::new(),
             attempts: Vec::new(),
             absent: Vec::new(),
             submits: true,
             pause: None,
-            daily_fees: BTreeMap::new(),
+            daily_fees: DailyFees::default(),
         }
     }
 
@@ -247,6 +270,10 @@ pub struct Plan {
     pub start: Option<String>,
     /// The latest block, or another count. An attempt is sent again whenever this changes.
     pub height: u64,
+    /// A count that rises with time. An attempt is also sent again whenever this changes. Bitcoin sets
+    /// it after a refusal, so that the attempt need not wait for the next block. Solana always sets
+    /// it, because it has no mempool that would keep a transaction.
+    pub resend_round: Option<u64>,
     /// This trustee's limits.
     pub ceilings: Ceilings,
     /// What the nonces wait for. The first entry that covers a nonce applies.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
-use super::attempt::{AttemptRules, Draft, Exclusion, Item, Work};
+use super::attempt::{AttemptRules, Cause, Draft, Exclusion, Item, Task, Work};
 use super::settlement::{Approved, Delivery, Settlement, UnusableValue};
 use super::{LEAST_NAMED_PROTOCOL, Rules, RulesError, within, wrong};
 use crate::choice::Value;
@@ -94,8 +94,54 @@ pub const FIRST_START: &str = "1/0";
 /// The number in a starting point of the form `EPOCH/NUMBER`. The epoch only makes it unique.
 pub fn start_number(start: &str) -> Option<u64> {
     let (epoch, number) = start.split_once('/')?;
-    let (epoch, number): (u64, u64) = (epoch.parse().ok()?, number.parse().ok()?);
+    let epoch: u64 = epoch.parse().ok()?;
+    let number: u64 = number.parse().ok()?;
+    // Starting points are compared as text, so each must have only one spelling.
     (format!("{epoch}/{number}") == start).then_some(number)
+}
+
+/// Whether the work comes from the replicated log. [`Work::unknown`] says nothing about any nonce.
+pub fn has_read_log(work: &Work) -> bool {
+    work.next_nonce.is_some()
+}
+
+/// What a simulation was made for. A payment and its cancellation share a nonce, but the result for
+/// one says nothing about the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SimulationKey {
+    /// The nonce.
+    pub nonce: u64,
+    /// Whether the transaction cancels that nonce.
+    pub cancels: bool,
+}
+
+impl SimulationKey {
+    /// The key for a nonce's task.
+    pub fn new(nonce: u64, task: Task) -> Self {
+        Self {
+            nonce,
+            cancels: task == Task::Cancel,
+        }
+    }
+}
+
+/// What one nonce waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Wait {
+    /// The kind of wait.
+    pub cause: Cause,
+    /// A human-readable sentence, with the remedy if there is one.
+    pub detail: String,
+}
+
+impl Wait {
+    /// A wait with its sentence.
+    pub fn new(cause: Cause, detail: impl Into<String>) -> Self {
+        Self {
+            cause,
+            detail: detail.into(),
+        }
+    }
 }
 
 /// What a reserved payload asks for.
@@ -121,6 +167,7 @@ impl Order {
     /// Reads the payload of a reservation.
     pub fn read(payload: &[u8]) -> Option<Self> {
         let payload = Payload::decode(payload).ok()?;
+        // A handover has no id. Its destination lists the next account and then the assets.
         if payload.tx_id.is_empty() {
             let mut words = payload.destination.split(' ').map(str::to_owned);
             let to = words.next()?;
@@ -144,12 +191,14 @@ pub fn read_single<'a, P: prost::Message + Default>(
     draft: &Draft,
     work: &'a Work,
 ) -> Result<(&'a Item, P), String> {
-    let item = work.items.get(&draft.nonces.start);
-    let item = item.filter(|_| draft.nonces.clone().count() == 1);
-    let parameters = P::decode(&*draft.parameters).ok();
-    let parameters = parameters.filter(|it| it.encode_to_vec() == draft.parameters);
     let why = "an attempt must cover one nonce, and have canonical parameters";
-    item.zip(parameters).ok_or_else(|| why.into())
+    let item = work.items.get(&draft.nonces.start).ok_or(why)?;
+    let parameters = P::decode(&*draft.parameters).map_err(|_| why)?;
+    // Decoding skips unknown fields, so only encoding again shows that all bytes were understood.
+    if draft.nonces.clone().count() != 1 || parameters.encode_to_vec() != draft.parameters {
+        return Err(why.into());
+    }
+    Ok((item, parameters))
 }
 
 /// Reads a value that consists of a message's canonical bytes.
@@ -158,7 +207,7 @@ pub fn read_value<M: prost::Message + Default>(value: &Value) -> Option<M> {
         return None;
     };
     let message = M::decode(&bytes[..]).ok();
-    message.filter(|it| it.encode_to_vec() == bytes[..])
+    message.filter(|message| message.encode_to_vec() == bytes[..])
 }
 
 fn payload(rules: &Rules, tx_id: &str, destination: String, value: &Value) -> Vec<u8> {
@@ -237,7 +286,8 @@ impl<T: Multisig> Settlement for Attempted<T> {
     }
 
     fn handover(&self, next: &Rules) -> Option<Vec<u8>> {
-        let (old, new) = (next.previous()?.chain(), next.chain());
+        let old = next.previous()?.chain();
+        let new = next.chain();
         let moves = match self.chain.exclusion() {
             Exclusion::Anchor => {
                 old.account != new.account && !new.start.is_empty() && old.start == new.start
@@ -262,8 +312,9 @@ impl<T: Multisig> Settlement for Attempted<T> {
         reservation: Option<&Reservation>,
     ) -> Result<(), &'static str> {
         // Only the document says whether there is a handover, and to which address.
-        let names_rules =
-            |it: &Reservation| it.account == self.account && it.payload.ends_with(&digest.0);
+        let names_rules = |reservation: &Reservation| {
+            reservation.account == self.account && reservation.payload.ends_with(&digest.0)
+        };
         match reservation.is_none_or(names_rules) {
             true => Ok(()),
             false => Err("the handover is not for this account and these rules"),

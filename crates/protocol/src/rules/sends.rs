@@ -19,7 +19,8 @@ pub enum Sent {
 }
 
 impl Sent {
-    fn is_in_mempool(&self) -> bool {
+    /// Whether a mempool has the transaction or a rival of it.
+    pub fn is_in_mempool(&self) -> bool {
         matches!(self, Self::Held | Self::RivalHeld(_))
     }
 }
@@ -27,7 +28,9 @@ impl Sent {
 #[derive(Clone, Debug)]
 struct Record {
     last: Sent,
+    /// When the last answer came.
     at: u64,
+    /// See [`Sends::held_for`].
     held_for: u64,
 }
 
@@ -38,11 +41,21 @@ pub struct Sends(BTreeMap<AttemptId, Record>);
 impl Sends {
     /// Records an answer.
     pub fn note(&mut self, id: AttemptId, last: Sent, at: u64) {
-        let before = self.0.get(&id);
-        let before = before.filter(|it| it.last.is_in_mempool() && last.is_in_mempool());
-        let held_for = before.map_or(0, |it| it.held_for + at.saturating_sub(it.at));
-        let at = before.map_or(at, |it| at.max(it.at));
-        self.0.insert(id, Record { last, at, held_for });
+        let mut record = Record {
+            last,
+            at,
+            held_for: 0,
+        };
+        // Only an unbroken stay in a mempool counts, so that an outage never raises a fee.
+        if let Some(before) = self.0.get(&id)
+            && before.last.is_in_mempool()
+            && record.last.is_in_mempool()
+        {
+            record.held_for = before.held_for + at.saturating_sub(before.at);
+            // An endpoint's height can go back, and the same blocks must not count twice.
+            record.at = at.max(before.at);
+        }
+        self.0.insert(id, record);
     }
 
     /// Forgets the attempts that no longer matter.
@@ -52,13 +65,13 @@ impl Sends {
 
     /// The latest answer, or `None` if this process has never sent the attempt.
     pub fn last(&self, id: &AttemptId) -> Option<&Sent> {
-        self.0.get(id).map(|it| &it.last)
+        self.0.get(id).map(|record| &record.last)
     }
 
     /// For how long every send has found the attempt or a rival in a mempool. The time since the last
     /// send does not count.
     pub fn held_for(&self, id: &AttemptId) -> u64 {
-        self.0.get(id).map_or(0, |it| it.held_for)
+        self.0.get(id).map_or(0, |record| record.held_for)
     }
 
     /// What a complete attempt waits for. `subject` names its transaction.

@@ -122,7 +122,7 @@ impl LogState {
     fn work_on(&self, items: BTreeMap<u64, Item>) -> Work {
         Work {
             start_nonce: self.attempts.start_nonce,
-            next_nonce: self.reserved_nonces().end,
+            next_nonce: Some(self.reserved_nonces().end),
             lost_nonce: self.attempts.lost_nonce,
             items,
             attempts: self.attempts.all.clone(),

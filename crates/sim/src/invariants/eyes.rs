@@ -135,7 +135,7 @@ fn fits(world: &World, place: usize, body: &ObservationBody, shown: Option<&Sigh
             same && holds && *depth >= confirmations
         }
         (ChainOutcome::Undone, Some(Sighting::Unused { final_block })) => {
-            *final_block >= body.block_number
+            final_block.map_or(body.block_number == 0, |height| height >= body.block_number)
         }
         // Concluded so, and shown otherwise: gone, or in another block.
         (

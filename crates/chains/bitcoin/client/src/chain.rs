@@ -10,13 +10,15 @@ use bitcoin::hashes::Hash as _;
 use bitcoin::{BlockHash, Transaction};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
-use quorate_bitcoin_rules::{MAX_DEPOSITS, Outcome, Payments, Planner, Terms, digests, id_of};
+use quorate_bitcoin_rules::{
+    MAX_DEPOSITS, Mined, Outcome, Payments, Planner, Terms, digests, id_of,
+};
 use quorate_chain::history::{History, Kept};
 use quorate_chain::{
     Block, Books, Chain, ChainError, ChainTransaction, Cost, Doubt, Inspection, Monitor, Ownership,
     Parts, Preview, Report, Setup, Trouble, TroubleKind,
 };
-use quorate_engine::{ChainAnswer, ChainAsk, Sighting};
+use quorate_engine::{ChainAnswer, ChainAsk, Conclusion, Sighting};
 use quorate_protocol::Value;
 use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Plan, Work};
 use quorate_protocol::payment::{Token, Transfer};
@@ -36,7 +38,7 @@ use crate::standing::Standing;
 const SETTLING: Duration = Duration::from_secs(2);
 
 /// How often a refused transaction is sent again between blocks.
-const RESEND_SECONDS: u64 = 15;
+pub(crate) const RESEND_SECONDS: u64 = 15;
 
 const BLOCK_SECONDS: f64 = 600.0;
 
@@ -53,7 +55,8 @@ pub(crate) struct Bitcoin {
     is_command: bool,
     demand: watch::Sender<Demand>,
     seen: watch::Receiver<Seen>,
-    opened: Instant,
+    /// The rounds of [`Plan::resend_round`] count from here.
+    pub(crate) opened: Instant,
     planner: Mutex<Planner>,
     /// The signatures by their digests. A slow signer needs several requests for a large attempt.
     signatures: Mutex<BTreeMap<[u8; 32], [u8; 64]>>,
@@ -61,10 +64,24 @@ pub(crate) struct Bitcoin {
     refusals: Mutex<Vec<Trouble>>,
     /// The heights of the transactions that [`Monitor::take_transactions`] has yet to return.
     found: Mutex<BTreeMap<AttemptId, u64>>,
-    /// The height and the time of the final block that was last asked for. Many payments share it.
-    block_time: Mutex<Option<(u64, u64)>>,
+    /// The final block whose time was last asked for. Many payments share it.
+    block_time: Mutex<Option<BlockTime>>,
     /// The follower ends when this is dropped.
     _tasks: JoinSet<()>,
+}
+
+#[derive(Clone, Copy)]
+struct BlockTime {
+    height: u64,
+    time_ms: u64,
+}
+
+/// Whether new work can name coins that the follower has yet to look up, or changes its pace.
+fn needs_poll(before: &Work, now: &Work) -> bool {
+    let last_attempt = |work: &Work| work.attempts.last().map(|attempt| attempt.built.id);
+    before.rules.digest() != now.rules.digest()
+        || before.items.is_empty() != now.items.is_empty()
+        || last_attempt(before) != last_attempt(now)
 }
 
 /// A block's hash in the byte order that block explorers show.
@@ -108,9 +125,9 @@ impl Bitcoin {
 
     /// Changes the demand, and starts a poll if `change` returns true.
     fn demand(&self, change: impl FnOnce(&mut Demand) -> bool) {
-        self.demand.send_if_modified(|it| {
-            let is_due = change(it) && (it.owners.is_current || it.version > 0);
-            it.version += u64::from(is_due);
+        self.demand.send_if_modified(|demand| {
+            let is_due = change(demand) && (demand.owners.is_current || demand.version > 0);
+            demand.version += u64::from(is_due);
             is_due
         });
     }
@@ -127,13 +144,13 @@ impl Bitcoin {
     async fn settled(&self) -> Result<Standing, String> {
         let mut seen = self.seen.clone();
         if self.is_command {
-            self.demand(|it| it.version == 0);
+            self.demand(|demand| demand.version == 0);
             let version = self.demand.borrow().version;
             // The follower ends only after it has published the reason.
-            let _ = seen.wait_for(|it| it.version >= version).await;
+            let _ = seen.wait_for(|seen| seen.version >= version).await;
         } else {
             let digest = Some(self.standing().rules().digest());
-            let polled = seen.wait_for(|it| it.unsure.is_some() || it.checked == digest);
+            let polled = seen.wait_for(|seen| seen.unsure.is_some() || seen.checked == digest);
             let _ = tokio::time::timeout(SETTLING, polled).await;
         }
         let now = self.standing();
@@ -145,19 +162,12 @@ impl Bitcoin {
     }
 
     async fn plan(&self, work: Arc<Work>) -> Result<Plan, String> {
-        let gist = |it: &Work| {
-            (
-                it.rules.digest(),
-                it.items.is_empty(),
-                it.attempts.last().map(|it| it.built.id),
-            )
-        };
-        self.demand(|it| {
-            if it.owners.rules.find(&work.rules.digest()).is_none() {
-                it.owners.rules = work.rules.clone();
+        self.demand(|demand| {
+            if demand.owners.rules.find(&work.rules.digest()).is_none() {
+                demand.owners.rules = work.rules.clone();
             }
-            let before = it.work.replace(work.clone());
-            self.is_command || before.as_deref().map(gist) != Some(gist(&work))
+            let before = demand.work.replace(work.clone());
+            self.is_command || before.is_none_or(|before| needs_poll(&before, &work))
         });
         let now = self.settled().await?;
         let terms = Terms {
@@ -168,26 +178,33 @@ impl Bitcoin {
         };
         let mut plan = self.planner.lock().plan(&work, &now.seen.scan.view, terms);
         if let Some(why) = now.late_estimate() {
-            (plan.propose, plan.sign) = Default::default();
+            // The planner accepts any rate without an estimate, and an outage must not lift that limit.
+            plan.propose.clear();
+            plan.sign.clear();
             for wait in plan
                 .waits
                 .iter_mut()
-                .filter(|it| it.cause == Cause::Signatures)
+                .filter(|wait| wait.cause == Cause::Signatures)
             {
-                (wait.cause, wait.detail) = (Cause::Unavailable, why.clone());
+                wait.cause = Cause::Unavailable;
+                wait.detail.clone_from(&why);
             }
         }
-        for wait in plan.waits.iter_mut().filter(|it| it.cause == Cause::Funds) {
+        for wait in plan
+            .waits
+            .iter_mut()
+            .filter(|wait| wait.cause == Cause::Funds)
+        {
             wait.detail
-                .extend(now.seen.gap.iter().map(|it| format!(". But {it}")));
+                .extend(now.seen.gap.iter().map(|gap| format!(". But {gap}")));
         }
-        let unsent = plan.waits.iter().filter(|it| it.cause == Cause::Unsent);
+        let unsent = plan.waits.iter().filter(|wait| wait.cause == Cause::Unsent);
         // An operator who has repaired the endpoint should not have to wait for a block.
         if unsent.clone().next().is_some() {
-            plan.height += u64::from(u32::MAX) + self.opened.elapsed().as_secs() / RESEND_SECONDS;
+            plan.resend_round = Some(self.opened.elapsed().as_secs() / RESEND_SECONDS);
         }
         *self.refusals.lock() = unsent
-            .map(|it| Trouble::new(TroubleKind::Refused, &it.detail))
+            .map(|wait| Trouble::new(TroubleKind::Refused, &wait.detail))
             .collect();
         Ok(plan)
     }
@@ -219,22 +236,20 @@ impl Bitcoin {
     /// A refusal counts as a delivery, so that the engine tries again only when the plan says so.
     async fn deliver(&self, bytes: &[u8]) -> Result<(), String> {
         let txid = deserialize::<Transaction>(bytes)
-            .map_err(|it| it.to_string())?
+            .map_err(|error| error.to_string())?
             .compute_txid();
         // A delivery can wait for the audit record, and a payment can be given up meanwhile.
         let is_outdated = |work: &Arc<Work>| {
             work.attempts
                 .iter()
-                .any(|it| it.built.id == id_of(txid) && work.is_outdated(it))
+                .any(|attempt| attempt.built.id == id_of(txid) && work.is_outdated(attempt))
         };
         if self.demand.borrow().work.as_ref().is_some_and(is_outdated) {
             return Ok(());
         }
         let sent = self.rpc.send(bytes).await;
-        let (answer, height) = (
-            sent.as_ref().err().map_or(Sent::Held, refusal),
-            self.seen.borrow().scan.view.height,
-        );
+        let answer = sent.as_ref().err().map_or(Sent::Held, refusal);
+        let height = self.seen.borrow().scan.view.height;
         self.planner.lock().sent(id_of(txid), answer, height);
         match sent {
             Ok(()) => {}
@@ -245,47 +260,53 @@ impl Bitcoin {
         Ok(())
     }
 
-    async fn look(&self, nonce: u64, concluded: Option<u64>) -> Result<Sighting, String> {
+    async fn look(&self, nonce: u64, concluded: Option<Conclusion>) -> Result<Sighting, String> {
         let is_concluded = concluded.is_some();
         let Standing { demand, seen } = self.settled().await?;
         let outcome = demand
             .work
-            .map(|it| seen.scan.view.outcome(&it, nonce, is_concluded));
-        let (outcome, found) = match outcome.unwrap_or(Outcome::Unknown) {
-            Outcome::Paid(id, mined) => (ChainOutcome::Confirmed, Some((id, mined))),
-            Outcome::Cancelled(id, mined) => (ChainOutcome::Cancelled, Some((id, mined))),
-            Outcome::Taken => (ChainOutcome::NonceTaken, None),
-            Outcome::Unused(final_block) => return Ok(Sighting::Unused { final_block }),
-            // No block is final before block 1, so this contradicts no result.
-            Outcome::Unknown
-                if self.is_command
-                    && !seen.scan.view.is_complete
-                    && concluded.is_some_and(|it| it < seen.scan.from) =>
-            {
-                return Ok(Sighting::Unused { final_block: 0 });
+            .map(|work| seen.scan.view.outcome(&work, nonce, is_concluded));
+        let executed = |outcome, id: AttemptId, mined: Mined| {
+            // The transaction of a ballot that has ended is not news for the audit record.
+            if !is_concluded {
+                self.found.lock().insert(id, mined.height);
             }
-            Outcome::Unknown => {
-                return Err(format!(
-                    "the known attempts and the blocks from {} on do not show what became of \
-                     nonce {nonce}",
-                    seen.scan.from
-                ));
+            Sighting::Final {
+                outcome,
+                tx_hash: id.to_vec(),
+                block_number: mined.height,
+                block_hash: shown(mined.hash),
             }
         };
-        self.found.lock().extend(
-            found
-                .filter(|_| !is_concluded)
-                .map(|(id, it)| (id, it.height)),
-        );
-        let (tx_hash, block_number, block_hash) = found
-            .map(|(id, it)| (id.to_vec(), it.height, shown(it.hash)))
-            .unwrap_or_default();
-        Ok(Sighting::Final {
-            outcome,
-            tx_hash,
-            block_number,
-            block_hash,
-        })
+        let may_precede_scan = match concluded {
+            Some(Conclusion::InBlock(block)) => block < seen.scan.from,
+            Some(Conclusion::WithoutBlock) => seen.scan.from > 0,
+            None => false,
+        };
+        match outcome.unwrap_or(Outcome::Unknown) {
+            Outcome::Paid(id, mined) => Ok(executed(ChainOutcome::Confirmed, id, mined)),
+            Outcome::Cancelled(id, mined) => Ok(executed(ChainOutcome::Cancelled, id, mined)),
+            Outcome::Taken => Ok(Sighting::Final {
+                outcome: ChainOutcome::NonceTaken,
+                tx_hash: Vec::new(),
+                block_number: 0,
+                block_hash: Vec::new(),
+            }),
+            Outcome::Unused(final_block) => Ok(Sighting::Unused {
+                final_block: Some(final_block),
+            }),
+            // Without a height, this contradicts no result that names a block.
+            Outcome::Unknown
+                if self.is_command && !seen.scan.view.is_complete && may_precede_scan =>
+            {
+                Ok(Sighting::Unused { final_block: None })
+            }
+            Outcome::Unknown => Err(format!(
+                "the known attempts and the blocks from {} on do not show what became of \
+                 nonce {nonce}",
+                seen.scan.from
+            )),
+        }
     }
 }
 
@@ -295,8 +316,8 @@ impl Chain for Bitcoin {
         let answer = match ask {
             ChainAsk::Plan(work) => self.plan(work).await.map(ChainAnswer::Planned),
             ChainAsk::Sign(attempt) => self.sign(&attempt).await.map(ChainAnswer::Signed),
-            ChainAsk::Deliver(it) => self
-                .deliver(&it.call)
+            ChainAsk::Deliver(delivery) => self
+                .deliver(&delivery.call)
                 .await
                 .map(|()| ChainAnswer::Delivered),
             ChainAsk::Look { reservation, hint } => self
@@ -310,10 +331,10 @@ impl Chain for Bitcoin {
     /// The latest block, without its transactions.
     async fn recent_blocks(&self, limit: usize) -> Result<Vec<Block>, ChainError> {
         let seen = self.settled().await.map_err(ChainError::Unavailable)?.seen;
-        let latest = seen.latest.map(|it| Block {
+        let latest = seen.latest.map(|header| Block {
             number: seen.scan.view.height,
-            hash: shown(it.block_hash()),
-            parent: shown(it.prev_blockhash),
+            hash: shown(header.block_hash()),
+            parent: shown(header.prev_blockhash),
             transactions: Vec::new(),
         });
         Ok(latest.into_iter().take(limit).collect())
@@ -336,15 +357,16 @@ impl Chain for Bitcoin {
 impl Monitor for Bitcoin {
     fn report(&self) -> Report {
         let now = self.standing();
-        let (mut troubles, latest_block) = (now.troubles(), now.seen.scan.view.height);
+        let latest_block = now.seen.scan.view.height;
+        let mut troubles = now.troubles();
         troubles.extend(self.refusals.lock().clone());
         troubles.extend(self.rpc.pool.troubles());
-        troubles.sort_by_key(|it| it.kind);
+        troubles.sort_by_key(|trouble| trouble.kind);
         Report {
             latest_block,
-            latest_seconds: now.seen.latest.map_or(0, |it| it.time.into()),
+            latest_seconds: now.seen.latest.map_or(0, |header| header.time.into()),
             final_block: final_height(now.rules(), latest_block),
-            next_nonce: now.trail().map_or(0, |it| it.nonce),
+            next_nonce: now.trail().map_or(0, |trail| trail.nonce),
             balance: now.is_checked().then(|| now.balance().into()),
             block_seconds: BLOCK_SECONDS,
             finality_seconds: BLOCK_SECONDS * f64::from(now.rules().chain().confirmations),
@@ -374,7 +396,7 @@ impl Monitor for Bitcoin {
     }
 
     fn expect_owners(&self, owners: Ownership) {
-        self.demand(|it| std::mem::replace(&mut it.owners, owners) != it.owners);
+        self.demand(|demand| std::mem::replace(&mut demand.owners, owners) != demand.owners);
     }
 }
 
@@ -386,11 +408,12 @@ impl Preview for Bitcoin {
 
     async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
         let now = self.settled().await.map_err(ChainError::Unavailable)?;
-        let payment = Payments::on(&now.rules().chain().chain_id).map(|it| it.output(value));
+        let payment =
+            Payments::on(&now.rules().chain().chain_id).map(|payments| payments.output(value));
         Ok(payment
             .transpose()
             .map_err(ChainError::Settings)?
-            .and_then(|it| now.doubt(&it)))
+            .and_then(|output| now.doubt(&output)))
     }
 }
 
@@ -413,12 +436,18 @@ impl Books for Bitcoin {
     }
 
     async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, ChainError> {
-        if let Some((_, time_ms)) = self.block_time.lock().filter(|it| it.0 == number) {
-            return Ok(Ok(time_ms));
+        let known = *self.block_time.lock();
+        if let Some(block) = known
+            && block.height == number
+        {
+            return Ok(Ok(block.time_ms));
         }
         let header = self.rpc.header(self.rpc.hash_at(number).await?).await?;
         let time_ms = u64::from(header.time) * 1_000;
-        *self.block_time.lock() = Some((number, time_ms));
+        *self.block_time.lock() = Some(BlockTime {
+            height: number,
+            time_ms,
+        });
         Ok(Ok(time_ms))
     }
 

@@ -62,8 +62,12 @@ pub(crate) struct Seen {
 /// What is known about the fee rate.
 #[derive(Clone)]
 pub(crate) enum Rate {
-    /// The satoshis for 1,000 vB, and the height at which that was read.
-    Known(u64, u64),
+    Known {
+        /// In satoshis for 1,000 vB.
+        rate: u64,
+        /// The height at which the rate was read.
+        height: u64,
+    },
     /// The endpoints have answered that they have no estimate.
     Absent(String),
     /// They have not answered, so they may have one.
@@ -95,7 +99,7 @@ pub(crate) async fn scan_once(
     follower
         .poll(&demand)
         .await
-        .map_err(|it| ChainError::Unavailable(it.detail))?;
+        .map_err(|trouble| ChainError::Unavailable(trouble.detail))?;
     Ok(follower.scan.view)
 }
 
@@ -145,17 +149,19 @@ impl Follower {
     /// Polls until finality is broken.
     pub(crate) async fn run(mut self, mut demands: watch::Receiver<Demand>) {
         // A node that has lost its disk starts with old rules, and would miss later addresses.
-        while demands.wait_for(|it| it.version > 0).await.is_ok() {
+        while demands.wait_for(|demand| demand.version > 0).await.is_ok() {
             let demand = demands.borrow_and_update().clone();
             let unsure = self.poll(&demand).await.err();
-            let kind = unsure.as_ref().map(|it| it.kind);
-            self.seen
-                .send_modify(|it| (it.unsure, it.version) = (unsure, demand.version));
+            let kind = unsure.as_ref().map(|trouble| trouble.kind);
+            self.seen.send_modify(|seen| {
+                seen.unsure = unsure;
+                seen.version = demand.version;
+            });
             if kind == Some(TroubleKind::FinalityBroken) {
                 return;
             }
             let is_local = demand.owners.rules.chain().chain_id == "regtest";
-            let is_busy = kind.is_some() || demand.work.is_some_and(|it| !it.items.is_empty());
+            let is_busy = kind.is_some() || demand.work.is_some_and(|work| !work.items.is_empty());
             let pause_ms = self
                 .settings
                 .poll_ms
@@ -183,7 +189,7 @@ impl Follower {
             let reached = self
                 .scan
                 .last_final
-                .map_or(0, |it| it.height)
+                .map_or(0, |block| block.height)
                 .max(self.scan.view.height);
             if tip.height < reached {
                 // The servers behind one URL get a block at different times.
@@ -202,7 +208,7 @@ impl Follower {
                 self.undo_replaced_blocks(&owners.rules, tip).await?;
                 // One wrong answer must not hide the root for ever.
                 let root = root_of(&owners.rules);
-                self.absent.retain(|it| Some(*it) != root);
+                self.absent.retain(|coin| Some(*coin) != root);
             }
             let height = self.scan.view.height;
             self.scan.aim(&self.settings, owners, tip);
@@ -211,10 +217,11 @@ impl Follower {
             }
             let first = self.settings.first_block(&owners.rules);
             // A command searches by itself, if it needs to.
-            let gap = self
-                .dir
-                .as_ref()
-                .and_then(|_| self.gap.close(&self.rpc, &mut self.scan, first));
+            let gap = if self.dir.is_some() {
+                self.gap.close(&self.rpc, &mut self.scan, first)
+            } else {
+                None
+            };
             if self.read_blocks(tip, &named).await? && self.look_up(tip, &named).await? {
                 return self.publish(demand, tip, Seen { gap, ..before }).await;
             }
@@ -261,20 +268,21 @@ impl Follower {
                     tip.height
                 );
                 self.seen
-                    .send_modify(|it| it.unsure = Some(Trouble::new(TroubleKind::Away, why)));
+                    .send_modify(|seen| seen.unsure = Some(Trouble::new(TroubleKind::Away, why)));
                 since = Instant::now();
             }
             let hash = match height == tip.height {
                 true => tip.hash,
                 false => self.rpc.hash_at(height).await?,
             };
-            let (view, scripts) = (self.scan.view.clone(), self.scan.scripts.clone());
+            let view = self.scan.view.clone();
+            let scripts = self.scan.scripts.clone();
             let read = move |(view, reward): &mut (View, u64), tx: Transaction| {
                 if tx.is_coinbase() {
                     *reward = tx
                         .output
                         .iter()
-                        .map(|it| it.value.to_sat())
+                        .map(|output| output.value.to_sat())
                         .fold(0, u64::saturating_add);
                 }
                 view.read(&tx, Mined { height, hash }, &scripts);
@@ -284,7 +292,7 @@ impl Follower {
             if self
                 .scan
                 .tip()
-                .is_some_and(|it| it != header.prev_blockhash)
+                .is_some_and(|previous| previous != header.prev_blockhash)
             {
                 return Ok(false);
             }
@@ -309,7 +317,8 @@ impl Follower {
             }
             for at in lacking.clone() {
                 let found = self.rpc.unspent(at).await?;
-                let Some(it) = found.filter(|it| self.scan.scripts.contains(&it.script)) else {
+                let Some(unspent) = found.filter(|coin| self.scan.scripts.contains(&coin.script))
+                else {
                     if self.settings.coins.contains(&at) {
                         // Manual: An entry of `chain.coins` is not an unspent coin of the account.
                         // Correct or remove it.
@@ -317,17 +326,17 @@ impl Follower {
                     }
                     continue;
                 };
-                if it.tip != tip.hash {
+                if unspent.tip != tip.hash {
                     return Ok(false);
                 }
                 let mined = self
-                    .block_at((tip.height + 1).saturating_sub(it.confirmations))
+                    .block_at((tip.height + 1).saturating_sub(unspent.confirmations))
                     .await?;
                 let coin = Coin {
-                    satoshis: it.satoshis,
-                    script: it.script,
+                    satoshis: unspent.satoshis,
+                    script: unspent.script,
                     mined,
-                    is_coinbase: it.is_coinbase,
+                    is_coinbase: unspent.is_coinbase,
                     spent: None,
                 };
                 self.scan.view.coins.insert(at, coin);
@@ -357,9 +366,13 @@ impl Follower {
             seen.version != demand.version || self.polls.is_multiple_of(POLLS_PER_ESTIMATE);
         if is_new || is_due || matches!(seen.rate, Some(Rate::Late(_))) {
             seen.rate = Some(match (self.settings.rate(&self.rpc).await, seen.rate) {
-                (Ok(Ok(rate)), _) => Rate::Known(rate, tip.height),
-                (answer, Some(known @ Rate::Known(_, at)))
-                    if tip.height <= at + ESTIMATE_BLOCKS
+                (Ok(Ok(rate)), _) => Rate::Known {
+                    rate,
+                    height: tip.height,
+                },
+                // The endpoint that had the estimate may only be unavailable for a moment.
+                (answer, Some(known @ Rate::Known { height, .. }))
+                    if tip.height <= height + ESTIMATE_BLOCKS
                         && (answer.is_err() || !self.rpc.pool.left_out().is_empty()) =>
                 {
                     known
@@ -376,7 +389,11 @@ impl Follower {
             );
             seen.latest = Some(self.rpc.header(tip.hash).await?);
             let height = final_height(&demand.owners.rules, tip.height);
-            if self.scan.last_final.is_none_or(|it| it.height < height) {
+            if self
+                .scan
+                .last_final
+                .is_none_or(|block| block.height < height)
+            {
                 self.scan.last_final = Some(self.block_at(height).await?);
             }
         }
@@ -384,20 +401,22 @@ impl Follower {
             // The final block must be on disk before anything is signed that depends on it.
             seen.scan = self.keep().await?;
         }
-        (seen.checked, seen.unsure) = (demand.work.as_ref().map(|it| it.rules.digest()), None);
+        seen.checked = demand.work.as_ref().map(|work| work.rules.digest());
+        seen.unsure = None;
         self.seen.send_replace(seen);
         Ok(())
     }
 
     async fn keep(&self) -> Result<Arc<Scan>, Trouble> {
-        let (scan, dir) = (Arc::new(self.scan.clone()), self.dir.clone());
+        let scan = Arc::new(self.scan.clone());
+        let dir = self.dir.clone();
         let write = move || {
-            dir.map_or(Ok(()), |it| store::write(&it, &scan))
+            dir.map_or(Ok(()), |dir| store::write(&dir, &scan))
                 .map(|()| scan)
         };
         let written = tokio::task::spawn_blocking(write)
             .await
-            .unwrap_or_else(|it| Err(it.into()));
+            .unwrap_or_else(|error| Err(error.into()));
         written.map_err(|why| {
             Trouble::new(
                 TroubleKind::Away,

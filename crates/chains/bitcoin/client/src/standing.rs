@@ -77,7 +77,7 @@ impl Standing {
 
     pub(crate) fn estimate(&self) -> Option<u64> {
         match self.seen.rate {
-            Some(Rate::Known(rate, _)) => Some(rate),
+            Some(Rate::Known { rate, .. }) => Some(rate),
             _ => None,
         }
     }

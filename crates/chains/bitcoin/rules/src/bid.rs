@@ -74,8 +74,20 @@ impl<'a> Rival<'a> {
     }
 }
 
+/// The lowest fee with which a transaction of this size replaces all these rivals.
 fn outbid(rivals: &[Rival<'_>], size: u64) -> u64 {
-    rivals.iter().map(|it| it.outbid(size)).max().unwrap_or(0)
+    rivals
+        .iter()
+        .map(|rival| rival.outbid(size))
+        .max()
+        .unwrap_or(0)
+}
+
+/// What a transaction waits for.
+pub(crate) struct Obstacle {
+    pub(crate) cause: Cause,
+    /// A human-readable sentence, with the remedy if there is one.
+    pub(crate) detail: String,
 }
 
 /// Why a rival will not do.
@@ -85,6 +97,13 @@ enum Evidence {
     Waited,
     /// The estimate or the mempool demands more.
     Underpriced,
+}
+
+/// The dearest rival that [`Bid::among`] has chosen so far.
+#[derive(Clone, Copy)]
+struct JudgedRival<'a> {
+    rival: Rival<'a>,
+    evidence: Option<Evidence>,
 }
 
 /// What a node concludes about the rivals for one anchor.
@@ -106,37 +125,52 @@ pub(crate) struct Bid<'a> {
 }
 
 impl<'a> Bid<'a> {
-    /// The rivals must ascend by their fees.
+    /// Goes through the complete rivals until one will do. They must ascend by their fees.
     pub(crate) fn among(rivals: &[Rival<'a>], sends: &Sends, terms: Terms) -> Self {
         let rate = terms.rate.unwrap_or(0).clamp(LEAST_RATE, HIGHEST_RATE);
-        let high = 2 * terms.rate.map_or(HIGHEST_RATE, |_| rate);
-        let complete = rivals.iter().filter(|it| it.attempt.is_complete());
-        let (mut outdated, current): (Vec<Rival<'a>>, Vec<_>) =
-            complete.partition(|it| it.is_outdated);
-        // Such a rival may be in no mempool, so a cheaper cancellation is still worth sending.
-        let cost = |it: &Rival<'_>| {
-            Some(it.outbid(Account::of(&it.attempt.rules)?.vsize(1, FIXED_OUTPUTS)))
+        // Without an estimate, this node cannot call any rate that a mempool takes too high.
+        let high = 2 * if terms.rate.is_some() {
+            rate
+        } else {
+            HIGHEST_RATE
         };
-        let too_dear = outdated.extract_if(.., |it| cost(it) > Some(terms.ceilings.max_fee));
+        let complete = rivals.iter().filter(|rival| rival.attempt.is_complete());
+        let (mut outdated, current): (Vec<Rival<'a>>, Vec<_>) =
+            complete.partition(|rival| rival.is_outdated);
+        // A cancellation must outbid every rival that makes a given-up payment, unless the ceiling
+        // forbids that. Such a rival may be in no mempool, so a cheaper cancellation is still sent.
+        let cost = |rival: &Rival<'_>| {
+            Some(rival.outbid(Account::of(&rival.attempt.rules)?.vsize(1, FIXED_OUTPUTS)))
+        };
+        let too_dear = outdated.extract_if(.., |rival| cost(rival) > Some(terms.ceilings.max_fee));
         let mut bid = Self {
             rate,
+            // The endpoint may not pass transactions on, so waiting justifies only 2.5 times the
+            // target, or what the latest block has really paid.
             reach: (rate * 5 / 2).max(terms.block_rate.min(HIGHEST_RATE)),
             sent: current.first().copied(),
             is_settled: false,
-            unaffordable: too_dear.map(|it| it.outbid(it.size)).max(),
+            unaffordable: too_dear.map(|rival| rival.outbid(rival.size)).max(),
             forced: outdated.clone(),
             waited: Vec::new(),
         };
-        let mut last: Option<(Rival<'a>, Option<Evidence>)> = None;
+        let mut last: Option<JudgedRival<'a>> = None;
         for rival in current {
             let answer = sends.last(&rival.attempt.built.id);
             let evidence = match last {
+                // This rival could not displace a given-up payment from a mempool.
                 _ if rival.fee < outbid(&outdated, rival.size) => Some(Evidence::Underpriced),
                 // A rival with about the same fee gains nothing, but a mempool may have it instead.
                 // If its rate is much higher, then it needs no replacement there.
-                Some((before, evidence)) if !rival.replaces(&before) => {
-                    evidence.filter(|_| rival.rate() < before.rate() * 5 / 4)
+                Some(before) if !rival.replaces(&before.rival) => {
+                    let has_similar_rate = rival.rate() < before.rival.rate() * 5 / 4;
+                    if has_similar_rate {
+                        before.evidence
+                    } else {
+                        None
+                    }
                 }
+                // That others have signed a dearer rival is no evidence that its fee is needed.
                 Some(_)
                     if rival.fee > bid.most(rival.size, high) && answer != Some(&Sent::Held) =>
                 {
@@ -144,8 +178,9 @@ impl<'a> Bid<'a> {
                 }
                 _ => {
                     let evidence = bid.judge(&rival, rivals, sends);
-                    (bid.sent, bid.is_settled, last) =
-                        (Some(rival), evidence.is_none(), Some((rival, evidence)));
+                    bid.sent = Some(rival);
+                    bid.is_settled = evidence.is_none();
+                    last = Some(JudgedRival { rival, evidence });
                     // After a restart, the mempool may already have a later replacement.
                     if bid.is_settled && !matches!(answer, Some(Sent::RivalHeld(_))) {
                         bid.waited.push(rival);
@@ -163,20 +198,22 @@ impl<'a> Bid<'a> {
         bid
     }
 
+    /// This node's own evidence against a rival, or `None` if the rival will do.
     fn judge(&self, rival: &Rival<'_>, all: &[Rival<'_>], sends: &Sends) -> Option<Evidence> {
         let id = &rival.attempt.built.id;
-        let is_twin = |it: &Rival<'_>| {
-            it.attempt.built.id != *id
-                && !it.is_outdated
-                && !it.attempt.signatures.is_empty()
-                && !it.replaces(rival)
-                && !rival.replaces(it)
+        let is_twin = |other: &Rival<'_>| {
+            other.attempt.built.id != *id
+                && !other.is_outdated
+                && !other.attempt.signatures.is_empty()
+                && !other.replaces(rival)
+                && !rival.replaces(other)
         };
         // A payee's child transaction raises the price of a replacement by an unknown amount. But the
         // mempool may also hold a twin that liars have completed, and they could do that at every step.
         let is_pinned =
             !self.forced.is_empty() && self.unaffordable.is_none() && !all.iter().any(is_twin);
         match sends.last(id) {
+            // The target is a quarter above the rival's rate, which is the least step of a replacement.
             _ if rival.fee <= self.rate * rival.size / 1_250 => Some(Evidence::Underpriced),
             Some(Sent::TooCheap(_)) => Some(Evidence::Underpriced),
             // Any block could make the payment that was given up.
@@ -189,7 +226,7 @@ impl<'a> Bid<'a> {
 
     /// Whether a signed rival makes a payment that was given up.
     pub(crate) fn cancels(&self) -> bool {
-        self.forced.iter().any(|it| it.is_outdated)
+        self.forced.iter().any(|rival| rival.is_outdated)
     }
 
     /// If a rival forces an unusual rate, the fee of a replacement with that rival's size. Nothing forces
@@ -198,15 +235,18 @@ impl<'a> Bid<'a> {
         let dear = self
             .forced
             .iter()
-            .filter(|it| it.rate() * 5 / 4 > self.reach);
-        Some(self.fee(dear.map(|it| it.size).min()?, 0))
+            .filter(|rival| rival.rate() * 5 / 4 > self.reach);
+        Some(self.replacement_fee(dear.map(|rival| rival.size).min()?))
+    }
+
+    /// The lowest fee with which a transaction of this size replaces the rivals that will not do.
+    pub(crate) fn replacement_fee(&self, size: u64) -> u64 {
+        outbid(&self.forced, size).max(outbid(&self.waited, size))
     }
 
     /// The fee at a rate, or what a replacement must pay if that is more.
     pub(crate) fn fee(&self, size: u64, rate: u64) -> u64 {
-        at_rate(size, rate)
-            .max(outbid(&self.forced, size))
-            .max(outbid(&self.waited, size))
+        at_rate(size, rate).max(self.replacement_fee(size))
     }
 
     /// The highest fee that this node's evidence justifies, if it accepts rates up to `high` anyway.
@@ -218,7 +258,7 @@ impl<'a> Bid<'a> {
     }
 
     /// What the rival that is sent waits for.
-    pub(crate) fn wait(&self, sends: &Sends) -> Option<(Cause, String)> {
+    pub(crate) fn wait(&self, sends: &Sends) -> Option<Obstacle> {
         let sent = &self.sent?.attempt.built;
         let subject = format!(
             "transaction {} with a fee of {}",
@@ -229,14 +269,17 @@ impl<'a> Bid<'a> {
         let is_refused = matches!(sends.last(&sent.id), Some(Sent::RivalHeld(_)));
         let danger = format!("{detail}. That rival may make a payment that was given up");
         Some(match self.unaffordable.map(btc) {
-            Some(fee) if is_refused => (
-                Cause::Fee,
-                format!(
+            Some(fee) if is_refused => Obstacle {
+                cause: Cause::Fee,
+                detail: format!(
                     "{danger}. To replace it, have t trustees raise chain.max_fee to {fee} and restart their nodes at once"
                 ),
-            ),
-            _ if is_refused && self.cancels() => (Cause::Unsent, danger),
-            _ => (cause, detail),
+            },
+            _ if is_refused && self.cancels() => Obstacle {
+                cause: Cause::Unsent,
+                detail: danger,
+            },
+            _ => Obstacle { cause, detail },
         })
     }
 }

@@ -6,8 +6,8 @@ use quorate_protocol::attempt::{AttemptId, Cause, Item, Plan, Slot, Task, Work};
 use quorate_protocol::sends::{Sends, Sent};
 
 use crate::account::Account;
-use crate::bid::{Bid, Rival, Terms};
-use crate::shape::Next;
+use crate::bid::{Bid, Obstacle, Rival, Terms};
+use crate::shape::{Candidate, NextTransaction};
 use crate::transaction::{MAX_NONCES, payment_of, txid_of};
 use crate::view::{Anchor, Coin, Trail, View};
 
@@ -22,44 +22,88 @@ const URGENT_MS: u64 = 20_000;
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
     sends: Sends,
-    /// The slot for which this node proposes, and for how long its first item had waited when that began.
-    proposing: Option<(Slot, u64)>,
+    proposing: Option<Proposing>,
 }
 
-/// The items from a nonce on that can share a transaction, and [`Next::signed`].
-fn sharing<'a>(work: &'a Work, first: u64, rivals: &[Rival<'_>]) -> (Vec<&'a Item>, usize) {
-    let all = (first..first + MAX_NONCES).map_while(|nonce| work.items.get_key_value(&nonce));
-    let mut all = Vec::from_iter(all.take_while(|it| it.1.is_ready));
-    if let Some(at) = all.iter().position(|it| it.1.task == Task::HandOver) {
+/// The slot for which this node proposes.
+#[derive(Clone, Copy, Debug)]
+struct Proposing {
+    slot: Slot,
+    /// For how long the slot's first item had waited when this node began to propose.
+    since_ms: u64,
+}
+
+/// What a plan is made from.
+#[derive(Clone, Copy)]
+struct Situation<'a> {
+    work: &'a Work,
+    view: &'a View,
+    terms: Terms,
+}
+
+/// The items that can share a transaction.
+struct SharedItems<'a> {
+    items: Vec<&'a Item>,
+    /// See [`NextTransaction::signed`].
+    signed: usize,
+}
+
+/// A ready item, and what decides whether it can share a transaction.
+struct ReadyItem<'a> {
+    nonce: u64,
+    item: &'a Item,
+    cancels: bool,
+    /// A complete rival pays this nonce, so anybody who has the signatures can make the payment.
+    is_signed: bool,
+}
+
+/// The items from the nonce `first` on that can share a transaction.
+fn sharing<'a>(work: &'a Work, first: u64, rivals: &[Rival<'_>]) -> SharedItems<'a> {
+    // An anchor stands for one nonce, so a transaction cannot skip an item that is not ready.
+    let mut all = Vec::from_iter((first..first + MAX_NONCES).map_while(|nonce| {
+        let item = work.items.get(&nonce).filter(|item| item.is_ready)?;
+        Some(ReadyItem {
+            nonce,
+            item,
+            cancels: item.task == Task::Cancel,
+            is_signed: rivals
+                .iter()
+                .any(|rival| rival.attempt.is_complete() && rival.attempt.pays(nonce)),
+        })
+    }));
+    // A handover sends the change to the next account, and has a transaction of its own.
+    if let Some(at) = all
+        .iter()
+        .position(|ready| ready.item.task == Task::HandOver)
+    {
         all.truncate(at.max(1));
     }
-    let is_signed = |nonce: &u64| {
-        rivals
-            .iter()
-            .any(|it| it.attempt.is_complete() && it.attempt.pays(*nonce))
-    };
-    let cancels = |it: &(&u64, &Item)| it.1.task == Task::Cancel;
-    let count = match (&work.pause, all.iter().take_while(|it| cancels(it)).count()) {
+    let leading_cancellations = all.iter().take_while(|ready| ready.cancels).count();
+    let count = match &work.pause {
         // The engine explains the pause when it refuses the draft, so that has at least one item.
-        (Some(allowed), _) => all
+        Some(allowed) => all
             .iter()
-            .take_while(|it| cancels(it) || allowed.contains(it.0) && is_signed(it.0))
+            .take_while(|ready| {
+                ready.cancels || (allowed.contains(&ready.nonce) && ready.is_signed)
+            })
             .count()
             .max(1),
-        (None, 0) => all.len(),
+        None if leading_cancellations == 0 => all.len(),
         // Leading cancellations take along only what another cancellation waits for, so that paused
         // trustees can sign them.
-        (None, leading) => all
+        None => all
             .iter()
-            .rposition(|it| cancels(it) && is_signed(it.0))
+            .rposition(|ready| ready.cancels && ready.is_signed)
             .map_or(0, |at| at + 1)
-            .max(leading),
+            .max(leading_cancellations),
     };
-    let signed = all
-        .iter()
-        .take_while(|it| cancels(it) || is_signed(it.0))
-        .count();
-    (all.into_iter().take(count).map(|it| it.1).collect(), signed)
+    SharedItems {
+        items: all.iter().take(count).map(|ready| ready.item).collect(),
+        signed: all
+            .iter()
+            .take_while(|ready| ready.cancels || ready.is_signed)
+            .count(),
+    }
 }
 
 impl Planner {
@@ -79,11 +123,13 @@ impl Planner {
         let mut open = BTreeMap::<Slot, Vec<Rival<'_>>>::new();
         for attempt in work.attempts.iter().map(AsRef::as_ref) {
             let nonces = attempt.draft.nonces.clone();
+            // The range includes its end, because a merge covers no nonce but serves the next one.
             if work.items.range(nonces.start..=nonces.end).next().is_none() {
                 continue;
             }
             if let Some(mined) = view.mined(attempt) {
-                let (txid, depth) = (txid_of(attempt.built.id), view.depth(mined.height));
+                let txid = txid_of(attempt.built.id);
+                let depth = view.depth(mined.height);
                 let detail = format!("transaction {txid} has {depth} of {needed} confirmations");
                 plan.wait(nonces, Cause::Finality, detail);
             } else if view.has_inputs(attempt) {
@@ -92,39 +138,52 @@ impl Planner {
                     .extend(Rival::of(attempt, work));
             }
         }
-        self.sends
-            .retain(|id| open.values().flatten().any(|it| it.attempt.built.id == *id));
+        self.sends.retain(|id| {
+            open.values()
+                .flatten()
+                .any(|rival| rival.attempt.built.id == *id)
+        });
         let trail = view.trail(work, &work.rules);
         if let Some(trail) = trail {
             let is_final = |coin: &Coin| view.depth(coin.mined.height) >= needed.into();
+            // Decisions wait for the root, so it counts only once it is final or an attempt has spent it.
             let exists = trail.last.is_some()
-                || trail.anchor != Anchor::Missing
-                    && view.coins.get(&trail.coin).is_some_and(is_final);
+                || (trail.anchor != Anchor::Missing
+                    && view.coins.get(&trail.coin).is_some_and(is_final));
             plan.start = exists.then(|| work.rules.chain().start.clone());
-            open.entry((trail.nonce, trail.last)).or_default();
+            open.entry(trail.slot()).or_default();
         }
         // After a deep reorganisation, there can be slots of earlier epochs.
         for (slot, mut rivals) in open {
-            rivals.sort_by_key(|it| it.fee);
-            let (bid, at) = (Bid::among(&rivals, &self.sends, terms), plan.waits.len());
-            if let Some(trail) = trail.filter(|it| (it.nonce, it.last) == slot) {
-                self.continue_trail((work, view, terms), trail, (&rivals, &bid), &mut plan);
+            rivals.sort_by_key(|rival| rival.fee);
+            let bid = Bid::among(&rivals, &self.sends, terms);
+            let earlier_waits = plan.waits.len();
+            if let Some(trail) = trail
+                && trail.slot() == slot
+            {
+                let situation = Situation { work, view, terms };
+                self.continue_trail(situation, trail, &rivals, &bid, &mut plan);
             }
-            let Some((sent, (cause, mut detail))) = bid.sent.zip(bid.wait(&self.sends)) else {
+            let Some(sent) = bid.sent else {
                 continue;
             };
-            let (id, nonces) = (sent.attempt.built.id, &sent.attempt.draft.nonces);
+            let Some(Obstacle { cause, mut detail }) = bid.wait(&self.sends) else {
+                continue;
+            };
+            let id = sent.attempt.built.id;
+            let nonces = &sent.attempt.draft.nonces;
             plan.send.push(id);
             if nonces.is_empty() {
                 detail = format!("the account first merges deposits, and {detail}");
             }
             // A higher fee cannot help after such a failure, so nothing may advise one.
             if matches!(self.sends.last(&id), Some(Sent::Failed(_))) {
-                plan.waits.truncate(at);
+                plan.waits.truncate(earlier_waits);
             }
-            for wait in &mut plan.waits[at..] {
+            for wait in &mut plan.waits[earlier_waits..] {
                 wait.detail = format!("{detail}; {}", wait.detail);
             }
+            // Payments go in order, so a merge or a fault also explains why all later nonces wait.
             let end = if cause == Cause::Block && !nonces.is_empty() {
                 nonces.end
             } else {
@@ -143,78 +202,105 @@ impl Planner {
     /// Adds what to propose and sign on the current anchor.
     fn continue_trail(
         &mut self,
-        (work, view, terms): (&Work, &View, Terms),
+        situation: Situation<'_>,
         trail: Trail,
-        (rivals, bid): (&[Rival<'_>], &Bid<'_>),
+        rivals: &[Rival<'_>],
+        bid: &Bid<'_>,
         plan: &mut Plan,
-    ) -> Option<()> {
-        let (slot, all) = ((trail.nonce, trail.last), trail.nonce..u64::MAX);
-        let proposing = self.proposing.take().filter(|it| it.0 == slot);
+    ) {
+        let Situation { work, view, terms } = situation;
+        let slot = trail.slot();
+        let all = trail.nonce..u64::MAX;
+        // The time towards leniency starts again unless this plan proposes for the same slot.
+        let proposing = self
+            .proposing
+            .take()
+            .filter(|proposing| proposing.slot == slot);
         if let Some(detail) = trail.trouble() {
             plan.wait(all, Cause::Account, detail);
-            return None;
+            return;
         }
-        let (account, anchor) = (Account::of(&work.rules)?, view.coins.get(&trail.coin)?);
+        let Some(account) = Account::of(&work.rules) else {
+            return;
+        };
+        let Some(anchor) = view.coins.get(&trail.coin) else {
+            return;
+        };
         let confirmations = u64::from(work.rules.chain().confirmations);
         // Only the trustees can replace an anchor of their own, but the root is anybody's deposit.
-        let depth = trail.last.map_or(confirmations, |_| 1);
+        let depth = if trail.last.is_some() {
+            1
+        } else {
+            confirmations
+        };
         if !view.is_spendable(anchor, depth) || anchor.script != account.address.script_pubkey() {
             let detail = format!("the coin {} cannot be spent yet", trail.coin);
             plan.wait(all, Cause::Account, detail);
-            return None;
+            return;
         }
         // A node that never sends has no evidence, so it signs a replacement like a first attempt.
         if bid.is_settled && work.submits {
-            return None;
+            return;
         }
-        let (items, signed) = sharing(work, trail.nonce, rivals);
-        let first = *items.first()?;
+        let SharedItems { items, signed } = sharing(work, trail.nonce, rivals);
+        let Some(&first) = items.first() else {
+            return;
+        };
+        // Payments that miss this transaction wait for another block, so the first waits for company.
+        // A cancellation, a handover and a replacement do not wait.
         let is_gathering = first.waited_ms < terms.gather_ms
             && (items.len() as u64) < MAX_NONCES
-            && items.iter().all(|it| it.task == Task::Pay)
-            && !rivals.iter().any(|it| it.attempt.is_complete());
-        let earlier = work
-            .daily_fees
-            .iter()
-            .filter(|it| *it.0 != slot)
-            .map(|it| *it.1);
-        let next = Next {
+            && items.iter().all(|item| item.task == Task::Pay)
+            && !rivals.iter().any(|rival| rival.attempt.is_complete());
+        // The new transaction excludes this slot's rivals, so their fees leave its budget untouched.
+        let spent = work.daily_fees.total_without(|other| other == slot);
+        let next = NextTransaction {
             view,
             account,
             confirmations,
             nonce: trail.nonce,
-            anchor: (trail.coin, anchor.satoshis),
-            items: items.into_iter().map(|it| (it, payment_of(it))).collect(),
+            anchor: trail.coin,
+            anchor_satoshis: anchor.satoshis,
+            items: items
+                .into_iter()
+                .map(|item| Candidate {
+                    item,
+                    output: payment_of(item),
+                })
+                .collect(),
             terms,
             signed,
             is_paused: work.pause.is_some(),
-            left_today: earlier.fold(terms.ceilings.max_daily_fees, u64::saturating_sub),
+            left_today: terms.ceilings.max_daily_fees.saturating_sub(spent),
             bid,
         };
-        let since = proposing.map_or(first.waited_ms, |it| it.1);
-        let patience = if bid.cancels() { URGENT_MS } else { LENIENT_MS };
+        let since_ms = proposing.map_or(first.waited_ms, |proposing| proposing.since_ms);
+        let patience_ms = if bid.cancels() { URGENT_MS } else { LENIENT_MS };
+        let is_lenient = first.waited_ms >= since_ms + patience_ms;
         let mut status = "no trustee has proposed an acceptable transaction yet".to_owned();
         let mut unsigned = Vec::from_iter(
             rivals
                 .iter()
-                .filter(|it| !it.attempt.is_complete() && !it.is_outdated),
+                .filter(|rival| !rival.attempt.is_complete() && !rival.is_outdated),
         );
-        unsigned.sort_by_key(|it| it.attempt.signatures.len());
+        // The status describes the last rival, which is the nearest to completion.
+        unsigned.sort_by_key(|rival| rival.attempt.signatures.len());
         for rival in unsigned {
-            let (id, count) = (rival.attempt.built.id, rival.attempt.signatures.len());
+            let id = rival.attempt.built.id;
+            let count = rival.attempt.signatures.len();
             status = format!(
                 "transaction {} has {count} of {} signatures",
                 txid_of(id),
                 account.threshold
             );
-            match next.check(rival, first.waited_ms >= since + patience) {
+            match next.check(rival, is_lenient) {
                 Ok(()) => plan.sign.push(id),
                 Err(why) => status += &format!(", and this node does not sign it, because {why}"),
             }
         }
         match next.draft() {
             _ if bid.is_settled => {}
-            Err((cause, detail)) => plan.wait(all, cause, detail),
+            Err(Obstacle { cause, detail }) => plan.wait(all, cause, detail),
             Ok(_) if is_gathering && rivals.is_empty() => {}
             Ok(draft) if is_gathering => plan.wait(
                 draft.nonces,
@@ -228,23 +314,27 @@ impl Planner {
                     status,
                 );
                 plan.propose.push(draft);
-                let is_held = work
-                    .pause
-                    .as_ref()
-                    .is_some_and(|it| first.task != Task::Cancel && !it.contains(&trail.nonce));
-                self.proposing = (!is_held).then_some((slot, since));
+                // A wait for this trustee's own pause shows no disagreement, so it earns no leniency.
+                let is_held = work.pause.as_ref().is_some_and(|allowed| {
+                    first.task != Task::Cancel && !allowed.contains(&trail.nonce)
+                });
+                self.proposing = (!is_held).then_some(Proposing { slot, since_ms });
             }
         }
-        Some(())
     }
 }
 
 impl Trail {
+    /// The slot of the attempts that spend this anchor.
+    fn slot(&self) -> Slot {
+        (self.nonce, self.last)
+    }
+
     /// Why no attempt can continue from this anchor, with the remedy.
     pub fn trouble(&self) -> Option<String> {
         let what = match self.anchor {
             Anchor::Open => return None,
-            Anchor::Taken(by, _) => format!(
+            Anchor::Taken { by, .. } => format!(
                 "the unknown transaction {by} has spent the anchor {}: check whom it has paid",
                 self.coin
             ),

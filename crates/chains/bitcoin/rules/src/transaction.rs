@@ -66,42 +66,59 @@ impl Parameters {
             vout: at.vout,
             satoshis,
         };
-        let (inputs, fee) = (self.inputs.iter().map(coin).collect(), self.fee);
-        BitcoinAttempt { inputs, fee }.encode_to_vec()
+        let inputs = self.inputs.iter().map(coin).collect();
+        BitcoinAttempt {
+            inputs,
+            fee: self.fee,
+        }
+        .encode_to_vec()
     }
 
     /// Reads canonical bytes with 1 to 50 different inputs, and amounts that can exist.
     pub fn read(draft: &Draft) -> Option<Self> {
         let wire = BitcoinAttempt::decode(&*draft.parameters).ok()?;
-        let coin = |it: BitcoinCoin| {
+        let coin = |input: BitcoinCoin| {
             Some((
-                OutPoint::new(txid_of(it.txid.try_into().ok()?), it.vout),
-                it.satoshis,
+                OutPoint::new(txid_of(input.txid.try_into().ok()?), input.vout),
+                input.satoshis,
             ))
         };
         let inputs: Vec<_> = wire.inputs.into_iter().map(coin).collect::<Option<_>>()?;
-        let different = inputs.iter().map(|it| it.0).collect::<BTreeSet<_>>().len();
+        let different = inputs
+            .iter()
+            .map(|&(outpoint, _)| outpoint)
+            .collect::<BTreeSet<_>>()
+            .len();
         let is_valid = different == inputs.len()
             && (1..=MAX_DEPOSITS + 1).contains(&different)
-            && inputs.iter().map(|it| it.1).fold(wire.fee, u64::max) <= Amount::MAX_MONEY.to_sat();
-        Some(Self {
+            && inputs
+                .iter()
+                .map(|&(_, satoshis)| satoshis)
+                .fold(wire.fee, u64::max)
+                <= Amount::MAX_MONEY.to_sat();
+        let parameters = Self {
             inputs,
             fee: wire.fee,
-        })
-        .filter(|it| is_valid && it.encode() == draft.parameters)
+        };
+        // The bytes enter the transaction's digest, so another encoding would make another rival.
+        (is_valid && parameters.encode() == draft.parameters).then_some(parameters)
     }
 }
 
 /// The sum of these coins.
 pub(crate) fn total(coins: &[(OutPoint, u64)]) -> u64 {
-    coins.iter().map(|it| it.1).fold(0, u64::saturating_add)
+    coins
+        .iter()
+        .map(|&(_, satoshis)| satoshis)
+        .fold(0, u64::saturating_add)
 }
 
 /// The output of an item, if it is a payment.
 pub(crate) fn payment_of(item: &Item) -> Option<TxOut> {
-    let payload = Payload::decode(&*item.payload)
-        .ok()
-        .filter(|_| item.task == Task::Pay)?;
+    if item.task != Task::Pay {
+        return None;
+    }
+    let payload = Payload::decode(&*item.payload).ok()?;
     let value = Value::try_from(&payload.value?).ok()?;
     Payments::on(&item.rules.chain().chain_id)?
         .output(&value)
@@ -113,11 +130,12 @@ fn parent_of(anchor: OutPoint, nonce: u64, work: &Work) -> Result<Option<Attempt
     if Some(anchor) == root_of(&work.rules) && nonce == work.start_nonce {
         return Ok(None);
     }
+    // If any other coin could stand for this nonce, two transactions could both pay the nonce.
     let id = id_of(anchor.txid);
-    let is_known = work.attempts.iter().any(|it| {
-        it.built.id == id
-            && it.draft.nonces.end == nonce
-            && it.rules.chain().start == work.rules.chain().start
+    let is_known = work.attempts.iter().any(|parent| {
+        parent.built.id == id
+            && parent.draft.nonces.end == nonce
+            && parent.rules.chain().start == work.rules.chain().start
     });
     match is_known && anchor.vout == 0 {
         true => Ok(Some(id)),
@@ -130,7 +148,8 @@ fn parent_of(anchor: OutPoint, nonce: u64, work: &Work) -> Result<Option<Attempt
 pub(crate) fn build(draft: &Draft, work: &Work) -> Result<Built, String> {
     let Parameters { inputs, fee } =
         Parameters::read(draft).ok_or("the parameters are not valid")?;
-    let parent = parent_of(inputs[0].0, draft.nonces.start, work)?;
+    let (anchor, _) = inputs[0];
+    let parent = parent_of(anchor, draft.nonces.start, work)?;
     let mut meaning = blake3::Hasher::new();
     meaning
         .update(b"quorate.bitcoin-attempt.v1\0")
@@ -138,7 +157,8 @@ pub(crate) fn build(draft: &Draft, work: &Work) -> Result<Built, String> {
     meaning
         .update(&draft.nonces.start.to_be_bytes())
         .update(blake3::hash(&draft.parameters).as_bytes());
-    let (mut output, mut account) = (Vec::new(), work.rules.chain().account.clone());
+    let mut output = Vec::new();
+    let mut account = work.rules.chain().account.clone();
     for item in work.items.values() {
         meaning
             .update(&[u8::from(item.task == Task::Cancel)])
@@ -153,8 +173,9 @@ pub(crate) fn build(draft: &Draft, work: &Work) -> Result<Built, String> {
             Task::Cancel => {}
         }
     }
-    let paid: u64 = output.iter().map(|it| it.value.to_sat()).sum();
+    let paid: u64 = output.iter().map(|payment| payment.value.to_sat()).sum();
     let change = total(&inputs).saturating_sub(paid + fee);
+    // The change is the next anchor, so it must exist, and nodes do not relay dust.
     if change < DUST {
         return Err(format!("the change would be less than {DUST} satoshis"));
     }
@@ -194,7 +215,7 @@ pub fn digests(attempt: &Attempt) -> Option<Vec<[u8; 32]>> {
     let amounts = Parameters::read(&attempt.draft)?
         .inputs
         .into_iter()
-        .map(|it| it.1);
+        .map(|(_, satoshis)| satoshis);
     Account::of(&attempt.rules)?.digests(&deserialize(&attempt.built.transaction).ok()?, amounts)
 }
 
@@ -203,6 +224,6 @@ pub(crate) fn vsize(attempt: &Attempt) -> Option<u64> {
     let tx: Transaction = deserialize(&attempt.built.transaction).ok()?;
     Some(Account::of(&attempt.rules)?.vsize(
         tx.input.len(),
-        tx.output.iter().map(|it| it.script_pubkey.len()),
+        tx.output.iter().map(|output| output.script_pubkey.len()),
     ))
 }

@@ -50,8 +50,13 @@ pub struct View {
 pub enum Anchor {
     /// It is unspent.
     Open,
-    /// An unknown transaction has spent it at this height.
-    Taken(Txid, u64),
+    /// An unknown transaction has spent it.
+    Taken {
+        /// That transaction.
+        by: Txid,
+        /// The height of that transaction's block.
+        height: u64,
+    },
     /// The endpoint has never shown the root as a coin of the account.
     Missing,
 }
@@ -93,7 +98,8 @@ impl View {
         let mut is_own = false;
         for input in &tx.input {
             if let Some(coin) = self.coins.get_mut(&input.previous_output) {
-                (coin.spent, is_own) = (Some((txid(), mined.height)), true);
+                coin.spent = Some((txid(), mined.height));
+                is_own = true;
             }
         }
         for (vout, output) in (0..).zip(&tx.output) {
@@ -139,9 +145,10 @@ impl View {
         let is_there = |(at, satoshis): &(OutPoint, u64)| {
             self.coins
                 .get(at)
-                .is_some_and(|it| it.spent.is_none() && it.satoshis == *satoshis)
+                .is_some_and(|coin| coin.spent.is_none() && coin.satoshis == *satoshis)
         };
-        Parameters::read(&attempt.draft).is_some_and(|it| it.inputs.iter().all(is_there))
+        Parameters::read(&attempt.draft)
+            .is_some_and(|parameters| parameters.inputs.iter().all(is_there))
     }
 
     /// The block of an attempt.
@@ -156,27 +163,31 @@ impl View {
     /// Follows the attempts from the root that these rules name.
     pub fn trail(&self, work: &Work, rules: &Rules) -> Option<Trail> {
         let start = &rules.chain().start;
-        let last = work
-            .attempts
-            .iter()
-            .rfind(|it| it.rules.chain().start == *start && self.mined(it).is_some());
-        let (coin, nonce) = match last {
-            Some(it) => (OutPoint::new(txid_of(it.built.id), 0), it.draft.nonces.end),
-            None if *start == work.rules.chain().start => (root_of(rules)?, work.start_nonce),
-            None => (root_of(rules)?, 0),
+        let last = work.attempts.iter().rfind(|attempt| {
+            attempt.rules.chain().start == *start && self.mined(attempt).is_some()
+        });
+        let coin = match last {
+            Some(attempt) => OutPoint::new(txid_of(attempt.built.id), 0),
+            None => root_of(rules)?,
+        };
+        let nonce = match last {
+            Some(attempt) => attempt.draft.nonces.end,
+            None if *start == work.rules.chain().start => work.start_nonce,
+            None => 0,
         };
         let script = Account::of(rules)?.address.script_pubkey();
+        // A root must pay the account. A later anchor may pay the next account, after a handover.
         let found = self
             .coins
             .get(&coin)
-            .filter(|it| last.is_some() || it.script == script);
-        let anchor = match found.map(|it| it.spent) {
-            Some(Some((by, height))) => Anchor::Taken(by, height),
+            .filter(|coin| last.is_some() || coin.script == script);
+        let anchor = match found.map(|coin| coin.spent) {
+            Some(Some((by, height))) => Anchor::Taken { by, height },
             Some(None) => Anchor::Open,
             None => Anchor::Missing,
         };
         Some(Trail {
-            last: last.map(|it| it.built.id),
+            last: last.map(|attempt| attempt.built.id),
             coin,
             nonce,
             anchor,
@@ -190,10 +201,13 @@ impl View {
         let rivals = || {
             work.attempts
                 .iter()
-                .filter(|it| it.draft.nonces.contains(&nonce))
+                .filter(|attempt| attempt.draft.nonces.contains(&nonce))
         };
-        if let Some((attempt, mined)) = rivals().find_map(|it| Some((it, self.mined(it)?))) {
+        if let Some((attempt, mined)) = rivals().find_map(|rival| Some((rival, self.mined(rival)?)))
+        {
+            // Only the mined attempt decides, because a payment can be given up too late.
             return match attempt.pays(nonce) {
+                // A reorganisation could still put a rival in its place.
                 _ if self.depth(mined.height) < confirmations => unused,
                 true => Outcome::Paid(attempt.built.id, mined),
                 false => Outcome::Cancelled(attempt.built.id, mined),
@@ -206,17 +220,21 @@ impl View {
             // The work is older than the question, so it may lack the attempt that was executed.
             _ => return Outcome::Unknown,
         };
-        let Some(trail) = self.trail(work, rules).filter(|it| it.nonce <= nonce) else {
+        // If the anchor has passed the nonce, an attempt that the work lacks may have paid it.
+        let Some(trail) = self.trail(work, rules).filter(|trail| trail.nonce <= nonce) else {
             return Outcome::Unknown;
         };
-        let is_given_up = item.is_some_and(|it| it.task == Task::Cancel);
-        let is_payable = rivals().any(|it| it.pays(nonce));
+        let is_given_up = item.is_some_and(|item| item.task == Task::Cancel);
+        let is_payable = rivals().any(|rival| rival.pays(nonce));
         match trail.anchor {
-            Anchor::Taken(_, at) if is_given_up && self.depth(at) >= confirmations => {
+            // No attempt can execute without the anchor. But the unknown transaction may have paid the
+            // payee, so the ballot ends only once operators have given it up.
+            Anchor::Taken { height, .. } if is_given_up && self.depth(height) >= confirmations => {
                 Outcome::Taken
             }
             // Otherwise a mistyped root would block every payment and change of rules for ever.
             Anchor::Missing if is_given_up && self.is_complete && !is_payable => Outcome::Taken,
+            // The root may have been spent in a block that this node has not read.
             Anchor::Missing if !self.is_complete => Outcome::Unknown,
             _ => unused,
         }

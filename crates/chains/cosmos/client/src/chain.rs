@@ -6,27 +6,31 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use quorate_chain::history::{History, Kept};
-use quorate_chain::polled::Follower;
+use quorate_chain::polled::{FinalBlock, Follower};
 use quorate_chain::rpc::{Pool, RpcError};
 use quorate_chain::{
     ChainError, ChainTransaction, Cost, Doubt, Inspection, Report, Trouble, TroubleKind,
 };
-use quorate_cosmos_rules::{Payments, Terms, account_trouble, fee_for, next_nonce};
+use quorate_cosmos_rules::{PADDED_BYTES, Payments, Terms, account_trouble, fee_for, next_nonce};
 use quorate_engine::{Delivery, LookHint, Sighting};
 use quorate_invoice::Finding;
 use quorate_protocol::attempt::{Attempt, Cause, Plan, Waiting, Work};
+use quorate_protocol::multisig::has_read_log;
 use quorate_protocol::payment::{Token, Transfer};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{Rules, Value};
 use quorate_signer::{AccountKey, SignError};
 
 use crate::check::payment;
-use crate::follower::{Cosmos, Outgoing, USUAL_GAS};
+use crate::follower::{Cosmos, FailedSearch, Outgoing, USUAL_GAS, UnansweredSimulation};
 use crate::history::Past;
 use crate::rpc::time_at;
 
 /// A node that is a little behind the log can see a sequence before its reservation.
 const CATCHING_UP: Duration = Duration::from_secs(5);
+
+/// The engine repeats a delivery once in so many blocks.
+const REDELIVERY_BLOCKS: u64 = 10;
 
 #[async_trait]
 impl Follower for Cosmos {
@@ -49,17 +53,22 @@ impl Follower for Cosmos {
         Box::new(Past::new(self.node.clone(), rules))
     }
 
-    async fn read(&self, work: &Work, compares: bool) -> Result<(u64, u64), Trouble> {
+    async fn read(&self, work: &Work, compares: bool) -> Result<FinalBlock, Trouble> {
         let tip = self.node.tip().await?;
         if compares {
             self.node.compare(tip).await?;
         }
         self.read_account(work, tip).await?;
-        Ok((self.state.lock().view.height, tip.time_ms / 1_000))
+        Ok(FinalBlock {
+            height: self.state.lock().view.height,
+            seconds: tip.time_ms / 1_000,
+        })
     }
 
     async fn act(&self, work: &Work) -> bool {
-        self.send(work).await | self.prepare(work).await
+        let has_more_sends = self.send(work).await;
+        let has_more_simulations = self.prepare(work).await;
+        has_more_sends || has_more_simulations
     }
 
     async fn sign(key: &AccountKey, attempt: &Attempt) -> Result<Vec<u8>, SignError> {
@@ -70,18 +79,18 @@ impl Follower for Cosmos {
         let state = &mut *self.state.lock();
         state.expire(work);
         let terms = Terms {
-            price: state.prices.current().0,
+            price: state.prices.current().price,
             least: state.prices.least(),
             ..self.terms
         };
         let mut plan = state.planner.plan(work, &state.view, terms);
         state
             .outbox
-            .retain(|_, it| plan.send.contains(&it.attempt.built.id));
+            .retain(|_, outgoing| plan.send.contains(&outgoing.attempt.built.id));
         state.planned = Some(Instant::now());
         // The follower repeats deliveries itself, so the engine seldom needs to.
-        plan.height /= 10;
-        if let Some((nonce, why)) = state.unsimulated.clone() {
+        plan.height /= REDELIVERY_BLOCKS;
+        if let Some(UnansweredSimulation { nonce, why }) = state.unsimulated.clone() {
             let wait = Waiting {
                 nonces: nonce..u64::MAX,
                 cause: Cause::Unavailable,
@@ -95,9 +104,10 @@ impl Follower for Cosmos {
             .foreign
             .retain(|nonce, _| *nonce >= work.start_nonce);
         history
-            .missing
-            .take_if(|it| !work.items.contains_key(&it.0));
-        if let Some((nonce, _, why)) = &history.missing {
+            .failed_search
+            .take_if(|search| !work.items.contains_key(&search.nonce));
+        if let Some(FailedSearch { nonce, why, .. }) = &history.failed_search {
+            // The first wait that covers a nonce applies, so this one goes to the front.
             let later = std::mem::take(&mut plan.waits);
             plan.wait(*nonce..nonce + 1, Cause::Unavailable, why.clone());
             plan.waits.extend(later);
@@ -115,7 +125,7 @@ impl Follower for Cosmos {
             .lock()
             .outbox
             .get(&nonce)
-            .is_some_and(|it| *it.raw == *call)
+            .is_some_and(|outgoing| *outgoing.raw == *call)
         {
             return Ok(false);
         }
@@ -123,12 +133,13 @@ impl Follower for Cosmos {
         let mut rivals = work
             .attempts
             .iter()
-            .filter(|it| it.draft.nonces.start == nonce);
-        let attempt = rivals.find(|it| {
-            it.rules
+            .filter(|attempt| attempt.draft.nonces.start == nonce);
+        let attempt = rivals.find(|rival| {
+            rival
+                .rules
                 .settlement()
                 .attempts()
-                .and_then(|chain| chain.assemble(it))
+                .and_then(|chain| chain.assemble(rival))
                 .as_ref()
                 == Some(&call)
         });
@@ -138,7 +149,7 @@ impl Follower for Cosmos {
             Outgoing {
                 attempt,
                 raw: call.into(),
-                held: None,
+                held_height: None,
             },
         );
         Ok(true)
@@ -149,8 +160,12 @@ impl Follower for Cosmos {
         let is_lasting = self.is_command
             || state
                 .wrong_since
-                .is_some_and(|it| it.elapsed() >= CATCHING_UP);
-        let wrong = account_trouble(work, &state.view).filter(|_| is_lasting);
+                .is_some_and(|since| since.elapsed() >= CATCHING_UP);
+        let wrong = if is_lasting {
+            account_trouble(work, &state.view)
+        } else {
+            None
+        };
         let refusal = state.planner.refusal();
         let unpriced = state.prices.failure().map(|why| format!(
 "the current price of gas is unknown ({why}), so transactions start at the usual price. If \
@@ -158,12 +173,15 @@ impl Follower for Cosmos {
         let troubles = (state
             .left_behind
             .iter()
-            .map(|it| Trouble::new(TroubleKind::MoneyLeftBehind, it)))
-        .chain(wrong.map(|it| Trouble::new(TroubleKind::AccountWrong, it)))
-        .chain(unpriced.map(|it| Trouble::new(TroubleKind::NoFeeEstimate, it)))
-        .chain(refusal.map(|it| Trouble::new(TroubleKind::Refused, it)));
-        let next_nonce =
-            next_nonce(work, state.view.sequence).filter(|_| work.next_nonce < u64::MAX);
+            .map(|why| Trouble::new(TroubleKind::MoneyLeftBehind, why)))
+        .chain(wrong.map(|why| Trouble::new(TroubleKind::AccountWrong, why)))
+        .chain(unpriced.map(|why| Trouble::new(TroubleKind::NoFeeEstimate, why)))
+        .chain(refusal.map(|why| Trouble::new(TroubleKind::Refused, why)));
+        let next_nonce = if has_read_log(work) {
+            next_nonce(work, state.view.sequence)
+        } else {
+            None
+        };
         let native = Payments::of(work.rules.chain()).network.denom;
         Report {
             next_nonce: next_nonce.unwrap_or(0),
@@ -191,9 +209,13 @@ impl Follower for Cosmos {
 
     fn cost(&self, payments: usize) -> Option<Cost> {
         let state = self.state.lock();
-        let padding = (state.view.byte_gas << 20) * u64::from(self.terms.pads_all);
-        let fee =
-            u128::from(fee_for(USUAL_GAS + padding, state.prices.current().0)) * payments as u128;
+        let padding = if self.terms.pads_all {
+            state.view.byte_gas.wrapping_mul(PADDED_BYTES)
+        } else {
+            0
+        };
+        let fee = u128::from(fee_for(USUAL_GAS + padding, state.prices.current().price))
+            * payments as u128;
         state.rules.map(|_| Cost { fee, reserve: 0 })
     }
 
@@ -219,9 +241,13 @@ impl Follower for Cosmos {
         rules: &Rules,
         transfers: &[Transfer],
     ) -> Result<Vec<Inspection>, ChainError> {
-        let (format, mut frozen) = (Payments::of(rules.chain()), BTreeSet::new());
-        for denom in BTreeSet::from_iter(transfers.iter().map(|it| format.denom(it.token.as_ref())))
-        {
+        let format = Payments::of(rules.chain());
+        let mut frozen = BTreeSet::new();
+        for denom in BTreeSet::from_iter(
+            transfers
+                .iter()
+                .map(|transfer| format.denom(transfer.token.as_ref())),
+        ) {
             frozen.extend(self.node.is_frozen(denom).await?.then_some(denom));
         }
         // The follower may not have read them yet.
@@ -257,7 +283,8 @@ impl Follower for Cosmos {
     }
 
     async fn balance(&self, rules: &Rules, token: Token) -> Result<u128, ChainError> {
-        let (account, format) = (&rules.chain().account, Payments::of(rules.chain()));
+        let account = &rules.chain().account;
+        let format = Payments::of(rules.chain());
         Ok(self
             .node
             .balance(account, format.denom(token.as_ref()), 0)
@@ -273,6 +300,6 @@ impl Follower for Cosmos {
     }
 
     async fn block_time_ms(&self, number: u64) -> Result<Kept<u64>, RpcError> {
-        self.pool().shown(|it| time_at(it, number)).await
+        self.pool().shown(|server| time_at(server, number)).await
     }
 }

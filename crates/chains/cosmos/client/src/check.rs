@@ -2,12 +2,13 @@
 
 use quorate_chain::polled::stale;
 use quorate_chain::{ChainError, Finding, Setup};
-use quorate_cosmos_rules::{Payments, Transaction, fee_for, tag_of};
+use quorate_cosmos_rules::{PADDED_BYTES, Payments, Transaction, fee_for, tag_of};
 use quorate_protocol::Rules;
 use quorate_protocol::multisig::start_number;
 use quorate_protocol::payment::{Address, Transfer};
 
 use crate::follower::USUAL_GAS;
+use crate::price::Quote;
 use crate::results::in_block;
 use crate::rpc::{Node, broadcast, probe};
 use crate::settings::CosmosSettings;
@@ -44,12 +45,15 @@ pub(crate) async fn check_start(
     let (node, chain) = (settings.connect(rules).await?, rules.chain());
     let (account, mut is) = (&chain.account, check_sequence(&node, rules).await?.is);
     let format = Payments::of(chain);
-    let (price, params) = (settings.price(&node, rules).await?.0, node.params().await?);
+    let (price, params) = (
+        settings.price(&node, rules).await?.price,
+        node.params().await?,
+    );
     for denom in &chain.handover_assets {
         let old = rules.previous().map_or(rules, |it| it);
         let (has, fee) = (
             node.balance(&old.chain().account, denom, 0).await?,
-            handover_fee(params.byte_gas, price),
+            handover_fee(params.tx_size_cost_per_byte, price),
         );
         let tx = probe(account, denom, 1);
         if *denom == format.network.denom && has <= fee.into() {
@@ -72,7 +76,7 @@ pub(crate) async fn check_start(
 
 fn handover_fee(byte_gas: u64, price: u64) -> u64 {
     fee_for(
-        USUAL_GAS.saturating_add(byte_gas.saturating_mul(1 << 20)),
+        USUAL_GAS.saturating_add(byte_gas.saturating_mul(PADDED_BYTES)),
         price,
     )
 }
@@ -133,16 +137,16 @@ pub(crate) async fn check_chain(
     let (params, n) = (node.params().await?, rules.total() as u64);
     let limits = format!(
         "a transaction may have {} keys, and a memo of {} bytes",
-        params.most_keys, params.memo_len
+        params.tx_sig_limit, params.max_memo_characters
     );
     all.push(match () {
-        () if params.most_keys < n => Finding::new(
+        () if params.tx_sig_limit < n => Finding::new(
             "limits",
             Err(format!(
                 "{limits}. Nobody could spend from this account, so send it no money"
             )),
         ),
-        () if params.memo_len < 256 => Finding::warning(
+        () if params.max_memo_characters < 256 => Finding::warning(
             "limits",
             format!("{limits}. A payment with a longer memo would wait"),
         ),
@@ -153,7 +157,7 @@ pub(crate) async fn check_chain(
         node.balance(&chain.account, format.denom(None), 0).await?,
         |it: u64| format.native().write(it.into()),
     );
-    let (price, source) = settings.price(&node, rules).await?;
+    let Quote { price, source } = settings.price(&node, rules).await?;
     let has = format!("{} at {}", format.native().write(money), chain.account);
     if account.is_none() || money < fee_for(USUAL_GAS, price).into() {
         all.push(Finding::warning(
@@ -191,7 +195,7 @@ pub(crate) async fn check_chain(
     let (ceilings, one, handover) = (
         settings.ceilings(rules)?,
         fee_for(USUAL_GAS, price),
-        handover_fee(params.byte_gas, price),
+        handover_fee(params.tx_size_cost_per_byte, price),
     );
     let is = format!(
         "a payment costs about {} and a handover {}, chain.max_fee is {} and chain.max_daily_fees is {}",

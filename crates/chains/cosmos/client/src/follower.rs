@@ -10,18 +10,20 @@ use quorate_chain::polled::{Polled, sliced};
 use quorate_chain::rpc::RpcError;
 use quorate_chain::{ChainError, Setup};
 use quorate_cosmos_rules::{
-    Payments, Planner, Terms, Transaction, View, account_trouble, fee_for, next_nonce,
+    Payments, Planner, Simulation, Terms, Transaction, View, account_trouble, fee_for, next_nonce,
 };
 use quorate_protocol::attempt::{Attempt, Work};
+use quorate_protocol::multisig::SimulationKey;
 use quorate_protocol::{Rules, RulesDigest};
 
 use crate::price::Prices;
-use crate::results::Used;
+use crate::results::IncludedTx;
 use crate::rpc::{LAG, Node, Tip};
 use crate::settings::CosmosSettings;
 
 /// How long a simulation's success is relied on, and its failure.
-const SIMULATED: [Duration; 2] = [Duration::from_secs(40), Duration::from_secs(5)];
+const SUCCESS_LASTS: Duration = Duration::from_secs(40);
+const FAILURE_LASTS: Duration = Duration::from_secs(5);
 
 /// A success is renewed before it expires. Otherwise a payment's wait and its alert would end for a moment.
 const RENEWED: Duration = Duration::from_secs(30);
@@ -38,7 +40,21 @@ pub(crate) struct Outgoing {
     pub(crate) attempt: Arc<Attempt>,
     pub(crate) raw: Arc<[u8]>,
     /// The height at which the endpoints last had it.
-    pub(crate) held: Option<u64>,
+    pub(crate) held_height: Option<u64>,
+}
+
+/// A simulation that no endpoint has answered.
+#[derive(Clone)]
+pub(crate) struct UnansweredSimulation {
+    pub(crate) nonce: u64,
+    pub(crate) why: String,
+}
+
+/// A search that has not found the transaction which has used a nonce.
+pub(crate) struct FailedSearch {
+    pub(crate) nonce: u64,
+    pub(crate) at: Instant,
+    pub(crate) why: String,
 }
 
 /// What the last polls have shown.
@@ -49,8 +65,7 @@ pub(crate) struct State {
     pub(crate) view: View,
     pub(crate) block_seconds: f64,
     pub(crate) prices: Prices,
-    /// The nonce whose simulation no endpoint has answered, and why.
-    pub(crate) unsimulated: Option<(u64, String)>,
+    pub(crate) unsimulated: Option<UnansweredSimulation>,
     /// Since when the account has been in a state that the log does not explain.
     pub(crate) wrong_since: Option<Instant>,
     /// When a plan has last confirmed the outbox.
@@ -59,7 +74,7 @@ pub(crate) struct State {
     pub(crate) modules: BTreeSet<String>,
     pub(crate) planner: Planner,
     pub(crate) outbox: BTreeMap<u64, Outgoing>,
-    simulated: BTreeMap<(u64, bool), Instant>,
+    simulated: BTreeMap<SimulationKey, Instant>,
     seldom: Option<(RulesDigest, Instant)>,
     first: Option<Tip>,
 }
@@ -67,17 +82,19 @@ pub(crate) struct State {
 impl State {
     /// A failed simulation stays on show until the next result, but an old success is not signed.
     pub(crate) fn expire(&mut self, work: &Work) {
-        let (next, gas) = (
-            next_nonce(work, self.view.sequence).unwrap_or(0),
-            &mut self.view.gas,
-        );
+        let next = next_nonce(work, self.view.sequence).unwrap_or(0);
+        let gas = &mut self.view.gas;
         self.simulated.retain(|key, at| {
-            key.0 >= next
-                && gas
-                    .get(key)
-                    .is_some_and(|it| at.elapsed() < SIMULATED[usize::from(it.is_err())])
+            let lifetime = match gas.get(key) {
+                Some(Ok(_)) => SUCCESS_LASTS,
+                Some(Err(_)) => FAILURE_LASTS,
+                None => return false,
+            };
+            key.nonce >= next && at.elapsed() < lifetime
         });
-        gas.retain(|key, it| self.simulated.contains_key(key) || key.0 >= next && it.is_err());
+        gas.retain(|key, result| {
+            self.simulated.contains_key(key) || (key.nonce >= next && result.is_err())
+        });
     }
 }
 
@@ -85,11 +102,10 @@ impl State {
 #[derive(Default)]
 pub(crate) struct History {
     /// By account and sequence.
-    pub(crate) used: BTreeMap<(String, u64), Used>,
+    pub(crate) used: BTreeMap<(String, u64), IncludedTx>,
     /// The blocks of ended ballots that were read, or that no endpoint has.
     pub(crate) read: BTreeSet<(u64, String)>,
-    /// The last search that has failed: its nonce, when, and why.
-    pub(crate) missing: Option<(u64, Instant, String)>,
+    pub(crate) failed_search: Option<FailedSearch>,
     /// The transactions that the audit record lacks.
     pub(crate) unrecorded: BTreeMap<[u8; 32], u64>,
     /// The unknown transactions that have used waiting nonces.
@@ -112,7 +128,8 @@ impl Cosmos {
         settings: &CosmosSettings,
         setup: Setup<'_>,
     ) -> Result<Polled<Self>, ChainError> {
-        let (remote, is_command) = (&settings.remote, setup.data_dir.is_none());
+        let remote = &settings.remote;
+        let is_command = setup.data_dir.is_none();
         let mut node = Node::new(remote, &setup.rules.chain().chain_id)?;
         node.endpoints = remote.for_node(node.endpoints, is_command);
         let follower = Self {
@@ -135,7 +152,8 @@ impl Cosmos {
     }
 
     pub(crate) async fn read_account(&self, work: &Work, tip: Tip) -> Result<(), RpcError> {
-        let (rules, address) = (&work.rules, &work.rules.chain().account);
+        let rules = &work.rules;
+        let address = &work.rules.chain().account;
         let mut prices = self.state.lock().prices.clone();
         // Payments go on without a price, because a mempool refuses a fee that is too low.
         prices
@@ -147,10 +165,8 @@ impl Cosmos {
             self.read_seldom(rules).await?;
         }
         let (height, account) = self.node.account(address).await?;
-        let (number, sequence) = (
-            account.as_ref().map(|it| it.number),
-            account.map_or(0, |it| it.sequence),
-        );
+        let number = account.as_ref().map(|account| account.account_number);
+        let sequence = account.map_or(0, |account| account.sequence);
         let mut view = View {
             height,
             number,
@@ -191,22 +207,21 @@ impl Cosmos {
     }
 
     async fn read_seldom(&self, rules: &Arc<Rules>) -> Result<(), RpcError> {
-        let (byte_gas, modules) = (
-            self.node.params().await?.byte_gas,
-            self.node.modules().await?,
-        );
-        let price = self.state.lock().prices.current().0;
+        let byte_gas = self.node.params().await?.tx_size_cost_per_byte;
+        let modules = self.node.modules().await?;
+        let price = self.state.lock().prices.current().price;
         let format = Payments::of(rules.chain());
         let mut left_behind = Vec::new();
         for next in rules.history() {
-            let Some(old) = next.previous().filter(|it| {
+            let Some(old) = next.previous().filter(|previous| {
                 ![next, rules]
                     .iter()
-                    .any(|now| now.chain().account == it.chain().account)
+                    .any(|now| now.chain().account == previous.chain().account)
             }) else {
                 continue;
             };
-            let (address, epoch) = (&old.chain().account, old.epoch());
+            let address = &old.chain().account;
+            let epoch = old.epoch();
             // Anybody can send worthless tokens, so only the known denominations count.
             let denoms = BTreeSet::from_iter(
                 next.chain()
@@ -231,7 +246,9 @@ impl Cosmos {
             }
         }
         let state = &mut *self.state.lock();
-        (state.view.byte_gas, state.modules, state.left_behind) = (byte_gas, modules, left_behind);
+        state.view.byte_gas = byte_gas;
+        state.modules = modules;
+        state.left_behind = left_behind;
         state.seldom = Some((rules.digest(), Instant::now()));
         Ok(())
     }
@@ -243,55 +260,52 @@ impl Cosmos {
             state.expire(work);
             let mut wanted = state.planner.to_simulate(work, &state.view);
             // Later payments wait behind a failure anyway, and all cancellations fail alike.
-            let mut failed = None;
-            wanted.retain(|(key @ (_, cancels), _)| {
-                let is_wanted =
-                    failed.is_none_or(|was_cancellation: bool| *cancels && !was_cancellation);
-                if is_wanted && matches!(state.view.gas.get(key), Some(Err(_))) {
-                    failed = Some(*cancels);
+            let has_failed = |key: &SimulationKey| matches!(state.view.gas.get(key), Some(Err(_)));
+            let mut last_failure: Option<SimulationKey> = None;
+            wanted.retain(|Simulation { key, .. }| {
+                let is_wanted = last_failure.is_none_or(|failed| key.cancels && !failed.cancels);
+                if is_wanted && has_failed(key) {
+                    last_failure = Some(*key);
                 }
                 is_wanted
             });
             // A failure ends the round, so repeating one must not come before a cancellation.
-            wanted.sort_by_key(|(key, _)| matches!(state.view.gas.get(key), Some(Err(_))));
-            wanted.retain(|(key, _)| {
-                state
-                    .simulated
-                    .get(key)
-                    .is_none_or(|at| at.elapsed() >= RENEWED)
+            wanted.sort_by_key(|simulation| has_failed(&simulation.key));
+            wanted.retain(|simulation| {
+                let last = state.simulated.get(&simulation.key);
+                last.is_none_or(|at| at.elapsed() >= RENEWED)
             });
             wanted
         };
-        let (mut left, mut unsimulated) = (due.len(), None);
-        let run = |(key, tx)| async move { (key, self.simulate_due(&work.rules, tx).await) };
+        let mut left = due.len();
+        let mut unsimulated = None;
+        let run = |Simulation { key, transaction }| async move {
+            (key, self.simulate_due(&work.rules, transaction).await)
+        };
         let mut results = sliced(
             &self.node.endpoints,
             Vec::from_iter(due.into_iter().map(run)),
         );
-        while left > 0
-            && let Some((key, result)) = results.next().await
-        {
+        let mut has_failed = false;
+        while !has_failed && let Some((key, result)) = results.next().await {
             let state = &mut *self.state.lock();
-            left = if matches!(result, Ok(Ok(_))) {
-                left - 1
-            } else {
-                0
-            };
+            left -= 1;
+            has_failed = !matches!(result, Ok(Ok(_)));
             match result {
                 Ok(gas) => {
                     state.view.gas.insert(key, gas);
                     state.simulated.insert(key, Instant::now());
                 }
                 Err(why) => {
-                    unsimulated = Some((
-                        key.0,
-                        format!("it waits for its simulation: {}", why.advised()),
-                    ))
+                    unsimulated = Some(UnansweredSimulation {
+                        nonce: key.nonce,
+                        why: format!("it waits for its simulation: {}", why.advised()),
+                    });
                 }
             }
         }
         self.state.lock().unsimulated = unsimulated;
-        left > 0
+        left > 0 && !has_failed
     }
 
     /// After a failure, this also finds out whether a cancellation could succeed.

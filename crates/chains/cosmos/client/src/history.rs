@@ -14,7 +14,7 @@ use quorate_protocol::Rules;
 use quorate_protocol::payment::{Address, Token};
 use serde_json::{Value, json};
 
-use crate::results::{Found, in_block, items};
+use crate::results::{BySequence, in_block, items};
 use crate::rpc::{Node, account_at, balance_at, number, time_at};
 
 /// The most transactions that an index returns at once.
@@ -169,7 +169,7 @@ impl Past {
                         .account(address)
                         .await?
                         .1
-                        .map_or(0, |it| it.number);
+                        .map_or(0, |account| account.account_number);
                     for (sequence, mut used) in found {
                         // A recovery between the account's own addresses costs only its fee.
                         used.content.take_if(|it| {
@@ -221,17 +221,17 @@ impl Past {
         &self,
         address: &str,
         (from, to): (u64, u64),
-    ) -> Result<Kept<Found>, ChainError> {
+    ) -> Result<Kept<BySequence>, ChainError> {
         let before = self.sequence(address, from - 1).await?;
         let (first, next) = match (before, self.sequence(address, to).await?) {
             (Ok(first), Ok(next)) => (first, next),
             (Err(why), _) | (_, Err(why)) => return Ok(Err(why)),
         };
         if first >= next {
-            return Ok(Ok(Found::new()));
+            return Ok(Ok(BySequence::new()));
         }
         let endpoints = &self.node.endpoints;
-        let found = endpoints.shown(|it| self.node.find(it, address, first, (from, to)));
+        let found = endpoints.shown(|it| self.node.find(it, address, first, from..=to));
         let found = match found.await? {
             Ok(found) => found,
             missing => return Ok(missing),
@@ -243,7 +243,7 @@ impl Past {
             Err(why) => return Ok(Err(why)),
         };
         let is_whole =
-            |it: &Found| (from..=to).contains(&height) && after == first + it.len() as u64;
+            |it: &BySequence| (from..=to).contains(&height) && after == first + it.len() as u64;
         if is_whole(&found) {
             return Ok(Ok(found));
         }

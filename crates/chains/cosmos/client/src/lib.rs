@@ -28,6 +28,7 @@ mod outbox;
 mod outcome;
 mod price;
 mod provider;
+mod queries;
 mod recovery;
 mod results;
 mod rpc;

@@ -9,7 +9,7 @@ use quorate_protocol::attempt::{Task, Work};
 use quorate_protocol::sends::Sent;
 
 use crate::follower::{Cosmos, Outgoing, State};
-use crate::rpc::{EARLY, broadcast};
+use crate::rpc::{MempoolAnswer, broadcast};
 
 /// A mempool can evict a transaction, so it is offered again after so many blocks.
 const OFFER_BLOCKS: u64 = 5;
@@ -19,8 +19,8 @@ const OFFER_BLOCKS: u64 = 5;
 const PLAN_LASTS: Duration = Duration::from_secs(3);
 
 /// Of several endpoints' answers, the one with the highest rank counts.
-fn rank(answer: &Sent) -> u8 {
-    match answer {
+fn rank(answer: &MempoolAnswer) -> u8 {
+    match answer.sent {
         Sent::Failed(_) => 0,
         Sent::TooCheap(_) => 1,
         Sent::RivalHeld(_) => 2,
@@ -28,34 +28,51 @@ fn rank(answer: &Sent) -> u8 {
     }
 }
 
-fn is_held(answer: &Sent) -> bool {
-    matches!(answer, Sent::Held | Sent::RivalHeld(_))
+fn is_held(answer: &MempoolAnswer) -> bool {
+    answer.sent.is_in_mempool()
+}
+
+fn failure(why: &RpcError) -> MempoolAnswer {
+    Sent::Failed(why.to_string()).into()
+}
+
+/// A transaction that is to be offered in this round.
+struct DueTransaction {
+    sequence: u64,
+    outgoing: Outgoing,
 }
 
 impl State {
-    /// The transactions to offer with their sequences, up to a gap or a payment that was given up.
-    fn due(&self, work: &Work) -> Vec<(u64, Outgoing)> {
-        let next = next_nonce(work, self.view.sequence);
-        let next = next.filter(|_| self.planned.is_some_and(|at| at.elapsed() < PLAN_LASTS));
-        let all = (next.unwrap_or(u64::MAX)..u64::MAX).map_while(|nonce| {
+    /// The transactions to offer, up to a gap or a payment that was given up.
+    fn due(&self, work: &Work) -> Vec<DueTransaction> {
+        if self.planned.is_none_or(|at| at.elapsed() >= PLAN_LASTS) {
+            return Vec::new();
+        }
+        let Some(next) = next_nonce(work, self.view.sequence) else {
+            return Vec::new();
+        };
+        let unbroken = (next..u64::MAX).map_while(|nonce| {
             let cancels = work.items.get(&nonce)?.task == Task::Cancel;
-            let it = self
-                .outbox
-                .get(&nonce)
-                .filter(|it| it.attempt.only_cancels() == cancels)?;
-            Some((sequence_of(work, nonce)?, it.clone()))
+            let outgoing = self.outbox.get(&nonce)?;
+            // The payment may have been given up since the last plan.
+            if outgoing.attempt.only_cancels() != cancels {
+                return None;
+            }
+            Some(DueTransaction {
+                sequence: sequence_of(work, nonce)?,
+                outgoing: outgoing.clone(),
+            })
         });
-        all.filter(|(_, it)| {
-            it.held
-                .is_none_or(|at| at + OFFER_BLOCKS <= self.view.height)
-        })
-        .collect()
+        let is_old = |height| height + OFFER_BLOCKS <= self.view.height;
+        unbroken
+            .filter(|due| due.outgoing.held_height.is_none_or(is_old))
+            .collect()
     }
 
     /// The outbox's entry, unless a plan has dropped it since it was due.
     fn entry(&mut self, due: &Outgoing) -> Option<&mut Outgoing> {
         let known = self.outbox.get_mut(&due.attempt.draft.nonces.start);
-        known.filter(|it| it.attempt.built.id == due.attempt.built.id)
+        known.filter(|entry| entry.attempt.built.id == due.attempt.built.id)
     }
 }
 
@@ -64,38 +81,50 @@ impl Cosmos {
     /// more is due.
     pub(crate) async fn send(&self, work: &Work) -> bool {
         let due = self.state.lock().due(work);
-        let answers = self.node.endpoints.each(|it| self.offer(it, &due)).await;
-        let failed = |why: RpcError| vec![Sent::Failed(why.to_string())];
-        let answers = Vec::from_iter(answers.into_iter().map(|it| it.unwrap_or_else(failed)));
+        let answers = self
+            .node
+            .endpoints
+            .each(|server| self.offer(server, &due))
+            .await;
+        let failed = |why: RpcError| vec![failure(&why)];
+        let answers = Vec::from_iter(
+            answers
+                .into_iter()
+                .map(|result| result.unwrap_or_else(failed)),
+        );
         // An endpoint that has only run out of time may still take what another one has refused.
         let unfinished = answers
             .iter()
-            .filter(|it| it.iter().all(is_held))
+            .filter(|answers| answers.iter().all(is_held))
             .map(Vec::len)
             .max();
         let state = &mut *self.state.lock();
-        let (height, first) = (state.view.height, state.view.sequence);
-        for (at, (sequence, it)) in due.iter().enumerate() {
+        let height = state.view.height;
+        let first = state.view.sequence;
+        for (at, DueTransaction { sequence, outgoing }) in due.iter().enumerate() {
             let best = answers
                 .iter()
                 .rev()
                 .filter_map(|all| all.get(at))
-                .max_by_key(|it| rank(it));
-            let Some(best) = best.filter(|it| is_held(it) || unfinished != Some(at)) else {
+                .max_by_key(|answer| rank(answer));
+            let Some(best) = best.filter(|answer| is_held(answer) || unfinished != Some(at)) else {
                 return true;
             };
-            if matches!(best, Sent::Failed(why) if why == EARLY) {
+            if best.follows_gap {
                 // An earlier transaction may have been evicted, so all are offered again.
-                state.outbox.values_mut().for_each(|it| it.held = None);
+                for entry in state.outbox.values_mut() {
+                    entry.held_height = None;
+                }
+                // If this round has skipped an earlier one, the refusal is not worth a report yet.
                 if *sequence > first + at as u64 {
                     return true;
                 }
             }
             state
                 .planner
-                .sent(it.attempt.built.id, best.clone(), height);
-            if let Some(entry) = state.entry(it) {
-                entry.held = is_held(best).then_some(height);
+                .sent(outgoing.attempt.built.id, best.sent.clone(), height);
+            if let Some(entry) = state.entry(outgoing) {
+                entry.held_height = is_held(best).then_some(height);
             }
             if !is_held(best) {
                 break;
@@ -108,19 +137,20 @@ impl Cosmos {
     async fn offer(
         &self,
         server: Server<'_>,
-        due: &[(u64, Outgoing)],
-    ) -> Result<Vec<Sent>, RpcError> {
-        let (began, mut answers) = (Instant::now(), Vec::new());
-        for (sequence, it) in due {
+        due: &[DueTransaction],
+    ) -> Result<Vec<MempoolAnswer>, RpcError> {
+        let began = Instant::now();
+        let mut answers = Vec::new();
+        for DueTransaction { sequence, outgoing } in due {
             let goes_on = answers
                 .last()
                 .is_none_or(|last| is_held(last) && began.elapsed() < SLICE);
-            if !goes_on || self.state.lock().entry(it).is_none() {
+            if !goes_on || self.state.lock().entry(outgoing).is_none() {
                 break;
             }
-            match broadcast(server, &it.raw, *sequence).await {
+            match broadcast(server, &outgoing.raw, *sequence).await {
                 Ok(answer) => answers.push(answer),
-                Err(why @ RpcError::Refused { .. }) => answers.push(Sent::Failed(why.to_string())),
+                Err(why @ RpcError::Refused { .. }) => answers.push(failure(&why)),
                 Err(why) if answers.is_empty() => return Err(why),
                 // This may be a rate limit. The next round begins here, and reports a lasting failure.
                 Err(_) => break,

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_cosmos_rules::{is_cancellation, next_nonce, sequence_of, tag_of};
-use quorate_engine::{LookHint, Sighting};
+use quorate_cosmos_rules::{View, is_cancellation, next_nonce, sequence_of, tag_of};
+use quorate_engine::{Conclusion, LookHint, Sighting};
 use quorate_protocol::attempt::{Task, Work};
 use quorate_protocol::wire::{ChainOutcome, Reservation};
 
-use crate::follower::{Cosmos, History};
-use crate::results::{self, Found, Used};
+use crate::follower::{Cosmos, FailedSearch, History};
+use crate::results::{self, BySequence, IncludedTx};
 
 /// How many results are remembered.
 const REMEMBERED: usize = 4_096;
@@ -18,20 +18,20 @@ const REMEMBERED: usize = 4_096;
 const SEARCH_AGAIN: Duration = Duration::from_secs(10);
 
 impl History {
-    fn get(&self, account: &str, sequence: u64) -> Option<Used> {
+    fn get(&self, account: &str, sequence: u64) -> Option<IncludedTx> {
         self.used.get(&(account.to_owned(), sequence)).cloned()
     }
 
-    fn add(&mut self, account: &str, found: Found) {
+    fn add(&mut self, account: &str, found: BySequence) {
         if self.used.len() >= REMEMBERED {
-            let mut heights = Vec::from_iter(self.used.values().map(|it| it.height));
-            let middle = *heights.select_nth_unstable(REMEMBERED / 2).1;
-            self.used.retain(|_, it| it.height > middle);
+            let mut heights = Vec::from_iter(self.used.values().map(|used| used.height));
+            let (_, &mut middle, _) = heights.select_nth_unstable(REMEMBERED / 2);
+            self.used.retain(|_, used| used.height > middle);
         }
         self.used.extend(
             found
                 .into_iter()
-                .map(|(sequence, it)| ((account.into(), sequence), it)),
+                .map(|(sequence, used)| ((account.into(), sequence), used)),
         );
     }
 }
@@ -43,7 +43,7 @@ impl Cosmos {
         account: &str,
         nonce: u64,
         sequence: u64,
-    ) -> Result<Used, String> {
+    ) -> Result<IncludedTx, String> {
         let known = || self.history.lock().get(account, sequence);
         if let Some(used) = known() {
             return Ok(used);
@@ -52,22 +52,22 @@ impl Cosmos {
         if let Some(used) = known() {
             return Ok(used);
         }
-        if let Some((_, _, why)) = self
-            .history
-            .lock()
-            .missing
-            .as_ref()
-            .filter(|it| it.0 == nonce && it.1.elapsed() < SEARCH_AGAIN)
+        if let Some(failed) = &self.history.lock().failed_search
+            && failed.nonce == nonce
+            && failed.at.elapsed() < SEARCH_AGAIN
         {
-            return Err(why.clone());
+            return Err(failed.why.clone());
         }
-        let (own, account) = (self.clone(), account.to_owned());
+        let own = self.clone();
+        let account = account.to_owned();
         // Under a rate limit, a search can take longer than the engine waits.
         let search = tokio::spawn(async move {
-            let (_turn, node, heights) = (turn, &own.node, (1, own.state.lock().view.height));
+            let _turn = turn;
+            let node = &own.node;
+            let height = own.state.lock().view.height;
             let found = node
                 .endpoints
-                .first(|it| node.find(it, &account, sequence, heights))
+                .first(|server| node.find(server, &account, sequence, 1..=height))
                 .await;
             let history = &mut *own.history.lock();
             match found {
@@ -75,13 +75,17 @@ impl Cosmos {
                 Err(why) => {
                     let what = "is used, but no endpoint shows by which transaction";
                     let why = format!("sequence {sequence} {what}: {}", why.advised());
-                    history.missing = Some((nonce, Instant::now(), why.clone()));
+                    history.failed_search = Some(FailedSearch {
+                        nonce,
+                        at: Instant::now(),
+                        why: why.clone(),
+                    });
                     return Err(why);
                 }
             }
             Ok(())
         });
-        search.await.map_err(|it| it.to_string())??;
+        search.await.map_err(|error| error.to_string())??;
         known().ok_or_else(|| format!("sequence {sequence} was not found"))
     }
 
@@ -90,15 +94,15 @@ impl Cosmos {
         &self,
         account: &str,
         height: u64,
-        is_it: impl Fn(u64, &Used) -> bool,
-    ) -> Result<Option<Used>, String> {
+        is_wanted: impl Fn(u64, &IncludedTx) -> bool,
+    ) -> Result<Option<IncludedTx>, String> {
         let _turn = self.searching.lock().await;
         let find = |history: &History| {
             let mut own = history
                 .used
                 .range((account.to_owned(), 0)..=(account.to_owned(), u64::MAX));
-            own.rfind(|(key, it)| it.height == height && is_it(key.1, it))
-                .map(|(_, it)| it.clone())
+            own.rfind(|((_, sequence), used)| used.height == height && is_wanted(*sequence, used))
+                .map(|(_, used)| used.clone())
         };
         let is_known = {
             let history = self.history.lock();
@@ -108,8 +112,9 @@ impl Cosmos {
             let found = self
                 .node
                 .endpoints
-                .shown(|it| results::in_block(it, account, height));
-            let (found, history) = (found.await?.unwrap_or_default(), &mut *self.history.lock());
+                .shown(|server| results::in_block(server, account, height));
+            let found = found.await?.unwrap_or_default();
+            let history = &mut *self.history.lock();
             history.add(account, found);
             if history.read.len() >= REMEMBERED {
                 history.read.pop_first();
@@ -130,28 +135,29 @@ impl Cosmos {
             nonce,
             payload,
         } = reservation;
-        if work.next_nonce == u64::MAX || nonce >= work.next_nonce {
+        if work.next_nonce.is_none_or(|next| nonce >= next) {
             return Err("the nonce is newer than the last plan".into());
         }
-        let (height, next) = {
-            let view = &self.state.lock().view;
-            (view.height, view.sequence)
-        };
+        // Both are read under one lock, so that they belong to the same block.
+        let View {
+            height,
+            sequence: next_sequence,
+            ..
+        } = self.state.lock().view;
         let is_given_up = work
             .items
             .get(&nonce)
-            .is_some_and(|it| it.task == Task::Cancel);
-        let (tags, sequence) = (
-            [false, true].map(|it| tag_of(&payload, it)),
-            sequence_of(work, nonce),
-        );
-        let known = sequence.and_then(|it| self.history.lock().get(&account, it));
+            .is_some_and(|item| item.task == Task::Cancel);
+        let tags = [false, true].map(|cancels| tag_of(&payload, cancels));
+        let sequence = sequence_of(work, nonce);
+        let known = sequence.and_then(|sequence| self.history.lock().get(&account, sequence));
         let used = match (sequence, hint.concluded) {
             // Otherwise a mistyped start would block every payment and change of rules for ever.
+            // No attempt pays this nonce, so ending its ballot cannot lead to a second payment.
             (Some(_), None)
-                if next_nonce(work, next).is_none()
+                if next_nonce(work, next_sequence).is_none()
                     && is_given_up
-                    && !work.attempts.iter().any(|it| it.pays(nonce)) =>
+                    && !work.attempts.iter().any(|attempt| attempt.pays(nonce)) =>
             {
                 return Ok(Sighting::Final {
                     outcome: ChainOutcome::NonceTaken,
@@ -160,30 +166,37 @@ impl Cosmos {
                     block_hash: Vec::new(),
                 });
             }
-            (Some(sequence), _) if sequence >= next => {
+            // The chain has not reached this sequence.
+            (Some(sequence), _) if sequence >= next_sequence => {
                 return Ok(Sighting::Unused {
-                    final_block: height,
+                    final_block: Some(height),
                 });
             }
             _ if known.is_some() => known,
             (Some(sequence), None) => Some(self.search(&account, nonce, sequence).await?),
-            (_, Some(height @ 1..)) => {
-                self.confirm(&account, height, |at, it| {
-                    Some(at) == sequence || tags.contains(&it.tag)
+            // The ballot has ended, so only the block that t members have named is read. A nonce of
+            // an earlier starting point has no sequence, and is recognised by its tag.
+            (_, Some(Conclusion::InBlock(height))) => {
+                self.confirm(&account, height, |at, used| {
+                    Some(at) == sequence || tags.contains(&used.tag)
                 })
                 .await?
             }
             _ => None,
         };
-        // No block is final before block 1, so this contradicts no result.
+        // Without a height, this contradicts no result that names a block.
         let Some(used) = used else {
-            return Ok(Sighting::Unused { final_block: 0 });
+            return Ok(Sighting::Unused { final_block: None });
         };
-        let outcome = match () {
-            () if !tags.contains(&used.tag) => ChainOutcome::NonceTaken,
-            () if is_cancellation(used.tag) => ChainOutcome::Cancelled,
-            () if used.has_succeeded => ChainOutcome::Confirmed,
-            () => ChainOutcome::Reverted,
+        let outcome = if !tags.contains(&used.tag) {
+            ChainOutcome::NonceTaken
+        } else if is_cancellation(used.tag) {
+            // Even a cancellation that has failed has used up the sequence.
+            ChainOutcome::Cancelled
+        } else if used.has_succeeded {
+            ChainOutcome::Confirmed
+        } else {
+            ChainOutcome::Reverted
         };
         if hint.concluded.is_none() {
             self.history

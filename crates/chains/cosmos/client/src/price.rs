@@ -5,12 +5,14 @@ use std::time::{Duration, Instant};
 use prost::Message;
 use quorate_chain::rpc::RpcError;
 use quorate_cosmos_rules::Payments;
-use quorate_cosmos_rules::sdk::one;
 use quorate_protocol::Rules;
-use quorate_protocol::wire::CosmosCoin;
 
 use crate::networks::least_price;
-use crate::rpc::{Node, inner, text};
+use crate::queries::{
+    ConfigResponse, GasPriceRequest, GasPriceResponse, ParamsResponse, QueryBaseDenomResponse,
+    QueryEipBaseFeeResponse,
+};
+use crate::rpc::Node;
 
 /// The price if nothing says another.
 const GUESS: u64 = 5_000;
@@ -20,16 +22,17 @@ const HIGHEST_PRICE: f64 = 1.8e13;
 
 /// How often a node asks for the endpoint's minimum and looks for a fee market, when it is idle and
 /// while payments wait.
-const SURVEY: [Duration; 2] = [Duration::from_secs(3_600), Duration::from_secs(60)];
+const SURVEY_IDLE: Duration = Duration::from_secs(3_600);
+const SURVEY_URGENT: Duration = Duration::from_secs(60);
 
 /// How often an idle node asks the fee market, for its estimates of costs.
 const IDLE: Duration = Duration::from_secs(300);
 
-/// The parameters of the module `feemarket`, which reports a price even while it is disabled.
-#[derive(Message)]
-struct MarketParams {
-    #[prost(bool, tag = 11)]
-    enabled: bool,
+/// The current price of a million gas.
+pub(crate) struct Quote {
+    pub(crate) price: u64,
+    /// Where it comes from, as the end of a sentence.
+    pub(crate) source: &'static str,
 }
 
 /// A module that sets the price for each block.
@@ -82,28 +85,39 @@ async fn optional<T>(
 impl Market {
     async fn find(node: &Node, denom: &str) -> Result<Option<Self>, RpcError> {
         let path = "/feemarket.feemarket.v1.Query/Params";
-        if let Some(params) = optional(node, path, &[], inner::<MarketParams>).await? {
+        let read = |bytes: &[u8]| Some(ParamsResponse::decode(bytes).ok()?.params);
+        if let Some(params) = optional(node, path, &[], read).await? {
+            // The module reports a price even while it is disabled.
             return Ok(params.enabled.then_some(Self::Skip));
         }
-        let base = optional(node, "/osmosis.txfees.v1beta1.Query/BaseDenom", &[], text).await?;
+        let read = |bytes: &[u8]| Some(QueryBaseDenomResponse::decode(bytes).ok()?.base_denom);
+        let base = optional(node, "/osmosis.txfees.v1beta1.Query/BaseDenom", &[], read).await?;
         Ok((base.as_deref() == Some(denom)).then_some(Self::Osmosis))
     }
 
     async fn price(self, node: &Node, denom: &str) -> Result<Option<u64>, RpcError> {
         match self {
             Self::Skip => {
-                let read = |it: &[u8]| from_decimal(&inner::<CosmosCoin>(it)?.amount);
+                let request = GasPriceRequest {
+                    denom: denom.into(),
+                };
+                let read = |bytes: &[u8]| {
+                    from_decimal(&GasPriceResponse::decode(bytes).ok()?.price.amount)
+                };
                 optional(
                     node,
                     "/feemarket.feemarket.v1.Query/GasPrice",
-                    &one(denom),
+                    &request.encode_to_vec(),
                     read,
                 )
                 .await
             }
             Self::Osmosis => {
                 let path = "/osmosis.txfees.v1beta1.Query/GetEipBaseFee";
-                optional(node, path, &[], |it| from_decimal(&text(it)?)).await
+                let read = |bytes: &[u8]| {
+                    from_decimal(&QueryEipBaseFeeResponse::decode(bytes).ok()?.base_fee)
+                };
+                optional(node, path, &[], read).await
             }
         }
     }
@@ -124,9 +138,14 @@ impl Prices {
     /// is dropped after a failure, because that price may be from a spike.
     pub(crate) async fn refresh(&mut self, node: &Node, height: u64, is_busy: bool) {
         let is_urgent = is_busy || self.failure().is_some();
-        let pause = SURVEY[usize::from(is_urgent)];
+        let pause = if is_urgent {
+            SURVEY_URGENT
+        } else {
+            SURVEY_IDLE
+        };
         if self.configured.is_none() && self.surveyed.is_none_or(|at| at.elapsed() > pause) {
-            (self.surveyed, self.asked) = (Some(Instant::now()), None);
+            self.surveyed = Some(Instant::now());
+            self.asked = None;
             self.unsurveyed = self.survey(node).await.err();
         }
         if self
@@ -151,35 +170,41 @@ impl Prices {
     async fn survey(&mut self, node: &Node) -> Result<(), RpcError> {
         let market = Market::find(node, &self.denom)
             .await
-            .map(|it| self.market = it);
-        let all = optional(node, "base.node.v1beta1.Service/Config", &[], text).await?;
-        let own = |it: &str| it.strip_suffix(&self.denom)?.trim().parse::<f64>().ok();
+            .map(|market| self.market = market);
+        let read = |bytes: &[u8]| Some(ConfigResponse::decode(bytes).ok()?.minimum_gas_price);
+        let all = optional(node, "base.node.v1beta1.Service/Config", &[], read).await?;
+        let own = |entry: &str| entry.strip_suffix(&self.denom)?.trim().parse::<f64>().ok();
         let price = all.unwrap_or_default().split(',').find_map(own);
         self.minimum = price
-            .filter(|it| *it > 0.0)
-            .map(|it| ((it * 1e6).round() as u64).max(1));
+            .filter(|price| *price > 0.0)
+            .map(|price| ((price * 1e6).round() as u64).max(1));
         market
     }
 
     /// The price, and where it comes from.
-    pub(crate) fn current(&self) -> (u64, &'static str) {
+    pub(crate) fn current(&self) -> Quote {
         let quoted = self
             .quoted
             .clone()
-            .and_then(|it| it.ok()?)
-            .filter(|it| *it > 0);
+            .and_then(|answer| answer.ok()?)
+            .filter(|price| *price > 0);
         let known = [
             (self.minimum, "as the endpoint demands"),
             (self.preset, "which is usual on this network"),
             (quoted, "from the chain's fee market"),
         ];
-        match (self.configured, known.into_iter().max_by_key(|it| it.0)) {
-            (Some(price), _) => (price, "from chain.gas_price"),
-            (_, Some((Some(price), source))) => (price, source),
-            _ => (
-                GUESS,
-                "which is a guess: set chain.gas_price if payments are slow to start",
-            ),
+        // A transaction must satisfy every source, so the highest price counts.
+        let highest = known.into_iter().max_by_key(|(price, _)| *price);
+        match (self.configured, highest) {
+            (Some(price), _) => Quote {
+                price,
+                source: "from chain.gas_price",
+            },
+            (_, Some((Some(price), source))) => Quote { price, source },
+            _ => Quote {
+                price: GUESS,
+                source: "which is a guess: set chain.gas_price if payments are slow to start",
+            },
         }
     }
 
@@ -199,7 +224,7 @@ pub(crate) fn read_price(text: &str) -> Option<u64> {
         .trim()
         .parse::<f64>()
         .ok()
-        .filter(|it| (1e-6..=HIGHEST_PRICE).contains(it))?;
+        .filter(|price| (1e-6..=HIGHEST_PRICE).contains(price))?;
     Some((price * 1e6).round() as u64)
 }
 

@@ -101,14 +101,10 @@ impl Recovery for BankRecovery<'_> {
     }
 
     fn build(&self, plan: &Plan) -> Result<Vec<Unsigned>, RecoveryError> {
-        let (tx, native) = (
-            transaction(plan)?,
-            Payments::of(plan.rules.chain()).native(),
-        );
-        let (fee, most) = (
-            native.write(tx.fee.into()),
-            self.0.ceilings(&plan.rules)?.max_fee,
-        );
+        let tx = transaction(plan)?;
+        let native = Payments::of(plan.rules.chain()).native();
+        let fee = native.write(tx.fee.into());
+        let most = self.0.ceilings(&plan.rules)?.max_fee;
         if tx.fee > most {
             return Err(RecoveryError::Invalid(format!(
                 "its fee is {fee}, but chain.max_fee is {}. Write a plan with a lower chain.gas_price, or \
@@ -158,27 +154,29 @@ impl Recovery for BankRecovery<'_> {
             )
             .into());
         }
-        let (tx, address) = (transaction(plan)?, &plan.rules.chain().account);
+        let tx = transaction(plan)?;
+        let address = &plan.rules.chain().account;
         let signatures = signatures
             .iter()
             .map(|(by, all)| (by.clone(), all.concat()));
         let raw = tx.signed(&plan.rules, &signatures.collect());
         let raw = raw.ok_or_else(|| RecoveryError::Invalid("it has too few signatures".into()))?;
-        let (node, mut is_sent) = (self.connect(plan).await?, false);
+        let node = self.connect(plan).await?;
+        let mut is_sent = false;
         for _ in 0..PATIENCE {
             let (height, account) = node.account(address).await?;
-            if account.is_some_and(|it| it.sequence > tx.sequence) {
+            if account.is_some_and(|account| account.sequence > tx.sequence) {
                 let found = node
                     .endpoints
-                    .first(|it| node.find(it, address, tx.sequence, (1, height)))
+                    .first(|server| node.find(server, address, tx.sequence, 1..=height))
                     .await?;
-                return match found.get(&tx.sequence).filter(|it| it.tag == tx.tag) {
-                    Some(it) if it.has_succeeded => {
-                        Ok(Vec::from_iter(is_sent.then(|| hex::encode_upper(it.hash))))
-                    }
-                    Some(it) => Err(RecoveryError::Outdated(format!(
+                return match found.get(&tx.sequence).filter(|used| used.tag == tx.tag) {
+                    Some(used) if used.has_succeeded => Ok(Vec::from_iter(
+                        is_sent.then(|| hex::encode_upper(used.hash)),
+                    )),
+                    Some(used) => Err(RecoveryError::Outdated(format!(
                         "it has failed in transaction {}",
-                        hex::encode_upper(it.hash)
+                        hex::encode_upper(used.hash)
                     ))),
                     None => Err(RecoveryError::Outdated(format!(
                         "another transaction has used its sequence {}",
@@ -195,8 +193,9 @@ impl Recovery for BankRecovery<'_> {
                     })?;
                 let why = match node
                     .endpoints
-                    .first(|it| broadcast(it, &raw, tx.sequence))
+                    .first(|server| broadcast(server, &raw, tx.sequence))
                     .await
+                    .map(|answer| answer.sent)
                 {
                     Ok(Sent::Held | Sent::RivalHeld(_)) => None,
                     Ok(Sent::TooCheap(why)) => Some(format!(

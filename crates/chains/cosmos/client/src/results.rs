@@ -1,6 +1,7 @@
 //! Finds the transaction that has used a sequence. Nothing is ever concluded from an absence.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use quorate_chain::rpc::{Meaning, RpcError, Server};
 use quorate_cosmos_rules::{Transaction, tag_in};
@@ -14,7 +15,7 @@ const REMEMBERED: usize = 1_024;
 
 /// A transaction of the account in a block.
 #[derive(Clone, Debug)]
-pub(crate) struct Used {
+pub(crate) struct IncludedTx {
     pub(crate) tag: u64,
     pub(crate) hash: [u8; 32],
     pub(crate) height: u64,
@@ -24,7 +25,7 @@ pub(crate) struct Used {
 }
 
 /// Transactions by their sequence.
-pub(crate) type Found = BTreeMap<u64, Used>;
+pub(crate) type BySequence = BTreeMap<u64, IncludedTx>;
 
 pub(crate) fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
@@ -33,21 +34,22 @@ pub(crate) fn items(value: &Value) -> impl Iterator<Item = &Value> {
 /// The sequence that a transaction has used. The event exists only if its signatures were valid.
 /// The events of messages have an index, and are ignored because a contract could choose them.
 fn sequence_in(result: &Value, account: &str) -> Option<u64> {
-    let is_own = |it: &&Value| {
-        it["type"] == "tx" && items(&it["attributes"]).all(|it| it["key"] != "msg_index")
+    let is_own = |event: &&Value| {
+        event["type"] == "tx"
+            && items(&event["attributes"]).all(|attribute| attribute["key"] != "msg_index")
     };
     let attributes = items(&result["events"])
         .filter(is_own)
-        .flat_map(|it| items(&it["attributes"]));
+        .flat_map(|event| items(&event["attributes"]));
     let mut values = attributes
-        .filter(|it| it["key"] == "acc_seq")
-        .filter_map(|it| it["value"].as_str());
-    values.find_map(|it| it.strip_prefix(account)?.strip_prefix('/')?.parse().ok())
+        .filter(|attribute| attribute["key"] == "acc_seq")
+        .filter_map(|attribute| attribute["value"].as_str());
+    values.find_map(|value| value.strip_prefix(account)?.strip_prefix('/')?.parse().ok())
 }
 
-fn used(raw: &Value, code: u64, height: u64) -> Option<Used> {
-    let raw = bytes(raw).filter(|it| !it.is_empty())?;
-    Some(Used {
+fn used(raw: &Value, code: u64, height: u64) -> Option<IncludedTx> {
+    let raw = bytes(raw).filter(|raw| !raw.is_empty())?;
+    Some(IncludedTx {
         tag: tag_in(&raw)?,
         hash: Sha256::digest(&raw).into(),
         height,
@@ -61,21 +63,22 @@ pub(crate) async fn in_block(
     server: Server<'_>,
     account: &str,
     height: u64,
-) -> Result<Found, RpcError> {
+) -> Result<BySequence, RpcError> {
     let params = || json!({ "height": height.to_string() });
-    let read = |it: Value| {
-        let all = items(it.get("txs_results")?).enumerate();
-        let own =
-            all.filter_map(|(at, it)| Some((at, sequence_in(it, account)?, it["code"].as_u64())));
+    let read = |results: Value| {
+        let all = items(results.get("txs_results")?).enumerate();
+        let own = all.filter_map(|(at, result)| {
+            Some((at, sequence_in(result, account)?, result["code"].as_u64()))
+        });
         own.map(|(at, sequence, code)| Some((at, sequence, code?)))
             .collect::<Option<Vec<_>>>()
     };
     let own = server.call("block_results", params(), read).await?;
     if own.is_empty() {
-        return Ok(Found::new());
+        return Ok(BySequence::new());
     }
-    let read = |it: Value| {
-        let txs = &it["block"]["data"]["txs"];
+    let read = |block: Value| {
+        let txs = &block["block"]["data"]["txs"];
         own.iter()
             .map(|(at, sequence, code)| Some((*sequence, used(&txs[at], *code, height)?)))
             .collect()
@@ -84,10 +87,10 @@ pub(crate) async fn in_block(
 }
 
 /// Asks the index, which an endpoint need not have.
-async fn search(server: Server<'_>, account: &str, sequence: u64) -> Option<Used> {
-    let read = |it: Value| {
-        let hit = items(&it["txs"])
-            .find(|it| sequence_in(&it["tx_result"], account) == Some(sequence))?;
+async fn search(server: Server<'_>, account: &str, sequence: u64) -> Option<IncludedTx> {
+    let read = |result: Value| {
+        let hit = items(&result["txs"])
+            .find(|hit| sequence_in(&hit["tx_result"], account) == Some(sequence))?;
         used(
             &hit["tx"],
             hit["tx_result"]["code"].as_u64()?,
@@ -119,37 +122,46 @@ impl Node {
         server: Server<'_>,
         account: &str,
         sequence: u64,
-        (mut low, mut high): (u64, u64),
-    ) -> Result<Found, RpcError> {
-        for ((height, _), next) in self.sequences.lock().iter().filter(|it| it.0.1 == account) {
-            match *next > sequence {
-                _ if !(low..high).contains(height) => {}
-                true => high = *height,
-                false => low = height + 1,
+        heights: RangeInclusive<u64>,
+    ) -> Result<BySequence, RpcError> {
+        let (mut low, mut high) = heights.into_inner();
+        // An account's sequence only rises, so each one that was read before narrows the search.
+        for ((height, address), next) in self.sequences.lock().iter() {
+            if address != account || !(low..high).contains(height) {
+                continue;
+            }
+            if *next > sequence {
+                high = *height;
+            } else {
+                low = height + 1;
             }
         }
         let hit = match low < high {
             true => search(server, account, sequence).await,
             false => None,
         };
-        if let Some(it) = &hit {
-            (low, high) = (it.height, it.height);
+        if let Some(used) = &hit {
+            low = used.height;
+            high = used.height;
         }
         let mut refusal = None;
         while low < high {
             let middle = low.midpoint(high);
             match account_at(server, account, middle).await {
                 Ok((_, found)) => {
-                    let next = found.map_or(0, |it| it.sequence);
+                    let next = found.map_or(0, |account| account.sequence);
                     self.note(account, middle, next);
-                    (low, high) = if next > sequence {
-                        (low, middle)
+                    if next > sequence {
+                        high = middle;
                     } else {
-                        (middle + 1, high)
-                    };
+                        low = middle + 1;
+                    }
                 }
                 // A refused height counts as too early. The block's own events confirm the answer.
-                Err(why @ RpcError::Refused { .. }) => (low, refusal) = (middle + 1, Some(why)),
+                Err(why @ RpcError::Refused { .. }) => {
+                    low = middle + 1;
+                    refusal = Some(why);
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -169,6 +181,7 @@ impl Node {
             None => search(server, account, sequence).await,
             known => known,
         };
-        hit.map(|it| Found::from([(sequence, it)])).ok_or(why)
+        hit.map(|used| BySequence::from([(sequence, used)]))
+            .ok_or(why)
     }
 }

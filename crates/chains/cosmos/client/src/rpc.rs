@@ -10,12 +10,19 @@ use parking_lot::Mutex;
 use prost::Message;
 use quorate_chain::rpc::{Class, Dialect, Meaning, Pool, REPEATS_MS, RpcError, Server, mentions};
 use quorate_chain::{ChainError, Remote, Trouble};
-use quorate_cosmos_rules::sdk::{List, One, Two, one, two};
+use quorate_cosmos_rules::sdk::Any;
 use quorate_cosmos_rules::{Payments, Transaction, coin};
 use quorate_protocol::Rules;
 use quorate_protocol::sends::Sent;
 use quorate_protocol::wire::CosmosCoin;
 use serde_json::{Value, json};
+
+use crate::queries::{
+    BaseAccount, Bech32PrefixResponse, DerivedAccount, Params, QueryAccountRequest,
+    QueryAccountResponse, QueryBalanceRequest, QueryBalanceResponse, QueryModuleAccountsResponse,
+    QueryParamsResponse, QuerySendEnabledRequest, QuerySendEnabledResponse, QuerySupplyOfRequest,
+    QuerySupplyOfResponse, SendEnabled, SimulateRequest, SimulateResponse,
+};
 
 /// An endpoint may be so many blocks behind another.
 pub(crate) const LAG: u64 = 5;
@@ -44,7 +51,7 @@ const GONE_WORDS: &[&str] = &[
 
 const DIALECT: Dialect = Dialect {
     identify: || ("status", json!({})),
-    network_in: |it| Some(it["node_info"]["network"].as_str()?.into()),
+    network_in: |status| Some(status["node_info"]["network"].as_str()?.into()),
     classify: |_, message| match mentions(message, LAG_WORDS) {
         true => Some(Class::NotNow),
         false => mentions(message, GONE_WORDS).then_some(Class::Refusal(Meaning::Gone)),
@@ -55,40 +62,6 @@ const DIALECT: Dialect = Dialect {
     bytes: 32 << 20,
 };
 
-/// The parameters of the auth module.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct Params {
-    #[prost(uint64, tag = 1)]
-    pub(crate) memo_len: u64,
-    #[prost(uint64, tag = 2)]
-    pub(crate) most_keys: u64,
-    #[prost(uint64, tag = 3)]
-    pub(crate) byte_gas: u64,
-}
-
-#[derive(Message)]
-struct GasInfo {
-    #[prost(uint64, tag = 2)]
-    used: u64,
-}
-
-#[derive(Message)]
-struct SendEnabled {
-    #[prost(bool, tag = 2)]
-    enabled: bool,
-}
-
-/// `BaseAccount`.
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct BaseAccount {
-    #[prost(string, tag = 1)]
-    address: String,
-    #[prost(uint64, tag = 3)]
-    pub(crate) number: u64,
-    #[prost(uint64, tag = 4)]
-    pub(crate) sequence: u64,
-}
-
 /// The latest block.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Tip {
@@ -96,8 +69,21 @@ pub(crate) struct Tip {
     pub(crate) time_ms: u64,
 }
 
-/// Why a mempool refuses a transaction that follows a gap.
-pub(crate) const EARLY: &str = "the endpoint has not seen the account's previous transaction";
+/// What one endpoint's mempool has answered to a transaction.
+pub(crate) struct MempoolAnswer {
+    pub(crate) sent: Sent,
+    /// The mempool has refused it, because it lacks the account's previous transaction.
+    pub(crate) follows_gap: bool,
+}
+
+impl From<Sent> for MempoolAnswer {
+    fn from(sent: Sent) -> Self {
+        Self {
+            sent,
+            follows_gap: false,
+        }
+    }
+}
 
 pub(crate) struct Node {
     pub(crate) endpoints: Pool,
@@ -121,40 +107,45 @@ fn time_ms(value: &Value) -> Option<u64> {
     let seconds = time
         .get(..8)?
         .split(':')
-        .try_fold(0, |sum, it| Some(sum * 60 + it.parse::<u64>().ok()?))?;
+        .try_fold(0, |sum, part| Some(sum * 60 + part.parse::<u64>().ok()?))?;
     Some(quorate_date::read_day(day)? + seconds * 1_000)
 }
 
-/// Decodes the message in field 1.
-pub(crate) fn inner<M: Message + Default>(bytes: &[u8]) -> Option<M> {
-    M::decode(&*One::decode(bytes).ok()?.value).ok()
+fn balance_request(address: &str, denom: &str) -> Vec<u8> {
+    let request = QueryBalanceRequest {
+        address: address.into(),
+        denom: denom.into(),
+    };
+    request.encode_to_vec()
 }
 
-pub(crate) fn text(bytes: &[u8]) -> Option<String> {
-    String::from_utf8(One::decode(bytes).ok()?.value).ok()
+fn balance_in(response: &[u8]) -> Option<u128> {
+    units(&QueryBalanceResponse::decode(response).ok()?.balance)
 }
 
 /// Every kind of account has its base account in field 1, at some depth. Anybody can create a
 /// vesting account at an unused address.
-fn account_in(any: &[u8]) -> Option<BaseAccount> {
-    let Two {
-        first: kind,
-        second: mut bytes,
-    } = Two::decode(any).ok()?;
-    let depth = match () {
-        () if kind.ends_with(b".BaseAccount") => 0,
-        () if kind.windows(7).any(|it| it == b"vesting") => 2,
-        () => 1,
+fn account_in(any: Any) -> Option<BaseAccount> {
+    let type_url = String::from_utf8_lossy(&any.type_url);
+    let depth = if type_url.ends_with(".BaseAccount") {
+        0
+    } else if type_url.contains("vesting") {
+        // A `BaseVestingAccount` lies in between.
+        2
+    } else {
+        1
     };
+    let mut bytes = any.value;
     for _ in 0..depth {
-        bytes = One::decode(&*bytes).ok()?.value;
+        bytes = DerivedAccount::decode(&*bytes).ok()?.base_account;
     }
     BaseAccount::decode(&*bytes).ok()
 }
 
 /// An amount beyond 128 bits counts as the largest one.
 pub(crate) fn units(coin: &CosmosCoin) -> Option<u128> {
-    let is_number = coin.amount.bytes().all(|it| it.is_ascii_digit()) && !coin.amount.is_empty();
+    let is_number =
+        coin.amount.bytes().all(|byte| byte.is_ascii_digit()) && !coin.amount.is_empty();
     is_number.then(|| coin.amount.parse().unwrap_or(u128::MAX))
 }
 
@@ -189,11 +180,11 @@ async fn query<T>(
         "/cosmos."
     };
     let params = json!({ "path": format!("{root}{path}"), "data": hex::encode(data), "height": height.to_string() });
-    let read = |it: Value| {
-        let it = &it["response"];
-        let log = it["log"].as_str().unwrap_or_default();
-        let answer = match it["code"].as_i64()? {
-            0 => Ok(read(&bytes(&it["value"])?)?),
+    let read = |result: Value| {
+        let result = &result["response"];
+        let log = result["log"].as_str().unwrap_or_default();
+        let answer = match result["code"].as_i64()? {
+            0 => Ok(read(&bytes(&result["value"])?)?),
             code if code == NOT_FOUND || mentions(log, &["gas used", "sequence mismatch"]) => {
                 Err(server.quoted(log))
             }
@@ -205,7 +196,7 @@ async fn query<T>(
                 }));
             }
         };
-        Some(Ok((number(&it["height"])?, answer)))
+        Some(Ok((number(&result["height"])?, answer)))
     };
     // Behind a load balancer, the next server may have the block.
     for pause in REPEATS_MS.map(Duration::from_millis) {
@@ -234,8 +225,11 @@ pub(crate) async fn account_at(
     address: &str,
     height: u64,
 ) -> Result<(u64, Option<BaseAccount>), RpcError> {
-    let read = |it: &[u8]| account_in(&One::decode(it).ok()?.value);
-    let asked = ("auth.v1beta1.Query/Account", &*one(address));
+    let read = |bytes: &[u8]| account_in(QueryAccountResponse::decode(bytes).ok()?.account);
+    let request = QueryAccountRequest {
+        address: address.into(),
+    };
+    let asked = ("auth.v1beta1.Query/Account", &*request.encode_to_vec());
     let (height, account) = query(server, asked, height, read).await?;
     Ok((height, account.ok()))
 }
@@ -247,14 +241,17 @@ pub(crate) async fn balance_at(
     denom: &str,
     height: u64,
 ) -> Result<u128, RpcError> {
-    let asked = ("bank.v1beta1.Query/Balance", &*two(address, denom));
-    fact(server, asked, height, |it| units(&inner(it)?)).await
+    let asked = (
+        "bank.v1beta1.Query/Balance",
+        &*balance_request(address, denom),
+    );
+    fact(server, asked, height, balance_in).await
 }
 
 /// The time of a block. For a block that it has pruned, CometBFT refuses or sends no header.
 pub(crate) async fn time_at(server: Server<'_>, height: u64) -> Result<u64, RpcError> {
     let params = json!({ "height": height.to_string() });
-    let read = |it: Value| match it.get("header")? {
+    let read = |result: Value| match result.get("header")? {
         Value::Null => Some(None),
         header => time_ms(&header["time"]).map(Some),
     };
@@ -267,26 +264,32 @@ pub(crate) async fn broadcast(
     server: Server<'_>,
     raw: &[u8],
     sequence: u64,
-) -> Result<Sent, RpcError> {
-    let read = |it: Value| {
-        let (log, is_sdk) = (
-            it["log"].as_str().unwrap_or_default(),
-            it["codespace"] == "sdk",
-        );
-        let code = it["code"].as_u64()?;
+) -> Result<MempoolAnswer, RpcError> {
+    let read = |result: Value| {
+        let log = result["log"].as_str().unwrap_or_default();
+        let is_sdk = result["codespace"] == "sdk";
+        let code = result["code"].as_u64()?;
         let why = format!(
             "endpoint {server} answered with code {code}: {}",
             server.quoted(log)
         );
-        Some(match code {
+        let sent = match code {
             0 => Sent::Held,
             IN_MEMPOOL if is_sdk => Sent::Held,
             // The fee markets of the Hub and of Osmosis use this code too.
             LOW_FEE if is_sdk => Sent::TooCheap(why),
+            // The expected sequence counts the mempool's transactions too.
             WRONG_SEQUENCE if is_sdk && expected_in(log) > Some(sequence) => Sent::RivalHeld(why),
-            WRONG_SEQUENCE if is_sdk => Sent::Failed(EARLY.into()),
+            WRONG_SEQUENCE if is_sdk => {
+                let why = "the endpoint has not seen the account's previous transaction";
+                return Some(MempoolAnswer {
+                    sent: Sent::Failed(why.into()),
+                    follows_gap: true,
+                });
+            }
             _ => Sent::Failed(why),
-        })
+        };
+        Some(sent.into())
     };
     match server
         .call(
@@ -296,7 +299,7 @@ pub(crate) async fn broadcast(
         )
         .await
     {
-        Err(why) if why.mentions(&["already exists in cache"]) => Ok(Sent::Held),
+        Err(why) if why.mentions(&["already exists in cache"]) => Ok(Sent::Held.into()),
         other => other,
     }
 }
@@ -320,14 +323,14 @@ impl Node {
     /// Checks every endpoint's network and height.
     pub(crate) async fn tip(&self) -> Result<Tip, RpcError> {
         let chosen = self.endpoints.choose(LAG, |server| async move {
-            let read = |it: Value| {
-                let sync = &it["sync_info"];
+            let read = |status: Value| {
+                let sync = &status["sync_info"];
                 let tip = (
                     number(&sync["latest_block_height"])?,
                     time_ms(&sync["latest_block_time"])?,
                 );
                 Some((
-                    it["node_info"]["network"].as_str()?.to_owned(),
+                    status["node_info"]["network"].as_str()?.to_owned(),
                     sync["catching_up"] == true,
                     tip,
                 ))
@@ -348,16 +351,16 @@ impl Node {
     /// Fails if two endpoints show different states after a block that all of them have.
     pub(crate) async fn compare(&self, tip: Tip) -> Result<(), Trouble> {
         let height = tip.height.saturating_sub(LAG).max(1);
-        let read = |it: Value| {
+        let read = |result: Value| {
             let hashes = [
-                &it["header"]["last_block_id"]["hash"],
-                &it["header"]["app_hash"],
+                &result["header"]["last_block_id"]["hash"],
+                &result["header"]["app_hash"],
             ];
             Some([hashes[0].as_str()?, hashes[1].as_str()?].concat())
         };
         let params = json!({ "height": height.to_string() });
         self.endpoints
-            .compare(height, |it| it.call("header", params.clone(), read))
+            .compare(height, |server| server.call("header", params.clone(), read))
             .await
     }
 
@@ -391,37 +394,36 @@ impl Node {
         height: u64,
     ) -> Result<u128, RpcError> {
         let path = "bank.v1beta1.Query/SpendableBalanceByDenom";
-        self.ask(path, &two(address, denom), height, |it| units(&inner(it)?))
+        self.ask(path, &balance_request(address, denom), height, balance_in)
             .await
     }
 
     pub(crate) async fn supply(&self, denom: &str) -> Result<u128, RpcError> {
-        self.ask("bank.v1beta1.Query/SupplyOf", &one(denom), 0, |it| {
-            units(&inner(it)?)
-        })
-        .await
+        let request = QuerySupplyOfRequest {
+            denom: denom.into(),
+        };
+        let read = |bytes: &[u8]| units(&QuerySupplyOfResponse::decode(bytes).ok()?.amount);
+        let path = "bank.v1beta1.Query/SupplyOf";
+        self.ask(path, &request.encode_to_vec(), 0, read).await
     }
 
     pub(crate) async fn prefix(&self) -> Result<String, RpcError> {
-        self.ask("auth.v1beta1.Query/Bech32Prefix", &[], 0, text)
+        let read = |bytes: &[u8]| Some(Bech32PrefixResponse::decode(bytes).ok()?.bech32_prefix);
+        self.ask("auth.v1beta1.Query/Bech32Prefix", &[], 0, read)
             .await
     }
 
     pub(crate) async fn params(&self) -> Result<Params, RpcError> {
-        self.ask("auth.v1beta1.Query/Params", &[], 0, inner).await
+        let read = |bytes: &[u8]| Some(QueryParamsResponse::decode(bytes).ok()?.params);
+        self.ask("auth.v1beta1.Query/Params", &[], 0, read).await
     }
 
     /// The addresses that belong to the chain's own modules.
     pub(crate) async fn modules(&self) -> Result<BTreeSet<String>, RpcError> {
-        let read = |it: &[u8]| {
-            Some(
-                List::decode(it)
-                    .ok()?
-                    .items
-                    .iter()
-                    .filter_map(|it| Some(account_in(it)?.address))
-                    .collect(),
-            )
+        let read = |bytes: &[u8]| {
+            let accounts = QueryModuleAccountsResponse::decode(bytes).ok()?.accounts;
+            let address = |any: Vec<u8>| Some(account_in(Any::decode(&*any).ok()?)?.address);
+            Some(accounts.into_iter().filter_map(address).collect())
         };
         self.ask("auth.v1beta1.Query/ModuleAccounts", &[], 0, read)
             .await
@@ -429,17 +431,17 @@ impl Node {
 
     /// Whether the bank module has disabled transfers of a denomination.
     pub(crate) async fn is_frozen(&self, denom: &str) -> Result<bool, RpcError> {
-        let read = |it: &[u8]| {
-            Some(
-                List::decode(it)
-                    .ok()?
-                    .items
-                    .iter()
-                    .any(|it| SendEnabled::decode(&**it).is_ok_and(|it| !it.enabled)),
-            )
+        let request = QuerySendEnabledRequest {
+            denoms: vec![denom.into()],
         };
-        self.ask("bank.v1beta1.Query/SendEnabled", &one(denom), 0, read)
-            .await
+        let read = |bytes: &[u8]| {
+            let entries = QuerySendEnabledResponse::decode(bytes).ok()?.send_enabled;
+            let is_disabled =
+                |entry: Vec<u8>| SendEnabled::decode(&*entry).is_ok_and(|entry| !entry.enabled);
+            Some(entries.into_iter().any(is_disabled))
+        };
+        let path = "bank.v1beta1.Query/SendEnabled";
+        self.ask(path, &request.encode_to_vec(), 0, read).await
     }
 
     /// The gas that a transaction uses, or why it fails.
@@ -451,16 +453,16 @@ impl Node {
         // A simulation needs the sequence after those in the mempool, which only its error reveals.
         for _ in 0..8 {
             tx.sequence = self.simulated.load(Relaxed);
-            let data = two([], tx.unsigned(rules).unwrap_or_default());
-            let (asked, read) = (("tx.v1beta1.Service/Simulate", &*data), |it: &[u8]| {
-                Some(inner::<GasInfo>(it)?.used)
-            });
-            match self
+            let request = SimulateRequest {
+                tx_bytes: tx.unsigned(rules).unwrap_or_default(),
+            };
+            let asked = ("tx.v1beta1.Service/Simulate", &*request.encode_to_vec());
+            let read = |bytes: &[u8]| Some(SimulateResponse::decode(bytes).ok()?.gas_info.gas_used);
+            let (_height, result) = self
                 .endpoints
                 .first(|server| query(server, asked, 0, read))
-                .await?
-                .1
-            {
+                .await?;
+            match result {
                 Ok(gas) => return Ok(Ok(gas)),
                 Err(why) => match expected_in(&why) {
                     Some(sequence) => self.simulated.store(sequence, Relaxed),
@@ -478,7 +480,7 @@ impl Node {
         let denom = Payments::of(rules.chain()).network.denom;
         let tx = probe(&rules.chain().account, &denom, 1);
         let failure = self.simulate(rules, tx).await?.err();
-        let Some(why) = failure.filter(|it| !mentions(it, &["insufficient funds"])) else {
+        let Some(why) = failure.filter(|why| !mentions(why, &["insufficient funds"])) else {
             return Ok(None);
         };
         Ok(Some(format!(
@@ -496,10 +498,10 @@ fn cause_of(log: &str) -> String {
     let log = log
         .rsplit_once("message index: 0: ")
         .or(log.rsplit_once("desc = "))
-        .map_or(log, |it| it.1);
+        .map_or(log, |(_, cause)| cause);
     let end = [" [", " with gas used"]
         .iter()
-        .filter_map(|it| log.find(it))
+        .filter_map(|suffix| log.find(suffix))
         .min();
     log[..end.unwrap_or(log.len())].into()
 }

@@ -7,7 +7,7 @@ use quorate_protocol::attempt::Ceilings;
 use quorate_settings::de;
 use serde::{Deserialize, Deserializer};
 
-use crate::price::{Prices, read_price};
+use crate::price::{Prices, Quote, read_price};
 use crate::rpc::Node;
 
 /// The settings of a node whose cluster pays on a Cosmos SDK chain.
@@ -36,11 +36,7 @@ impl CosmosSettings {
     }
 
     /// The current price of a million gas, and where it comes from.
-    pub(crate) async fn price(
-        &self,
-        node: &Node,
-        rules: &Rules,
-    ) -> Result<(u64, &'static str), RpcError> {
+    pub(crate) async fn price(&self, node: &Node, rules: &Rules) -> Result<Quote, RpcError> {
         let mut prices = Prices::new(self.gas_price, rules);
         prices.refresh(node, 0, true).await;
         prices.failure().cloned().map_or(Ok(prices.current()), Err)

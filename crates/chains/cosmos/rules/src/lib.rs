@@ -17,8 +17,10 @@ mod settlement;
 mod tests;
 mod transaction;
 
-pub use account::{Account, MAX_KEYS};
+pub use account::{Account, MAX_KEYS, MemberKey};
 pub use payments::Payments;
-pub use planner::{Planner, Terms, View, account_trouble, fee_for, next_nonce};
+pub use planner::{
+    PADDED_BYTES, Planner, Simulation, Terms, View, account_trouble, fee_for, next_nonce,
+};
 pub use settlement::{CosmosRules, MAX_DENOMS};
 pub use transaction::{Transaction, coin, is_cancellation, sequence_of, tag_in, tag_of};

@@ -10,13 +10,14 @@ mod next;
 use std::collections::BTreeMap;
 
 use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Item, Plan, Task, Work};
-use quorate_protocol::multisig::{Order, start_number};
+use quorate_protocol::multisig::{Order, SimulationKey, Wait, start_number};
 use quorate_protocol::sends::Sent;
 use quorate_protocol::wire::CosmosAttempt;
 
 use self::evidence::{Demand, Evidence, price_of};
 use self::funds::{Amounts, Funds};
-use self::next::{Next, moved};
+pub use self::next::PADDED_BYTES;
+use self::next::{Conditions, moved};
 use crate::payments::Payments;
 use crate::transaction::{Transaction, sequence_of};
 
@@ -36,8 +37,8 @@ pub struct View {
     pub balances: BTreeMap<String, u128>,
     /// The gas that a byte of a transaction costs.
     pub byte_gas: u64,
-    /// The simulated gas of nonces, or why they fail. The key also says whether a nonce is cancelled.
-    pub gas: BTreeMap<(u64, bool), Result<u64, String>>,
+    /// The simulated gas of nonces, or why they fail.
+    pub gas: BTreeMap<SimulationKey, Result<u64, String>>,
     /// A nonce that an unknown transaction has used, although its ballot still waits.
     pub foreign: Option<u64>,
     /// Says that the fee asset cannot be transferred, if that was found after a failed simulation.
@@ -58,13 +59,29 @@ pub struct Terms {
     pub ceilings: Ceilings,
 }
 
+/// A transaction whose gas a plan needs.
+#[derive(Clone, Debug)]
+pub struct Simulation {
+    /// Where the result belongs in [`View::gas`].
+    pub key: SimulationKey,
+    /// What to simulate.
+    pub transaction: Transaction,
+}
+
+/// The balances when this node first considered a handover, which must move at least these. If it
+/// had to move the current balances, anybody could block it with a stream of small deposits.
+#[derive(Clone, Debug)]
+struct HandoverFloor {
+    nonce: u64,
+    balances: Amounts,
+}
+
 /// Makes plans.
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
     evidence: Evidence,
     refusal: Option<String>,
-    /// The balances that a handover must move at least. Deposits can raise them at any time.
-    floor: Option<(u64, Amounts)>,
+    floor: Option<HandoverFloor>,
 }
 
 /// The nonce that the chain executes next, or `None` if the account has not reached its start.
@@ -90,10 +107,11 @@ pub fn account_trouble(work: &Work, view: &View) -> Option<String> {
                 work.rules.chain().start
             ));
         }
+        // If the chain is ahead of the log, a transaction without a ballot has used a sequence.
         Some(next) => work
             .lost_nonce
             .or(view.foreign)
-            .or((next > work.next_nonce).then_some(work.next_nonce))?,
+            .or(work.next_nonce.filter(|unreserved| next > *unreserved))?,
     };
     Some(format!(
         "a transaction that this node's log does not explain has used the account's sequence {}: check \
@@ -105,15 +123,17 @@ pub fn account_trouble(work: &Work, view: &View) -> Option<String> {
 /// Whether this node would sign a further attempt. A node that sends nothing gets no evidence from
 /// mempools, so it considers the replacements that others propose.
 fn is_open(work: &Work, demand: Demand<'_>, rivals: &[&Attempt]) -> bool {
-    let replaces =
-        |it: &&Attempt| !it.is_complete() && Some(price_of(it)) > demand.best.map(price_of);
-    !demand.is_met() || !work.submits && rivals.iter().any(replaces)
+    let replaces = |rival: &&Attempt| {
+        !rival.is_complete() && Some(price_of(rival)) > demand.best.map(price_of)
+    };
+    !demand.is_met() || (!work.submits && rivals.iter().any(replaces))
 }
 
 /// The waiting nonces from the chain's next one on.
 fn window<'a>(work: &'a Work, view: &View) -> impl Iterator<Item = (u64, &'a Item)> + use<'a> {
-    let nonces = next_nonce(work, view.sequence).unwrap_or(u64::MAX)..u64::MAX;
-    nonces
+    next_nonce(work, view.sequence)
+        .into_iter()
+        .flat_map(|first| first..u64::MAX)
         .take(WINDOW)
         .map_while(|nonce| Some((nonce, work.items.get(&nonce)?)))
 }
@@ -140,7 +160,7 @@ impl Planner {
                         format
                             .transfer(&value)
                             .ok()
-                            .and_then(|it| Some(it.token?.to_string())),
+                            .and_then(|transfer| Some(transfer.token?.to_string())),
                     );
                 }
                 Some(Order::HandOver { assets, .. }) => all.extend(assets),
@@ -152,8 +172,8 @@ impl Planner {
         all
     }
 
-    /// The transactions whose gas a plan needs, with their keys in [`View::gas`].
-    pub fn to_simulate(&self, work: &Work, view: &View) -> Vec<((u64, bool), Transaction)> {
+    /// The transactions whose gas a plan needs.
+    pub fn to_simulate(&self, work: &Work, view: &View) -> Vec<Simulation> {
         let rivals = work.rivals();
         let is_wanted = |nonce| {
             let rivals = rivals.get(&nonce).map_or(&[][..], Vec::as_slice);
@@ -174,13 +194,13 @@ impl Planner {
                 cancels,
                 coins,
             };
-            Some((
-                (nonce, cancels),
-                Transaction::of(work, nonce, item, parameters).ok()?,
-            ))
+            Some(Simulation {
+                key: SimulationKey { nonce, cancels },
+                transaction: Transaction::of(work, nonce, item, parameters).ok()?,
+            })
         };
         window(work, view)
-            .filter(|(nonce, it)| it.is_ready && is_wanted(*nonce))
+            .filter(|(nonce, item)| item.is_ready && is_wanted(*nonce))
             .filter_map(probe)
             .collect()
     }
@@ -198,65 +218,70 @@ impl Planner {
         let trouble = account_trouble(work, view);
         if let Some(why) = &trouble {
             // Cancellations go on, and say for themselves what they wait for.
-            let cancelled = window(work, view).filter(|it| it.1.task == Task::Cancel);
             let mut from = 0;
-            for nonce in cancelled.map(|it| it.0).chain([u64::MAX]) {
-                plan.wait(from..nonce, Cause::Account, why.clone());
-                from = nonce.saturating_add(1);
+            for (nonce, item) in window(work, view) {
+                if item.task == Task::Cancel {
+                    plan.wait(from..nonce, Cause::Account, why.clone());
+                    from = nonce.saturating_add(1);
+                }
             }
+            plan.wait(from..u64::MAX, Cause::Account, why.clone());
         }
         let detail = "its sequence is used, and it waits until t trustees have read the result";
         plan.wait(0..next.unwrap_or(0), Cause::Finality, detail.into());
         self.evidence.follow(next, view.height, terms.price);
         self.refusal = None;
 
-        let (mut funds, mut sending) = (Funds::new(work, &view.balances), Vec::new());
-        let (mut has_gap, mut is_paying) = (false, trouble.is_none());
+        let mut funds = Funds::new(work, &view.balances);
+        let mut sending = Vec::new();
+        let mut has_gap = false;
+        let mut is_paying = trouble.is_none();
         for (nonce, item) in window(work, view) {
             let rivals = rivals.get(&nonce).map_or(&[][..], Vec::as_slice);
             let demand = self.evidence.demand(nonce, rivals, view.height);
             // The mempool refuses a transaction that follows a gap.
             has_gap |= demand.best.is_none();
-            let best = demand.best.filter(|_| !has_gap);
-            sending.extend(best);
-            let mut wait = best.and_then(|it| self.describe(work, view, it));
+            let mut wait = None;
+            if !has_gap && let Some(best) = demand.best {
+                sending.push(best);
+                wait = self.describe(work, view, best);
+            }
+            // An obstacle holds up all later payments, because sequences are executed in order. A
+            // cancellation pays nobody, so it goes on, and it may be what removes the obstacle.
             if is_paying || item.task == Task::Cancel {
-                let simulated = view.gas.get(&(nonce, item.task == Task::Cancel));
-                let next = Next {
+                let simulated = view.gas.get(&SimulationKey::new(nonce, item.task));
+                let next = Conditions {
                     work,
                     view,
                     terms,
                     nonce,
                     item,
                     demand,
-                    simulated: simulated.and_then(|it| it.clone().ok()).unwrap_or(0),
+                    simulated_gas: simulated.and_then(|result| result.clone().ok()),
                     most_fee: funds.most_fee(item),
                 };
                 match self.advance(&mut plan, &next, rivals, &mut funds) {
                     Ok(None) => {}
-                    Ok(Some(status)) => {
-                        wait = Some(match wait {
-                            Some((cause, why)) => (
-                                cause,
-                                format!(
-                                    "{why}. It needs a replacement with a higher fee: {status}"
-                                ),
-                            ),
-                            None => (Cause::Signatures, status),
-                        })
-                    }
-                    Err((cause, why)) => {
-                        plan.wait(nonce..u64::MAX, cause, why);
+                    Ok(Some(status)) => match &mut wait {
+                        Some(wait) => {
+                            wait.detail += ". It needs a replacement with a higher fee: ";
+                            wait.detail += &status;
+                        }
+                        None => wait = Some(Wait::new(Cause::Signatures, status)),
+                    },
+                    Err(obstacle) => {
+                        plan.wait(nonce..u64::MAX, obstacle.cause, obstacle.detail);
                         is_paying = false;
                     }
                 }
             }
-            if let Some((cause, why)) = wait {
-                plan.wait(nonce..nonce + 1, cause, why);
+            if let Some(wait) = wait {
+                plan.wait(nonce..nonce + 1, wait.cause, wait.detail);
             }
         }
         self.evidence.set_sending(work, &sending);
-        plan.send.extend(sending.iter().map(|it| it.built.id));
+        plan.send
+            .extend(sending.iter().map(|attempt| attempt.built.id));
         plan.wait(
             0..u64::MAX,
             Cause::Turn,
@@ -266,9 +291,11 @@ impl Planner {
     }
 
     /// What an attempt that is being sent waits for, unless an earlier one was refused.
-    fn describe(&mut self, work: &Work, view: &View, attempt: &Attempt) -> Option<(Cause, String)> {
-        let sequence =
-            sequence_of(work, attempt.draft.nonces.start).filter(|_| self.refusal.is_none())?;
+    fn describe(&mut self, work: &Work, view: &View, attempt: &Attempt) -> Option<Wait> {
+        if self.refusal.is_some() {
+            return None;
+        }
+        let sequence = sequence_of(work, attempt.draft.nonces.start)?;
         let fee = Payments::of(work.rules.chain())
             .native()
             .write(attempt.built.fee.into());
@@ -278,7 +305,7 @@ impl Planner {
             why += ". If that lasts, add another endpoint, because this one may not reach the validators";
         }
         self.refusal = (cause == Cause::Unsent).then(|| why.clone());
-        Some((cause, why))
+        Some(Wait::new(cause, why))
     }
 
     /// Plans the proposal and the signatures for one nonce. If this node wants a new attempt, it says
@@ -286,11 +313,11 @@ impl Planner {
     fn advance(
         &mut self,
         plan: &mut Plan,
-        next: &Next<'_>,
+        next: &Conditions<'_>,
         rivals: &[&Attempt],
         funds: &mut Funds<'_>,
-    ) -> Result<Option<String>, (Cause, String)> {
-        let Next {
+    ) -> Result<Option<String>, Wait> {
+        let Conditions {
             work,
             view,
             nonce,
@@ -298,19 +325,22 @@ impl Planner {
             demand,
             ..
         } = *next;
-        let (shape, simulated) = (
-            next.shape(),
-            view.gas.get(&(nonce, item.task == Task::Cancel)),
-        );
+        let affordable = next.affordable_bid();
+        let simulated = view.gas.get(&SimulationKey::new(nonce, item.task));
         // While a mempool has the transaction, whatever prevents its replacement is not the obstacle.
-        let is_replaceable = shape.is_some() && matches!(simulated, Some(Ok(_)));
-        let kept = demand
-            .best
-            .filter(|it| demand.is_met() || !is_replaceable && self.evidence.is_held(&it.built.id));
+        let is_replaceable = affordable.is_some() && matches!(simulated, Some(Ok(_)));
+        let kept = demand.best.filter(|best| {
+            demand.is_met() || (!is_replaceable && self.evidence.is_held(&best.built.id))
+        });
         // The engine refuses a proposal above a ceiling, and names that ceiling.
-        let (gas, fee) = shape.unwrap_or_else(|| next.cheapest());
-        funds.take(nonce, item, kept.map_or(fee, |it| it.built.fee))?;
+        let bid = affordable.unwrap_or_else(|| next.cheapest_bid());
+        funds.take(
+            nonce,
+            item,
+            kept.map_or(bid.fee, |attempt| attempt.built.fee),
+        )?;
         match simulated {
+            // A transaction that fails would use up the sequence, and with it the payment's id.
             Some(Err(why)) if kept.is_none() => {
                 let advice = match item.task {
                     Task::Cancel => "wait until that changes",
@@ -320,20 +350,29 @@ impl Planner {
                     .frozen
                     .clone()
                     .unwrap_or_else(|| format!("its simulation fails ({why}): {advice}"));
-                Err((
+                Err(Wait::new(
                     Cause::Failure,
                     format!("nonce {nonce} is not signed, because {why}"),
                 ))
             }
             Some(Ok(_)) if item.is_ready && is_open(work, demand, rivals) => {
-                if item.task == Task::HandOver && self.floor.as_ref().is_none_or(|it| it.0 != nonce)
-                {
-                    self.floor = Some((nonce, view.balances.clone()));
+                let has_floor = self
+                    .floor
+                    .as_ref()
+                    .is_some_and(|floor| floor.nonce == nonce);
+                if item.task == Task::HandOver && !has_floor {
+                    self.floor = Some(HandoverFloor {
+                        nonce,
+                        balances: view.balances.clone(),
+                    });
                 }
-                let status = next.sign(plan, rivals, self.floor.as_ref().map(|it| &it.1));
-                plan.propose
-                    .extend(kept.is_none().then(|| next.draft((gas, fee))));
-                Ok(kept.is_none().then_some(status))
+                let floor = self.floor.as_ref().map(|floor| &floor.balances);
+                let status = next.sign(plan, rivals, floor);
+                if kept.is_some() {
+                    return Ok(None);
+                }
+                plan.propose.push(next.draft(bid));
+                Ok(Some(status))
             }
             _ => Ok(None),
         }

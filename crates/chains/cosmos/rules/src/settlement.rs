@@ -48,10 +48,11 @@ impl ChainRules for CosmosRules {
     }
 
     fn read(&self, chain: &ChainTarget) -> Result<Arc<dyn Settlement>, RulesError> {
-        let (payments, assets) = (Payments::of(chain), &chain.handover_assets);
+        let payments = Payments::of(chain);
+        let assets = &chain.handover_assets;
         let network = &payments.network;
-        if !consists_of(&chain.chain_id, 50, |it| {
-            it.is_ascii_alphanumeric() || "._-".contains(it)
+        if !consists_of(&chain.chain_id, 50, |letter| {
+            letter.is_ascii_alphanumeric() || "._-".contains(letter)
         }) {
             return wrong(
                 "chain.chain_id",
@@ -67,12 +68,12 @@ impl ChainRules for CosmosRules {
         if !is_denom(&network.denom) {
             return wrong("chain.cosmos.denom", "is not a valid denomination");
         }
-        if !consists_of(&network.symbol, 12, |it| it.is_ascii_alphabetic()) {
+        if !consists_of(&network.symbol, 12, |letter| letter.is_ascii_alphabetic()) {
             return wrong("chain.cosmos.symbol", "must be 1 to 12 letters");
         }
         within("chain.cosmos.decimals", network.decimals.into(), 0, 18)?;
         let has_native = assets.is_empty() || assets.contains(&network.denom);
-        if !has_native || assets.len() > MAX_DENOMS || !assets.iter().all(|it| is_denom(it)) {
+        if !has_native || assets.len() > MAX_DENOMS || !assets.iter().all(|denom| is_denom(denom)) {
             let why = format!(
                 "must be at most {MAX_DENOMS} denominations, including {}",
                 network.denom
@@ -119,12 +120,14 @@ impl Multisig for Cosmos {
     }
 
     fn summary(&self, rules: &Rules) -> Vec<(&'static str, String)> {
-        let (t, n, chain) = (rules.threshold(), rules.total(), rules.chain());
-        let (network, first) = (
-            &self.payments.network,
-            start_number(&chain.start).unwrap_or(0),
-        );
-        let keys = Account::of(rules).into_iter().flat_map(|it| &it.keys);
+        let t = rules.threshold();
+        let n = rules.total();
+        let chain = rules.chain();
+        let network = &self.payments.network;
+        let first = start_number(&chain.start).unwrap_or(0);
+        let keys = Account::of(rules)
+            .into_iter()
+            .flat_map(|account| &account.keys);
         vec![
             (
                 "chain",
@@ -142,7 +145,7 @@ impl Multisig for Cosmos {
             ),
             (
                 "public keys",
-                Vec::from_iter(keys.map(|(_, key)| key.to_string())).join(" "),
+                Vec::from_iter(keys.map(|member| member.key.to_string())).join(" "),
             ),
         ]
     }
@@ -186,7 +189,8 @@ impl AttemptRules for Cosmos {
     }
 
     fn verifies(&self, attempt: &Attempt, by: &NodeId, signature: &[u8]) -> bool {
-        Account::of(&attempt.rules).is_some_and(|it| it.verifies(by, attempt.built.id, signature))
+        Account::of(&attempt.rules)
+            .is_some_and(|account| account.verifies(by, attempt.built.id, signature))
     }
 
     fn assemble(&self, attempt: &Attempt) -> Option<Vec<u8>> {

@@ -9,6 +9,7 @@ use prost::Message as _;
 use quorate_crypto::{Ed25519Verifier, EthereumKey, SigningKey, make_member_record};
 use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Draft, Item, Task, Work};
 use quorate_protocol::multisig::FIRST_START;
+use quorate_protocol::multisig::SimulationKey;
 use quorate_protocol::payment::{PaymentFormat as _, Transfer};
 use quorate_protocol::rules::name_account;
 use quorate_protocol::wire::{
@@ -35,7 +36,7 @@ fn work_of(rules: &Arc<Rules>, payloads: Vec<(Task, Vec<u8>)>) -> Work {
         waited_ms: 0,
     };
     Work {
-        next_nonce: payloads.len() as u64,
+        next_nonce: Some(payloads.len() as u64),
         items: (0..).zip(payloads.into_iter().map(item)).collect(),
         ..Work::unknown(rules.clone())
     }
@@ -195,7 +196,9 @@ fn view() -> View {
         number: Some(9),
         balances: [("uatom".into(), 10_000_000), ("uusdc".into(), 7)].into(),
         byte_gas: 10,
-        gas: (0..3).map(|it| ((it, false), Ok(100_000))).collect(),
+        gas: (0..3)
+            .map(|nonce| (SimulationKey::new(nonce, Task::Pay), Ok(100_000)))
+            .collect(),
         ..View::default()
     }
 }

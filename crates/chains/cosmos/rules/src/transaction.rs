@@ -11,11 +11,13 @@ use sha2::{Digest as _, Sha256};
 
 use crate::account::Account;
 use crate::payments::{Payments, units_in};
-use crate::sdk::{Fee, MsgSend, One, Two, TxBody, TxRaw, two};
+use crate::sdk::{Any, AuthInfo, Fee, MsgSend, TxBody, TxRaw};
 
 /// Every tag has this bit, which makes it a height that no chain reaches. JavaScript can still hold
 /// such a number exactly.
 const TAGGED: u64 = 1 << 52;
+
+/// The tag of a cancellation has this bit. The bits below it are from the hash of the payload.
 const CANCELS: u64 = 1 << 51;
 
 /// The sequence of a nonce under the current starting point.
@@ -54,7 +56,8 @@ pub struct Transaction {
 
 /// An amount of a denomination.
 pub fn coin(denom: &str, units: u128) -> CosmosCoin {
-    let (denom, amount) = (denom.to_owned(), units.to_string());
+    let denom = denom.to_owned();
+    let amount = units.to_string();
     CosmosCoin { denom, amount }
 }
 
@@ -64,8 +67,9 @@ pub fn tag_of(payload: &[u8], cancels: bool) -> u64 {
     let hash = blake3::derive_key("quorate.cosmos.tag.v1", payload);
     let bits = hash[..8]
         .iter()
-        .fold(0, |all, it| all << 8 | u64::from(*it));
-    TAGGED | if cancels { CANCELS } else { 0 } | bits & (CANCELS - 1)
+        .fold(0, |all, byte| all << 8 | u64::from(*byte));
+    let kind = if cancels { CANCELS } else { 0 };
+    TAGGED | kind | (bits & (CANCELS - 1))
 }
 
 /// Whether a tag is that of a cancellation.
@@ -75,28 +79,32 @@ pub fn is_cancellation(tag: u64) -> bool {
 
 /// The tag of any transaction in a block.
 pub fn tag_in(raw: &[u8]) -> Option<u64> {
-    let body = TxBody::decode(&*One::decode(raw).ok()?.value);
+    let body = TxBody::decode(&*TxRaw::decode(raw).ok()?.body_bytes);
     Some(body.ok()?.timeout_height)
 }
 
 fn coins_json(coins: &[CosmosCoin]) -> String {
     let all = coins
         .iter()
-        .map(|it| format!(r#"{{"amount":"{}","denom":"{}"}}"#, it.amount, it.denom));
+        .map(|coin| format!(r#"{{"amount":"{}","denom":"{}"}}"#, coin.amount, coin.denom));
     Vec::from_iter(all).join(",")
 }
 
 impl Transaction {
     /// Reads a transaction in a block, if Quorate has built it. The account number and the sequence stay 0.
     pub fn read(raw: &[u8]) -> Option<Self> {
-        let Two { first, second } = Two::decode(raw).ok()?;
-        let body = TxBody::decode(&*first)
-            .ok()
-            .filter(|it| it.timeout_height / TAGGED == 1)?;
-        let send = MsgSend::decode(&*Two::decode(&**body.messages.first()?).ok()?.second).ok()?;
-        let fee = Fee::decode(&*Two::decode(&*second).ok()?.second).ok()?;
+        let raw = TxRaw::decode(raw).ok()?;
+        let body = TxBody::decode(&*raw.body_bytes).ok()?;
+        // `TAGGED` is the highest bit of every tag.
+        if !(TAGGED..2 * TAGGED).contains(&body.timeout_height) {
+            return None;
+        }
+        let message = Any::decode(body.messages.first()?.as_slice()).ok()?;
+        let send = MsgSend::decode(&*message.value).ok()?;
+        let auth_info = AuthInfo::decode(&*raw.auth_info_bytes).ok()?;
+        let fee = Fee::decode(&*auth_info.fee).ok()?;
         Some(Self {
-            to: send.to,
+            to: send.to_address,
             coins: send.amount,
             memo: String::from_utf8(body.memo).ok()?,
             tag: body.timeout_height,
@@ -108,15 +116,11 @@ impl Transaction {
 
     /// Whether it is a recovery, whose tag follows from its own content and not from a ballot.
     pub fn is_recovery(&self, rules: &Rules) -> bool {
-        self.tag
-            == tag_of(
-                &Self {
-                    tag: 0,
-                    ..self.clone()
-                }
-                .digest(rules),
-                false,
-            )
+        let untagged = Self {
+            tag: 0,
+            ..self.clone()
+        };
+        self.tag == tag_of(&untagged.digest(rules), false)
     }
 
     /// The transaction for a nonce. An error is a human-readable reason.
@@ -126,7 +130,8 @@ impl Transaction {
         item: &Item,
         parameters: CosmosAttempt,
     ) -> Result<Self, String> {
-        let (chain, cancels) = (work.rules.chain(), item.task == Task::Cancel);
+        let chain = work.rules.chain();
+        let cancels = item.task == Task::Cancel;
         let format = Payments::of(chain);
         let CosmosAttempt {
             account_number,
@@ -146,20 +151,23 @@ impl Transaction {
                     vec![coin(format.denom(None), 1)],
                     String::new(),
                 ),
+                // The payee and the amount come from the decided value, and never from the proposer.
                 Order::Pay { value, .. } if coins.is_empty() => {
-                    let it = format.transfer(&value)?;
+                    let transfer = format.transfer(&value)?;
+                    let denom = format.denom(transfer.token.as_ref());
                     (
-                        it.payee.to_string(),
-                        vec![coin(format.denom(it.token.as_ref()), it.units)],
-                        it.memo,
+                        transfer.payee.to_string(),
+                        vec![coin(denom, transfer.units)],
+                        transfer.memo,
                     )
                 }
+                // The chain refuses a list of coins that is empty or not sorted.
                 Order::HandOver { to, assets }
                     if !cancels
                         && !coins.is_empty()
                         && coins.is_sorted_by(|one, next| one.denom < next.denom)
-                        && coins.iter().all(|it| {
-                            assets.contains(&it.denom) && units_in(&it.amount).is_some()
+                        && coins.iter().all(|coin| {
+                            assets.contains(&coin.denom) && units_in(&coin.amount).is_some()
                         }) =>
                 {
                     (to, coins, String::new())
@@ -202,11 +210,12 @@ impl Transaction {
             ..
         } = self;
         let from = &rules.chain().account;
-        let (fee, coins) = (coins_json(&self.fee_coins(rules)), coins_json(&self.coins));
-        let escape = |it| match it {
-            '"' | '\\' => format!("\\{it}"),
-            '&' | '<' | '>' => format!("\\u{:04x}", u32::from(it)),
-            _ => it.to_string(),
+        let fee = coins_json(&self.fee_coins(rules));
+        let coins = coins_json(&self.coins);
+        let escape = |letter| match letter {
+            '"' | '\\' => format!("\\{letter}"),
+            '&' | '<' | '>' => format!("\\u{:04x}", u32::from(letter)),
+            _ => letter.to_string(),
         };
         let memo = String::from_iter(self.memo.chars().map(escape));
         let send = format!(r#"{{"amount":[{coins}],"from_address":"{from}","to_address":"{to}"}}"#);
@@ -222,21 +231,21 @@ impl Transaction {
 
     /// The same after an upgrade has changed the chain's id, unless that id is not valid.
     pub fn digest_on(&self, rules: &Rules, chain_id: &str) -> Option<[u8; 32]> {
-        let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
         let is_valid = !chain_id.is_empty() && chain_id.chars().all(is_plain);
         is_valid.then(|| Sha256::digest(self.sign_doc(rules, chain_id)).into())
     }
 
     /// The bytes to send, if at least t members have signed.
     pub fn signed(&self, rules: &Rules, signatures: &BTreeMap<NodeId, Vec<u8>>) -> Option<Vec<u8>> {
-        let (signer, signature) = Account::of(rules)?.witness(self.sequence, signatures)?;
+        let witness = Account::of(rules)?.witness(self.sequence, signatures)?;
         let send = MsgSend {
-            from: rules.chain().account.clone(),
-            to: self.to.clone(),
+            from_address: rules.chain().account.clone(),
+            to_address: self.to.clone(),
             amount: self.coins.clone(),
         };
         let body = TxBody {
-            messages: vec![two("/cosmos.bank.v1beta1.MsgSend", send.encode_to_vec())],
+            messages: vec![Any::pack("/cosmos.bank.v1beta1.MsgSend", &send).encode_to_vec()],
             memo: self.memo.clone().into(),
             timeout_height: self.tag,
         };
@@ -244,17 +253,23 @@ impl Transaction {
             amount: self.fee_coins(rules),
             gas_limit: self.gas,
         };
+        let auth_info = AuthInfo {
+            signer_infos: vec![witness.signer_info.encode_to_vec()],
+            fee: fee.encode_to_vec(),
+        };
         let raw = TxRaw {
-            body: body.encode_to_vec(),
-            auth_info: two(signer, fee.encode_to_vec()),
-            signature,
+            body_bytes: body.encode_to_vec(),
+            auth_info_bytes: auth_info.encode_to_vec(),
+            signatures: vec![witness.signature.encode_to_vec()],
         };
         Some(raw.encode_to_vec())
     }
 
     /// The bytes for a simulation, which counts the gas for signatures but does not verify them.
     pub fn unsigned(&self, rules: &Rules) -> Option<Vec<u8>> {
-        let blanks = rules.members().map(|it| (it.node_id.clone(), vec![0; 64]));
+        let blanks = rules
+            .members()
+            .map(|member| (member.node_id.clone(), vec![0; 64]));
         self.signed(rules, &blanks.collect())
     }
 }

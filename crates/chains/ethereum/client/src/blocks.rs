@@ -13,7 +13,8 @@ use quorate_chain::{Trouble, TroubleKind};
 
 /// An endpoint that is more than this many blocks and seconds behind the others is asked
 /// after them. Blocks alone would not do, because three of Arbitrum's take under a second.
-const BEHIND: (u64, u64) = (3, 3);
+const BEHIND_BLOCKS: u64 = 3;
+const BEHIND_SECONDS: u64 = 3;
 
 /// A latest block of this age shows that the endpoint does not follow the chain.
 const STALE_SECONDS: u64 = 300;
@@ -101,7 +102,7 @@ pub(super) async fn latest(
     for (of, host, block) in all {
         let behind = latest.number.0 - block.number.0;
         let seconds = latest.timestamp.0.saturating_sub(block.timestamp.0);
-        if behind > BEHIND.0 && seconds > BEHIND.1 {
+        if behind > BEHIND_BLOCKS && seconds > BEHIND_SECONDS {
             endpoints.server(of).put_last(None);
             left_out.insert(
                 host.clone(),

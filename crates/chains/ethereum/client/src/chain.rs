@@ -106,11 +106,16 @@ impl Ethereum {
                 options.max_fee_gwei,
             )
         });
-        let (ours, dir) = (endpoints.clone(), options.data_dir.as_deref());
         let demand = Arc::new(Demand::default());
-        let pace = (demand.clone(), options.requests.idle_gap());
-        let follower = Follower::new(ours, owners.subscribe(), safe.clone(), dir, pace)
-            .map_err(ChainError::Settings)?;
+        let follower = Follower::new(
+            endpoints.clone(),
+            owners.subscribe(),
+            safe.clone(),
+            options.data_dir.as_deref(),
+            demand.clone(),
+            options.requests.idle_gap(),
+        )
+        .map_err(ChainError::Settings)?;
         let view = follower.view();
         let deliverer = terms.map(|terms| Deliverer::spawn(terms, follower.heads()));
         let mut tasks = JoinSet::new();
@@ -161,7 +166,11 @@ impl Ethereum {
                 return Err(why.detail.clone());
             }
             // A command cannot wait for a pruned node's readings to become final. It signs nothing.
-            let newest = view.recent.at_most(u64::MAX).filter(|_| self.is_command);
+            let newest = if self.is_command {
+                view.recent.newest()
+            } else {
+                None
+            };
             let (last, latest) = view
                 .last
                 .or(newest)
@@ -179,7 +188,7 @@ impl Ethereum {
         });
         let mut question = question.await.map_err(|error| error.to_string())??;
         if nonce >= question.last.nonce {
-            let final_block = question.last.number;
+            let final_block = Some(question.last.number);
             return Ok(Sighting::Unused { final_block });
         }
         // Most looks end above, so the hash is computed only here.

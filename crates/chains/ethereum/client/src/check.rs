@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::Options;
 use super::account::{self, number_in};
 use super::blocks::{self, Header, LeftOut, by_hash};
-use super::deliverer::terms::{Terms, low};
+use super::deliverer::terms::{PaymentCost, Terms, low};
 use super::encoding::{Quantity, data, quantity};
 use super::events::{self, RANGES};
 use super::fees::{Fees, cap_for, words};
@@ -308,7 +308,7 @@ async fn delivery(
     let (gas, input, plain) =
         first.map_or((least, Vec::new(), 0), |it| (it.gas, it.data, it.plain));
     let l1_fee = terms.wallet.l1_fee(input.len()).await?;
-    let wallet = terms.describe(&standing, (plain, l1_fee));
+    let wallet = terms.describe(&standing, PaymentCost { plain, l1_fee });
     let cap = Some(cap_for(gas, u128::MAX)).filter(|it| *it >= standing.price());
     let fees = standing
         .bidding(terms.ceiling.min(cap.unwrap_or(u128::MAX)))

@@ -14,14 +14,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use self::books::Books;
-use self::queue::{Next, Queue, Refused, UnderWay};
-use self::terms::{Terms, low};
+use self::queue::{Gap, Next, Queue, Refused, UnderWay};
+use self::terms::{PaymentCost, Terms, low};
 use super::Head;
 use super::courier::Bundle;
 use super::encoding::quantity;
 use super::fees::{Fees, cap_for, words};
-use super::follower::pace::QUICK;
-use super::gas::{self, GasError, Simulator};
+use super::follower::pace::LONGEST_QUICK;
+use super::gas::{self, FittedBundle, GasError, Simulator};
 use super::refusal::Refusal;
 use super::rpc::RpcError;
 use super::wallet::{Call, Standing};
@@ -32,7 +32,7 @@ const IDLE: u64 = 25;
 
 /// A head that is older than this is not acted on. An approval wakes the follower, so a new
 /// head comes soon.
-const FRESH: Duration = QUICK.1.saturating_add(Duration::from_secs(2));
+const FRESH: Duration = LONGEST_QUICK.saturating_add(Duration::from_secs(2));
 
 /// About how many bytes the transaction of one payment has, for the forecast of L1 fees.
 const PAYMENT_LEN: usize = 1_200;
@@ -97,7 +97,9 @@ impl Deliverer {
                     worker.is_done = false;
                 }
                 let head = *heads.borrow_and_update();
-                if let Some(head) = head.filter(|_| shown.elapsed() < FRESH) {
+                if let Some(head) = head
+                    && shown.elapsed() < FRESH
+                {
                     worker.turn(&head).await;
                 }
             }
@@ -139,6 +141,20 @@ struct Offer {
     fees: Fees,
 }
 
+/// A transaction whose gas was not enough for all its payments.
+#[derive(Clone, Copy)]
+struct Shortfall {
+    carried: u64,
+    executed: u64,
+}
+
+/// What keeps the next payment from being sent.
+struct Holdup {
+    trouble: Trouble,
+    /// The step since which this or another trouble has done so.
+    since: u64,
+}
+
 struct Worker {
     terms: Terms,
     inbox: mpsc::UnboundedReceiver<Delivery>,
@@ -150,14 +166,13 @@ struct Worker {
     is_done: bool,
     /// A payment in hand was cancelled since the last turn began.
     has_cancellation: bool,
-    /// How many payments the last transaction had, and how many its gas was enough for.
-    short: Option<(u64, u64)>,
+    /// Set if the last transaction left some of its payments out.
+    short: Option<Shortfall>,
     /// The most payments in one bundle. A refusal halves it, because size may be the cause.
     most_payments: usize,
     /// The gas of a plain payment and its L1 fee, as last measured.
-    prices: Option<(u64, u128)>,
-    /// What keeps the next payment from going, and since which step.
-    held: Option<(Trouble, u64)>,
+    prices: Option<PaymentCost>,
+    held: Option<Holdup>,
     wallet: Option<Wallet>,
     says: watch::Sender<Status>,
 }
@@ -189,8 +204,8 @@ impl Worker {
                      {error}. If this lasts, add or switch to another endpoint"
                 ))),
             };
-            let since = self.held.as_ref().map(|(_, since)| *since);
-            self.held = held.map(|trouble| (trouble, since.unwrap_or(head.step)));
+            let since = self.held.as_ref().map_or(head.step, |held| held.since);
+            self.held = held.map(|trouble| Holdup { trouble, since });
         }
         self.report(head);
     }
@@ -215,9 +230,15 @@ impl Worker {
         let wallet = self.terms.wallet.standing(&quantity(head.number)).await?;
         let done = self.queue.settle(head, wallet.nonce);
         if let Some(done) = &done {
-            let (from, until) = done.carries;
+            let from = done.carries.start;
+            let until = done.carries.end;
+            let carried = until - from;
+            // The courier stops without an error when gas runs short, so only the nonce shows how far it got.
             let gone = head.nonce.clamp(from, until) - from;
-            self.short = (gone < until - from).then_some((until - from, gone));
+            self.short = (gone < carried).then_some(Shortfall {
+                carried,
+                executed: gone,
+            });
             // Manual: The transaction with a bundle was included in a block.
             tracing::info!(
                 nonce = done.nonce,
@@ -245,7 +266,7 @@ impl Worker {
             // Only the forecast depends on these. A delivery measures them again.
             let plain = self.simulator(head).plain().await.unwrap_or(0);
             let l1_fee = self.terms.wallet.l1_fee(PAYMENT_LEN).await.unwrap_or(0);
-            self.prices = Some((plain, l1_fee));
+            self.prices = Some(PaymentCost { plain, l1_fee });
         }
         self.wallet = Some(
             self.terms
@@ -276,9 +297,15 @@ impl Worker {
         )
     }
 
+    /// Sends the same bytes again, unless they make a payment that has been given up meanwhile.
     async fn repeat(&mut self, head: &Head) {
         self.take_approvals();
-        let Some(sent) = self.queue.under_way().as_mut().filter(|it| !it.is_outdated) else {
+        let Some(sent) = self
+            .queue
+            .under_way()
+            .as_mut()
+            .filter(|sent| !sent.is_outdated)
+        else {
             return;
         };
         let answer = self.terms.wallet.send(&sent.signed.raw).await;
@@ -321,9 +348,11 @@ impl Worker {
         if self.has_cancellation {
             return Ok(());
         }
-        let (from, until) = (head.nonce, head.nonce + bundle.len() as u64);
+        let from = head.nonce;
+        let until = from + bundle.len() as u64;
         let answer = self.terms.wallet.send(&signed.raw).await;
-        let (nonce, hash) = (wallet.nonce, hex::encode(signed.hash));
+        let nonce = wallet.nonce;
+        let hash = hex::encode(signed.hash);
         match &answer {
             Ok(()) => {
                 // Manual: The node sent a bundle of signed payments, as one transaction from its
@@ -345,7 +374,7 @@ impl Worker {
                 }
             }
         }
-        let sent = UnderWay::new(nonce, (from, until), (fees, extra), signed, head.step);
+        let sent = UnderWay::new(nonce, from..until, fees, extra, signed, head.step);
         self.queue.sent(sent, answer.err().as_ref());
         Ok(())
     }
@@ -393,6 +422,7 @@ impl Worker {
                 .max(futile.extra.saturating_mul(4))
                 .min(shares.room)
         });
+        // With no more gas than last time, another transaction would only drain the wallet.
         if let Some(futile) = futile.filter(|futile| extra <= futile.extra) {
             return Err(blocked(format!(
                 "{} transactions of this node did not move the account's nonce {nonce}, although \
@@ -404,6 +434,7 @@ impl Worker {
         }
         let mut whole = bundle(extra);
         let least = whole.first(1).least_gas();
+        // The L1 fee grows with the data, so a wallet that cannot pay it sends fewer payments.
         let l1_fee = loop {
             let fee = terms.wallet.l1_fee(whole.data().len()).await;
             let fee = fee.map_err(|error| failed(error.into()))?;
@@ -415,13 +446,14 @@ impl Worker {
         // The balance and the endpoints' limit act as a lower ceiling. Merely cutting the fee cap would
         // make a replacement that every pool refuses.
         let cap = cap_for(least, wallet.balance.saturating_sub(l1_fee));
-        let fees = match (wallet.price()..fees.max)
-            .contains(&cap)
-            .then(|| self.queue.next(head, wallet, cap, is_lost))
-        {
-            Some(Next::Send(lower)) => lower,
-            Some(Next::Repeat | Next::Wait) => return Ok(None),
-            _ => fees,
+        let fees = if (wallet.price()..fees.max).contains(&cap) {
+            match self.queue.next(head, wallet, cap, is_lost) {
+                Next::Send(lower) => lower,
+                Next::Repeat | Next::Wait => return Ok(None),
+                Next::TooDear | Next::Stuck(_) | Next::Forget => fees,
+            }
+        } else {
+            fees
         };
         let needs = fees.cost(least).saturating_add(l1_fee);
         if wallet.balance < needs {
@@ -432,15 +464,19 @@ impl Worker {
             .min(fees.most_gas().max(least))
             .min(head.network.max_gas);
         let fitted = chain.fit(&whole, most).await;
-        let (bundle, gas) =
-            fitted.map_err(|error| match most == affordable && error.is_verdict() {
-                true => terms.too_poor(wallet, fees.cost(most.saturating_add(extra))),
-                false => failed(error.into()),
-            })?;
-        self.prices = Some((
-            shares.plain,
-            self.prices.map_or(l1_fee, |(_, l1_fee)| l1_fee),
-        ));
+        let FittedBundle { bundle, gas } = fitted.map_err(|error| {
+            // If the balance has set the gas limit, a failed simulation points to the wallet.
+            if most == affordable && error.is_verdict() {
+                terms.too_poor(wallet, fees.cost(most.saturating_add(extra)))
+            } else {
+                failed(error.into())
+            }
+        })?;
+        self.prices = Some(PaymentCost {
+            plain: shares.plain,
+            // The forecast is for one payment, whereas this L1 fee is for a whole bundle.
+            l1_fee: self.prices.map_or(l1_fee, |known| known.l1_fee),
+        });
         // The last estimate was too low, so this one is not trusted.
         let gas = if self.short.is_some() { most } else { gas };
         Ok(Some(Offer {
@@ -456,11 +492,14 @@ impl Worker {
         let mut troubles = Vec::new();
         // What passes by itself within one step is not worth telling.
         let waits = self.waits(head);
-        let is_told = |held: &&(Trouble, u64)| waits && held.1 < head.step;
-        let held = self.held.as_ref().filter(is_told);
-        troubles.extend(held.map(|(trouble, _)| trouble.clone()));
-        if let Some(Refused { kind, words, times }) =
-            self.queue.refused().filter(|it| waits && it.times > 1)
+        let held = match &self.held {
+            Some(held) if waits && held.since < head.step => Some(&held.trouble),
+            _ => None,
+        };
+        troubles.extend(held.cloned());
+        if waits
+            && let Some(Refused { kind, words, times }) = self.queue.refused()
+            && *times > 1
         {
             let words = words.trim_end_matches(kind.advice()).trim_end_matches(". ");
             troubles.push(refused(format!(
@@ -469,10 +508,9 @@ impl Worker {
                 kind.advice()
             )));
         }
-        if let Some(fees) = self
-            .queue
-            .lingering(head)
-            .filter(|_| waits && held.is_none())
+        if let Some(fees) = self.queue.lingering(head)
+            && waits
+            && held.is_none()
         {
             troubles.push(blocked(format!(
                 "the endpoint has accepted this node's transaction with a tip of {}, but no block \
@@ -481,7 +519,7 @@ impl Worker {
                 words(fees.tip)
             )));
         }
-        if let Some((nonce, since)) = self.queue.gap()
+        if let Some(Gap { nonce, since }) = self.queue.gap()
             && head.step.saturating_sub(since) >= queue::PATIENCE
         {
             let t = self.terms.threshold();
@@ -492,7 +530,9 @@ impl Worker {
                 self.queue.waiting(head)
             )));
         }
-        if let Some(futile) = self.queue.futile(head).filter(|_| held.is_none()) {
+        if let Some(futile) = self.queue.futile(head)
+            && held.is_none()
+        {
             troubles.push(blocked(format!(
                 "this node's last transaction did not move the account's nonce {}, although it \
                  succeeded in the endpoint's simulation. The node tries again in {} blocks or \
@@ -500,14 +540,19 @@ impl Worker {
                 head.nonce,
                 futile.until.saturating_sub(head.step)
             )));
-        } else if let Some((all, gone @ 1..)) = self.short.filter(|_| waits) {
+        } else if let Some(Shortfall { carried, executed }) = self.short
+            && executed > 0
+            && waits
+        {
             troubles.push(blocked(format!(
                 "the endpoint's estimate was too low, so the last transaction had gas for only \
-                 {gone} of its {all} payments. The next transaction gets more gas"
+                 {executed} of its {carried} payments. The next transaction gets more gas"
             )));
         }
-        let is_empty = held.is_some_and(|(trouble, _)| trouble.kind == TroubleKind::WalletLow);
-        troubles.extend(self.wallet.as_ref().filter(|_| !is_empty).and_then(low));
+        let is_empty = held.is_some_and(|trouble| trouble.kind == TroubleKind::WalletLow);
+        if !is_empty {
+            troubles.extend(self.wallet.as_ref().and_then(low));
+        }
         if let Some(nonce) = self.books.unexpected(head) {
             let detail = format!(
                 "something else sends from the wallet {}: this node did not send the transaction \

@@ -56,7 +56,7 @@ pub(super) struct Events {
     account: ChainAddress,
     /// Held during each query, so that payments which need the same blocks share one.
     scan: tokio::sync::Mutex<Scan>,
-    found: Mutex<Found>,
+    found: Mutex<FoundEvents>,
 }
 
 #[derive(Default)]
@@ -71,7 +71,7 @@ struct Scan {
 }
 
 #[derive(Default)]
-struct Found {
+struct FoundEvents {
     /// By the Safe's own hash of the transaction.
     events: HashMap<Word, Event>,
     /// What the audit record has not been given yet.
@@ -80,7 +80,8 @@ struct Found {
 
 /// The hashes that name the two events: success, then failure.
 fn topics() -> [Word; 2] {
-    ["Success", "Failure"].map(|it| keccak(&[format!("Execution{it}(bytes32,uint256)").as_bytes()]))
+    ["Success", "Failure"]
+        .map(|result| keccak(&[format!("Execution{result}(bytes32,uint256)").as_bytes()]))
 }
 
 /// Asks every endpoint for the account's events in these blocks.
@@ -101,7 +102,9 @@ pub(super) async fn query(
 /// As in `Pool::shown`, events are missing only if no endpoint of this network says "not now".
 fn missing(all: Vec<RpcError>) -> Result<Kept<()>, RpcError> {
     let said = Vec::from_iter(all.iter().map(RpcError::to_string)).join("; ");
-    let may_come = all.iter().any(|it| matches!(it, RpcError::Unavailable(_)));
+    let may_come = all
+        .iter()
+        .any(|error| matches!(error, RpcError::Unavailable(_)));
     match RpcError::combined(all) {
         _ if may_come => Err(RpcError::Unavailable(said)),
         RpcError::Refused { .. } => Ok(Err(said)),
@@ -187,7 +190,7 @@ impl Events {
         }
         let mut scan = self.scan.lock().await;
         if known().is_none() && scan.next(block..=block).is_some() {
-            if let Some((_, read)) = scan.missed.clone().filter(|it| it.0.elapsed() < PAUSE) {
+            if let Some((_, read)) = scan.missed.clone().filter(|(at, _)| at.elapsed() < PAUSE) {
                 return Ok(read?.map(|()| None));
             }
             let read = self.read(&mut scan, &(block..=block)).await;
@@ -216,7 +219,8 @@ impl Events {
         scan: &mut Scan,
         blocks: &RangeInclusive<u64>,
     ) -> Result<(), Vec<RpcError>> {
-        let (mut logs, mut errors) = (None::<Vec<Log>>, Vec::new());
+        let mut logs: Option<Vec<Log>> = None;
+        let mut errors = Vec::new();
         for (_, answer) in query(&self.endpoints, &self.account, blocks).await {
             match answer {
                 Ok(answer) => logs.get_or_insert_default().extend(answer),
@@ -228,19 +232,20 @@ impl Events {
         };
         let mut found = self.found.lock();
         if found.events.len() >= KEPT {
-            *found = Found::default();
+            *found = FoundEvents::default();
             scan.done.clear();
         }
         let [success, failure] = topics();
         for log in logs {
-            let in_data = log.data.as_ref().and_then(|it| it.0.first_chunk());
+            let in_data = log.data.as_ref().and_then(|data| data.0.first_chunk());
             // Safe 1.3.0 does not index the hash.
             let (([Bytes(what), Bytes(hash)], _) | ([Bytes(what)], Some(hash))) =
                 (&log.topics[..], in_data)
             else {
                 continue;
             };
-            let (what, hash) = (*what, *hash);
+            let what = *what;
+            let hash = *hash;
             if ![success, failure].contains(&what) || !blocks.contains(&log.block_number.0) {
                 continue;
             }
@@ -250,7 +255,7 @@ impl Events {
                 transaction: log.transaction_hash.map(|hash| hash.0),
             };
             let is_new = found.events.insert(hash, event) != Some(event);
-            if let Some(chain_tx_hash) = event.transaction.filter(|_| is_new) {
+            if is_new && let Some(chain_tx_hash) = event.transaction {
                 found.unrecorded.push(ChainTransaction {
                     tx_hash: hash,
                     chain_tx_hash: chain_tx_hash.into(),

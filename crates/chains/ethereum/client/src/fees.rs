@@ -123,13 +123,9 @@ impl Bidding {
 
     /// An eighth more tip, up to `most`, for a refused transaction whose fee cap cannot rise.
     pub(super) fn tip_only(self, old: Fees, most: u128) -> Option<Fees> {
-        let (max, tip) = (
-            self.ceiling,
-            old.raised(self.market, u128::MAX)?
-                .tip
-                .min(most)
-                .min(self.ceiling),
-        );
+        let max = self.ceiling;
+        let unlimited = old.raised(self.market, u128::MAX)?;
+        let tip = unlimited.tip.min(most).min(max);
         (tip > old.tip && self.price() <= max).then_some(Fees { max, tip })
     }
 
@@ -145,6 +141,7 @@ impl Bidding {
                 ..new
             }),
             _ if self.exceeds(old) => Some(new),
+            // Any other refusal says nothing about the fee.
             Some(_) => None,
             // The endpoint may have lost it, or the blocks may be empty. Room under the ceiling is kept
             // for a cancellation and for a rise of the price.

@@ -38,7 +38,10 @@ use quorate_chain::{Trouble, TroubleKind};
 
 /// Finality is late after twice as many blocks as it usually takes, but never before this many
 /// blocks and seconds.
-const LATE: (u64, f64) = (16, 90.0);
+const LATE: Lag = Lag {
+    blocks: 16,
+    seconds: 90.0,
+};
 
 /// An account can only change by a transaction that moves its nonce. It is checked without
 /// such a transaction too, once in this many requests of the idle allowance: hourly by default.
@@ -93,18 +96,30 @@ pub(super) struct Follower {
     highest: u64,
     /// How many blocks it usually takes until one is final.
     depth: u64,
-    /// The largest distance of the current final block from the latest, in seconds and blocks.
-    age: (f64, u64),
+    /// The largest distance of the current final block from the latest.
+    age: Lag,
     checked: Option<Checked>,
     steps: Steps,
     heads: watch::Sender<Option<Head>>,
 }
 
+/// How far a final block is behind the latest block.
+#[derive(Default)]
+struct Lag {
+    blocks: u64,
+    seconds: f64,
+}
+
+/// The height of a block, and the account's nonce there.
+struct Position {
+    number: u64,
+    nonce: u64,
+}
+
 /// When the account was last checked.
 struct Checked {
     at: Instant,
-    /// The height of the block, and the account's nonce there.
-    block: (u64, u64),
+    block: Position,
     /// The endpoints had no state of the final block, so the latest was checked instead.
     was_pruned: bool,
 }
@@ -140,7 +155,8 @@ impl Follower {
         owners: watch::Receiver<Ownership>,
         safe: Safe,
         data_dir: Option<&Path>,
-        (demand, idle_gap): (Arc<Demand>, Duration),
+        demand: Arc<Demand>,
+        idle_gap: Duration,
     ) -> Result<Self, String> {
         let file = data_dir.map(|dir| dir.join(FILE));
         let mut view = View {
@@ -158,7 +174,7 @@ impl Follower {
             highest: view.last.map_or(0, |last| last.number),
             view: watch::Sender::new(view),
             depth: 0,
-            age: (0.0, 0),
+            age: Lag::default(),
             checked: None,
             steps: Steps::default(),
             heads: watch::Sender::new(None),
@@ -188,18 +204,21 @@ impl Follower {
                 let head = self.head(&view);
                 self.heads.send_replace(head);
             }
-            if view.nonces() != before.nonces() {
+            if view.nonce != before.nonce || view.final_nonce() != before.final_nonce() {
                 self.demand.hurry();
             }
             // The wait for a new account ends by itself, and its operator is watching.
             if view
                 .account
                 .as_ref()
-                .is_some_and(|it| it.as_ref().is_err_and(|why| why.contains(NOT_FINAL)))
+                .is_some_and(|account| account.as_ref().is_err_and(|why| why.contains(NOT_FINAL)))
             {
                 self.demand.want(None);
             }
-            let is_stale = view.troubles.iter().any(|it| it.kind == TroubleKind::Stale);
+            let is_stale = view
+                .troubles
+                .iter()
+                .any(|trouble| trouble.kind == TroubleKind::Stale);
             failures = if view.is_away() || is_stale {
                 failures + 1
             } else {
@@ -239,7 +258,8 @@ impl Follower {
         let mut left_out = BTreeMap::new();
         let unsure = match blocks::latest(&self.endpoints, &mut left_out).await {
             Ok((_, latest)) if view.unsure.is_none() && self.is_known(view, &latest) => {
-                view.troubles.retain(|it| it.kind != TroubleKind::Stale);
+                view.troubles
+                    .retain(|trouble| trouble.kind != TroubleKind::Stale);
                 return view.troubles.extend(blocks::stale(&latest));
             }
             Ok((of, latest)) => self.take(view, of, latest, &mut left_out).await.err(),
@@ -254,7 +274,7 @@ impl Follower {
             Trouble::new(TroubleKind::EndpointLeftOut, detail)
         });
         let stale = view.latest.as_ref().and_then(blocks::stale);
-        let stale = stale.filter(|_| !view.is_away());
+        let stale = if view.is_away() { None } else { stale };
         view.troubles = left_out.chain(stale).chain(self.measure(view)).collect();
     }
 
@@ -308,7 +328,9 @@ impl Follower {
             self.accept(view, of, &block, tip).await?;
             let before = view.finalized.replace(block);
             if before.is_some_and(|before| before.number != block.number) {
-                (view.finality_seconds, self.depth) = std::mem::take(&mut self.age);
+                let age = std::mem::take(&mut self.age);
+                view.finality_seconds = age.seconds;
+                self.depth = age.blocks;
             }
         }
         self.check_account(view, &latest).await.map_err(away)
@@ -321,14 +343,20 @@ impl Follower {
         };
         let last = view.last.map_or(0, |last| last.nonce);
         let block = |is_pruned: bool| match is_pruned {
-            true => (latest.number.0, view.nonce),
-            false => (finalized.number.0, last),
+            true => Position {
+                number: latest.number.0,
+                nonce: view.nonce,
+            },
+            false => Position {
+                number: finalized.number.0,
+                nonce: last,
+            },
         };
         let is_due = self.checked.as_ref().is_none_or(|checked| {
-            let (number, nonce) = block(checked.was_pruned);
+            let Position { number, nonce } = block(checked.was_pruned);
             let is_old = checked.at.elapsed() >= self.idle_gap.saturating_mul(RECHECK);
-            let may_differ = nonce != checked.block.1 || is_old || view.account != Some(Ok(()));
-            number != checked.block.0 && may_differ
+            let may_differ = nonce != checked.block.nonce || is_old || view.account != Some(Ok(()));
+            number != checked.block.number && may_differ
         });
         if !is_due {
             return Ok(());
@@ -421,7 +449,7 @@ impl Follower {
         kept.map_err(|why| Trouble::new(TroubleKind::Away, why))?;
         view.finals.note(next);
         view.last = Some(next);
-        self.endpoints.servers().for_each(|it| it.doubt());
+        self.endpoints.servers().for_each(|server| server.doubt());
         Ok(())
     }
 
@@ -452,7 +480,8 @@ impl Follower {
         // A nonce never falls. If it is the same before and after a block, it is the same there.
         let tip = tip.filter(|tip| tip.number >= block.number.0);
         let is_unchanged = |nonce: u64| tip.is_some_and(|tip| tip.nonce == nonce);
-        let (height, least) = view.last.map_or((0, 0), |last| (last.number, last.nonce));
+        let height = view.last.map_or(0, |last| last.number);
+        let least = view.last.map_or(0, |last| last.nonce);
         if is_unchanged(least) {
             return Ok(Some(Reading::of(block, least)));
         }
@@ -466,7 +495,7 @@ impl Follower {
         while let Some(reading) = view
             .recent
             .at_most(block.number.0)
-            .filter(|it| it.number > height)
+            .filter(|reading| reading.number > height)
         {
             if self.is_in_chain(of, block, &reading).await? {
                 return Ok(Some(match is_unchanged(reading.nonce) {
@@ -497,15 +526,17 @@ impl Follower {
     /// Measures the chain's pace by its own timestamps, and says when finality is late.
     fn measure(&mut self, view: &mut View) -> Option<Trouble> {
         // The timestamp of a genesis is often 0, and says nothing about the pace.
-        let (latest, last) = (view.latest?, view.finalized.filter(|it| it.number.0 > 0)?);
+        let last = view.finalized.filter(|block| block.number.0 > 0)?;
+        let latest = view.latest?;
         let seconds = latest.timestamp.0.saturating_sub(last.timestamp.0) as f64;
         let blocks = latest.number.0.saturating_sub(last.number.0);
         view.block_seconds = block_seconds(&last, &latest).unwrap_or(view.block_seconds);
-        self.age = (self.age.0.max(seconds), self.age.1.max(blocks));
+        self.age.seconds = self.age.seconds.max(seconds);
+        self.age.blocks = self.age.blocks.max(blocks);
         if self.depth == 0 {
             self.depth = blocks;
         }
-        let late = blocks > LATE.0.max(2 * self.depth) && seconds > LATE.1;
+        let late = blocks > LATE.blocks.max(2 * self.depth) && seconds > LATE.seconds;
         late.then(|| {
             let detail = format!(
                 "the last {blocks} blocks are not final, although the usual number is {}: \
@@ -542,7 +573,9 @@ fn block_seconds(from: &Header, to: &Header) -> Option<f64> {
 
 impl View {
     fn is_unsure(&self, kind: TroubleKind) -> bool {
-        self.unsure.as_ref().is_some_and(|it| it.kind == kind)
+        self.unsure
+            .as_ref()
+            .is_some_and(|trouble| trouble.kind == kind)
     }
 
     fn is_away(&self) -> bool {
@@ -553,9 +586,9 @@ impl View {
         self.is_unsure(TroubleKind::FinalityBroken)
     }
 
-    /// The account's next nonce at the latest block and at the final one.
-    fn nonces(&self) -> (u64, Option<u64>) {
-        (self.nonce, self.last.map(|last| last.nonce))
+    /// The account's next nonce at the final block.
+    fn final_nonce(&self) -> Option<u64> {
+        self.last.map(|last| last.nonce)
     }
 
     fn tell_change(&self, now: &Self) {

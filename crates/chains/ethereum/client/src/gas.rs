@@ -52,8 +52,14 @@ pub(super) fn unused<const N: usize>() -> Result<[u8; N], RpcError> {
 pub(super) fn payload_of(safe: &Safe, call: &Call) -> Result<Vec<u8>, RpcError> {
     let invalid = |why: String| RpcError::Unavailable(format!("the call is not valid: {why}"));
     let tx_id = TxId::new(&hex::encode(unused::<16>()?)).map_err(|e| invalid(e.to_string()))?;
-    let (mut safe, mut call) = (safe.clone(), call.clone());
-    (safe.template, call.again) = (None, None);
+    let safe = Safe {
+        template: None,
+        ..safe.clone()
+    };
+    let call = Call {
+        again: None,
+        ..call.clone()
+    };
     let value = Voted::data(&call.to_value()).map_err(|e| invalid(e.to_string()))?;
     safe.payload(&tx_id, &value)
         .map_err(|e| invalid(e.to_string()))
@@ -100,6 +106,12 @@ pub(super) struct Shares {
     pub(super) room: u64,
     /// The gas of a plain payment's own transaction, without the Safe.
     pub(super) plain: u64,
+}
+
+/// A bundle that has succeeded in a simulation, and the gas that it needs.
+pub(super) struct FittedBundle {
+    pub(super) bundle: Bundle,
+    pub(super) gas: u64,
 }
 
 /// Simulates calls at the latest block.
@@ -173,7 +185,8 @@ impl Simulator<'_> {
     /// Measures the shares of a bundle that begins with this approval, which must be the
     /// account's next one.
     pub(super) async fn shares(&self, first: &Delivery) -> Result<Shares, GasError> {
-        let (account, max_gas) = (self.safe.account, self.network.max_gas);
+        let account = self.safe.account;
+        let max_gas = self.network.max_gas;
         let alone = |extra| Bundle::new(&account, [first], extra, self.network.max_len);
         let too_large = GasError::TooLarge {
             signed: first.gas,
@@ -217,11 +230,14 @@ impl Simulator<'_> {
 
     /// The longest beginning of a bundle that `most` gas are enough for, and the gas that it
     /// needs. An error is the reason why not even the first approval fits.
-    pub(super) async fn fit(&self, whole: &Bundle, most: u64) -> Result<(Bundle, u64), RpcError> {
-        let (mut good, mut bad, mut size) = (0, whole.len() + 1, whole.len());
+    pub(super) async fn fit(&self, whole: &Bundle, most: u64) -> Result<FittedBundle, RpcError> {
+        let mut good = 0;
+        let mut bad = whole.len() + 1;
+        let mut size = whole.len();
         let mut best = Err(RpcError::Unavailable(format!(
             "it needs more than {most} gas"
         )));
+        // Each step of the bisection costs a request, so it stops within an eighth of the best length.
         while bad - good > 1 + good / 8 {
             let part = whole.first(size);
             let least = part.least_gas();
@@ -230,9 +246,18 @@ impl Simulator<'_> {
             match least <= most {
                 false => bad = size,
                 true => match estimate.await {
-                    Ok(gas) => (good, best) = (size, Ok((part, gas.clamp(least, most)))),
+                    Ok(gas) => {
+                        good = size;
+                        best = Ok(FittedBundle {
+                            bundle: part,
+                            gas: gas.clamp(least, most),
+                        });
+                    }
                     // A slow endpoint may time out on a long bundle, and still estimate a short one.
-                    Err(error) => (bad, best) = (size, best.or(Err(error))),
+                    Err(error) => {
+                        bad = size;
+                        best = best.or(Err(error));
+                    }
                 },
             }
             size = good.midpoint(bad);

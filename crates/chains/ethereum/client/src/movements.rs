@@ -17,7 +17,7 @@ use tokio::sync::OnceCell;
 
 use super::encoding::{Bytes, Data, Quantity, data, quantity};
 use super::invalid;
-use super::rpc::Endpoints;
+use super::rpc::{Endpoints, RpcError};
 
 /// The logs of so many blocks are remembered, because neighbouring payments share their blocks.
 const REMEMBERED: usize = 8;
@@ -67,13 +67,14 @@ pub(super) fn units_in(bytes: &[u8]) -> Option<u128> {
 
 pub(super) fn addresses(tokens: &[Token]) -> Result<Vec<ChainAddress>, ChainError> {
     let all = tokens.iter().flatten();
-    all.map(|it| it.as_str().parse().map_err(invalid)).collect()
+    all.map(|token| token.as_str().parse().map_err(invalid))
+        .collect()
 }
 
 /// The parameters of a log query.
 pub(super) fn filter(sources: &[ChainAddress], (from, to): (u64, u64), topics: &Value) -> Value {
     json!([{
-        "address": Vec::from_iter(sources.iter().map(|it| it.to_lower())),
+        "address": Vec::from_iter(sources.iter().map(|source| source.to_lower())),
         "fromBlock": quantity(from),
         "toBlock": quantity(to),
         "topics": topics,
@@ -87,13 +88,16 @@ impl Log {
     }
 
     pub(super) fn place(&self) -> [u64; 3] {
-        [self.block_number, self.transaction_index, self.log_index].map(|it| it.0)
+        [self.block_number, self.transaction_index, self.log_index].map(|number| number.0)
     }
 
-    /// The direction in which the account's money has moved, and the other side.
-    fn flow(&self, account: ChainAddress) -> Option<(Flow, ChainAddress)> {
-        let (source, what) = (ChainAddress(self.address.0), self.topics.first()?.0);
-        let named = self.topics[1..].iter().map(|it| abi::read_address(&it.0));
+    /// How this log moves the account's money, if it does.
+    fn flow(&self, account: ChainAddress) -> Option<LoggedFlow<'_>> {
+        let source = ChainAddress(self.address.0);
+        let what = self.topics.first()?.0;
+        let named = self.topics[1..]
+            .iter()
+            .map(|topic| abi::read_address(&topic.0));
         let (from, to) = match named.collect::<Option<Vec<_>>>()?[..] {
             [from] if what == EVENTS.received => (from, source),
             [from, to] if what == EVENTS.transfer => (from, to),
@@ -101,28 +105,69 @@ impl Log {
             [from] if what == EVENTS.unwrap => (from, source),
             _ => return None,
         };
-        let arrival = (to == account).then_some((Flow::In, from));
-        (from == account).then_some((Flow::Out, to)).or(arrival)
+        let logged = |flow, counterparty| LoggedFlow {
+            log: self,
+            flow,
+            counterparty,
+        };
+        if from == account {
+            Some(logged(Flow::Out, to))
+        } else if to == account {
+            Some(logged(Flow::In, from))
+        } else {
+            None
+        }
+    }
+}
+
+/// A log that moves the account's money.
+struct LoggedFlow<'a> {
+    log: &'a Log,
+    flow: Flow,
+    counterparty: ChainAddress,
+}
+
+/// What two logs have in common if they may describe the same movement.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct MovementKey {
+    transaction: Word,
+    contract: [u8; 20],
+    is_incoming: bool,
+}
+
+impl LoggedFlow<'_> {
+    fn key(&self) -> MovementKey {
+        MovementKey {
+            transaction: self.log.transaction_hash.0,
+            contract: self.log.address.0,
+            is_incoming: self.flow == Flow::In,
+        }
     }
 }
 
 /// The account's movements in these logs.
 pub(super) fn of(logs: &[Log], account: ChainAddress) -> Vec<Movement> {
-    let neutral = |it: ChainAddress| Address::canonical(&it.to_string());
-    let all = logs.iter().filter_map(|it| Some((it, it.flow(account)?)));
-    let key = |it: &Log, flow| (it.transaction_hash.0, it.address.0, flow == Flow::In);
+    let neutral = |address: ChainAddress| Address::canonical(&address.to_string());
+    let all = logs.iter().filter_map(|log| log.flow(account));
     // Some wrapped ether also logs a transfer from or to the zero address, and must not count twice.
-    let minted = all.clone().filter(|(_, (_, other))| other.0 == [0; 20]);
-    let minted = BTreeSet::from_iter(minted.map(|(it, (flow, _))| key(it, flow)));
-    let movements = all.filter_map(|(log, (flow, other))| {
-        let token = Some(ChainAddress(log.address.0)).filter(|it| *it != account);
-        let is_echo = token.is_some() && log.topics.len() == 2 && minted.contains(&key(log, flow));
+    let minted = all
+        .clone()
+        .filter(|logged| logged.counterparty == ChainAddress::ZERO);
+    let minted = BTreeSet::from_iter(minted.map(|logged| logged.key()));
+    let movements = all.filter_map(|logged| {
+        let log = logged.log;
+        // The account itself logs the ether that it receives.
+        let token = Some(ChainAddress(log.address.0)).filter(|source| *source != account);
+        let is_wrap_or_unwrap = token.is_some() && log.topics.len() == 2;
+        if is_wrap_or_unwrap && minted.contains(&logged.key()) {
+            return None;
+        }
         Some(Movement {
-            flow,
+            flow: logged.flow,
             token: token.map(neutral),
             // Anybody can log transfers of nothing in both directions, to plant a familiar-looking address.
-            units: units_in(&log.data.0).filter(|it| *it > 0 && !is_echo)?,
-            counterparty: Some(neutral(other)),
+            units: units_in(&log.data.0).filter(|units| *units > 0)?,
+            counterparty: Some(neutral(logged.counterparty)),
             transaction: log.transaction_hash.0.into(),
             block: log.block_number.0,
         })
@@ -130,17 +175,32 @@ pub(super) fn of(logs: &[Log], account: ChainAddress) -> Vec<Movement> {
     movements.collect()
 }
 
-/// The logs of the Safe's transaction `hash`, and the position of the Ethereum transaction that
-/// carried it. They begin after the Safe's previous transaction, if both had the same carrier.
-fn share<'a>(logs: &'a [Log], account: ChainAddress, hash: &Word) -> Option<(&'a [Log], u64)> {
-    let is_end = |it: &Log| it.address.0 == account.0;
+/// The part of a block that belongs to one transaction of the Safe.
+struct TransactionLogs<'a> {
+    logs: &'a [Log],
+    /// The position in the block of the Ethereum transaction that carried it.
+    carrier: u64,
+}
+
+/// The logs of the Safe's transaction `hash`. They begin after the Safe's previous transaction, if
+/// both had the same carrier.
+fn share<'a>(logs: &'a [Log], account: ChainAddress, hash: &Word) -> Option<TransactionLogs<'a>> {
+    let is_end = |log: &Log| log.address.0 == account.0;
     // Safe 1.3.0 does not index the hash.
-    let names =
-        |it: &Log| it.topics.get(1).map(|it| &it.0).or(it.data.0.first_chunk()) == Some(hash);
-    let end = logs.iter().position(|it| is_end(it) && names(it))?;
+    let names = |log: &Log| {
+        log.topics
+            .get(1)
+            .map(|topic| &topic.0)
+            .or(log.data.0.first_chunk())
+            == Some(hash)
+    };
+    let end = logs.iter().position(|log| is_end(log) && names(log))?;
     let carrier = logs[end].transaction_index;
-    let mut shares = logs[..end].rsplit(|it| is_end(it) || it.transaction_index != carrier);
-    Some((shares.next()?, carrier.0))
+    let mut shares = logs[..end].rsplit(|log| is_end(log) || log.transaction_index != carrier);
+    Some(TransactionLogs {
+        logs: shares.next()?,
+        carrier: carrier.0,
+    })
 }
 
 #[derive(Deserialize)]
@@ -150,14 +210,30 @@ struct Carrier {
 }
 
 /// A block and some tokens, and their logs once they have been read.
-type Reading = ((u64, Vec<ChainAddress>), OnceCell<Vec<Log>>);
+struct BlockLogs {
+    block: u64,
+    tokens: Vec<ChainAddress>,
+    logs: OnceCell<Vec<Log>>,
+}
+
+/// Why the logs of a block were not read.
+enum LogsError {
+    /// The query has failed, and may succeed later.
+    Failed(RpcError),
+    /// No endpoint shows the logs, for this reason.
+    NotKept(String),
+}
+
+fn not_logged(block: u64) -> String {
+    format!("no log of block {block} names it")
+}
 
 /// Implements `Books::sent` with log queries, because endpoints drop their index of old receipts.
 pub(super) struct Sent {
     endpoints: Arc<Endpoints>,
     account: ChainAddress,
     /// The latest readings. Only the payments of one block wait for each other.
-    read: parking_lot::Mutex<VecDeque<Arc<Reading>>>,
+    read: parking_lot::Mutex<VecDeque<Arc<BlockLogs>>>,
 }
 
 impl Sent {
@@ -169,6 +245,62 @@ impl Sent {
         }
     }
 
+    /// The entry for a block and these tokens, which becomes the most recently used one.
+    fn remembered(&self, block: u64, tokens: Vec<ChainAddress>) -> Arc<BlockLogs> {
+        let mut read = self.read.lock();
+        let known = read
+            .iter()
+            .position(|entry| entry.block == block && entry.tokens == tokens)
+            .and_then(|at| read.remove(at));
+        let entry = known.unwrap_or_else(|| {
+            Arc::new(BlockLogs {
+                block,
+                tokens,
+                logs: OnceCell::new(),
+            })
+        });
+        read.push_front(entry.clone());
+        read.truncate(REMEMBERED);
+        entry
+    }
+
+    /// Reads where the Safe's transactions end in a block, and what the tokens log as sent by the Safe.
+    async fn read_logs(&self, entry: &BlockLogs, hash: &Word) -> Result<Vec<Log>, LogsError> {
+        let account = self.account;
+        let outgoing = [data(&EVENTS.transfer), data(&EVENTS.unwrap)];
+        let sender = data(&abi::address(&account));
+        let filters = &[
+            (vec![account], json!([EVENTS.ends.map(|end| data(&end))])),
+            (entry.tokens.clone(), json!([outgoing, sender])),
+        ];
+        let blocks = (entry.block, entry.block);
+        let lacks = &not_logged(entry.block);
+        let asked = self.endpoints.shown(|server| async move {
+            let mut all = Vec::new();
+            for (sources, topics) in filters {
+                // A query without addresses would match every contract.
+                if sources.is_empty() {
+                    continue;
+                }
+                let params = filter(sources, blocks, topics);
+                let logs: Vec<Log> = server.ask("eth_getLogs", &params).await?;
+                all.extend(logs.into_iter().filter(|log| log.is_from(sources, blocks)));
+            }
+            all.sort_by_key(Log::place);
+            // The Safe always logs the end of its transaction, so this answer is incomplete.
+            if share(&all, account, hash).is_none() {
+                return Err(server.refusal(Meaning::Gone, lacks));
+            }
+            Ok(all)
+        });
+        match asked.await {
+            Ok(Ok(logs)) => Ok(logs),
+            Ok(Err(why)) => Err(LogsError::NotKept(why)),
+            Err(error) => Err(LogsError::Failed(error)),
+        }
+    }
+
+    /// See [`quorate_chain::Books::sent`].
     pub(super) async fn during(
         &self,
         hash: &Word,
@@ -176,57 +308,35 @@ impl Sent {
         tokens: &[Token],
         signed: &[Transfer],
     ) -> Result<Kept<(Vec<Transfer>, bool)>, ChainError> {
-        let (account, key) = (self.account, (block, addresses(tokens)?));
-        let reading = {
-            let mut read = self.read.lock();
-            let known = read
-                .iter()
-                .position(|it| it.0 == key)
-                .and_then(|at| read.remove(at));
-            read.push_front(known.unwrap_or_else(|| Arc::new((key.clone(), OnceCell::new()))));
-            read.truncate(REMEMBERED);
-            read[0].clone()
-        };
-        let [transfer, unwrap, own] =
-            [EVENTS.transfer, EVENTS.unwrap, abi::address(&account)].map(|it| data(&it));
-        let filters = &[
-            (vec![account], json!([EVENTS.ends.map(|it| data(&it))])),
-            (key.1, json!([[transfer, unwrap], own])),
-        ];
-        let (blocks, lacks) = ((block, block), &format!("no log of block {block} names it"));
-        let asked = self.endpoints.shown(|it| async move {
-            let mut all = Vec::new();
-            for (sources, topics) in filters.iter().filter(|it| !it.0.is_empty()) {
-                let params = filter(sources, blocks, topics);
-                let logs: Vec<Log> = it.ask("eth_getLogs", &params).await?;
-                all.extend(logs.into_iter().filter(|it| it.is_from(sources, blocks)));
-            }
-            all.sort_by_key(Log::place);
-            share(&all, account, hash).ok_or_else(|| it.refusal(Meaning::Gone, lacks))?;
-            Ok(all)
-        });
-        // Neither an error nor a refusal is remembered.
-        let read = || async { asked.await.map_err(Err)?.map_err(Ok) };
-        let logs = match reading.1.get_or_try_init(read).await {
+        let account = self.account;
+        let entry = self.remembered(block, addresses(tokens)?);
+        // Neither an error nor a refusal is remembered, so the next call asks again.
+        let read = entry.logs.get_or_try_init(|| self.read_logs(&entry, hash));
+        let logs = match read.await {
             Ok(logs) => logs,
-            Err(why) => return Ok(Err(why?)),
+            Err(LogsError::NotKept(why)) => return Ok(Err(why)),
+            Err(LogsError::Failed(error)) => return Err(error.into()),
         };
-        let Some((logs, carrier)) = share(logs, account, hash) else {
-            return Ok(Err(lacks.clone()));
+        let Some(TransactionLogs { logs, carrier }) = share(logs, account, hash) else {
+            return Ok(Err(not_logged(block)));
         };
         let sent = of(logs, account)
             .into_iter()
-            .filter(|it| it.flow == Flow::Out);
-        let sent = Vec::from_iter(sent.filter_map(|it| {
+            .filter(|movement| movement.flow == Flow::Out);
+        let sent = Vec::from_iter(sent.filter_map(|movement| {
             Some(Transfer {
-                payee: it.counterparty?,
-                token: it.token,
-                units: it.units,
+                payee: movement.counterparty?,
+                token: movement.token,
+                units: movement.units,
                 memo: String::new(),
             })
         }));
+        // The iterator only advances, so each signed transfer explains at most one logged transfer.
         let mut signed = signed.iter();
-        if sent.iter().all(|it| signed.any(|other| other == it)) {
+        if sent
+            .iter()
+            .all(|logged| signed.any(|other| other == logged))
+        {
             return Ok(Ok((sent, true)));
         }
         // No log marks the beginning of the Safe's transaction, and anybody can deliver it. A thief's
@@ -234,8 +344,9 @@ impl Sent {
         let params = json!([quantity(block), quantity(carrier)]);
         let asked = self
             .endpoints
-            .shown(|it| it.ask("eth_getTransactionByBlockNumberAndIndex", &params));
+            .shown(|server| server.ask("eth_getTransactionByBlockNumberAndIndex", &params));
         Ok(asked.await?.map(|Carrier { to, input }| {
+            // The courier calls only the account that the first word of a bundle names.
             let is_bundle =
                 to == Some(Bytes(COURIER.address.0)) && input.0.get(12..32) == Some(&account.0[..]);
             (sent, is_bundle || to == Some(Bytes(account.0)))
@@ -277,7 +388,7 @@ mod tests {
             log(1, 1, &[EVENTS.ends[0]], [8; 32]),
         ];
         for (hash, units) in [(7, 2), (8, 3)] {
-            let found = of(share(&logs, account, &[hash; 32]).unwrap().0, account);
+            let found = of(share(&logs, account, &[hash; 32]).unwrap().logs, account);
             assert_eq!(Vec::from_iter(found.iter().map(|it| it.units)), [units]);
         }
     }

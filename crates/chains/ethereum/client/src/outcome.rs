@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use quorate_chain::history::Kept;
-use quorate_engine::{LookHint, Sighting};
+use quorate_engine::{Conclusion, LookHint, Sighting};
 use quorate_ethereum_rules::contracts::COURIER;
 use quorate_ethereum_rules::{Mark, Safe, Word};
 use quorate_protocol::wire::{ChainOutcome, Reservation};
@@ -30,7 +30,7 @@ use tokio::task::JoinSet;
 use super::blocks::{self, Header, by_hash};
 use super::encoding::quantity;
 use super::events::{Event, Events, RANGES};
-use super::follower::trail::Reading;
+use super::follower::trail::{BlockBounds, Reading};
 use super::rpc::{Endpoints, RpcError};
 use quorate_chain::{Trouble, TroubleKind};
 
@@ -53,9 +53,17 @@ const SKEW: u64 = 300;
 /// How far back events are searched when nobody knows when the ballot began, in seconds.
 const SEARCHED: u64 = 2 * 86_400;
 
-/// The longest pause after failures to read an outcome, for an open ballot and for one that
-/// has ended. The pause doubles with each failure.
-const LONGEST_PAUSE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(600));
+/// The pause after the first failure to read an outcome. It doubles with each further failure.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+
+/// Once the pause has grown to this, even an endpoint that is only unavailable is reported.
+const REPORTED_PAUSE: Duration = Duration::from_secs(3);
+
+/// The longest pause for an open ballot.
+const LONGEST_OPEN_PAUSE: Duration = Duration::from_secs(30);
+
+/// The longest pause for a ballot that has ended, whose outcome is only checked again.
+const LONGEST_ENDED_PAUSE: Duration = Duration::from_secs(600);
 
 /// How long a failure is reported if no later reading succeeds.
 const REPORTED: Duration = Duration::from_secs(660);
@@ -69,9 +77,9 @@ pub(super) struct Question {
     pub(super) last: Reading,
     pub(super) is_arbitrum: bool,
     /// The blocks in which it was used, according to readings of final blocks.
-    pub(super) certain: (Option<u64>, Option<u64>),
+    pub(super) certain: BlockBounds,
     /// The same according to readings of latest blocks.
-    pub(super) likely: (Option<u64>, Option<u64>),
+    pub(super) likely: BlockBounds,
 }
 
 type Answer = Option<Result<Sighting, RpcError>>;
@@ -80,24 +88,47 @@ type Answer = Option<Result<Sighting, RpcError>>;
 /// search can take longer than the engine waits for one answer.
 pub(super) struct Outcomes {
     reader: Arc<Reader>,
-    known: Mutex<HashMap<Word, Known>>,
+    known: Mutex<HashMap<Word, KnownOutcome>>,
     tasks: Mutex<JoinSet<()>>,
 }
 
-struct Known {
+struct KnownOutcome {
     answer: watch::Receiver<Answer>,
     /// The final block at which it was read.
     at: u64,
     asked: Instant,
     /// How often it was read again because an event was missing.
     again: u8,
-    /// When reading began, and the pause after that if it fails.
-    pause: (Instant, Duration),
+    began: Instant,
+    /// If this reading fails, the next begins no sooner than this long after `began`.
+    pause: Duration,
+}
+
+/// A payment marker, as the courier stores it.
+#[derive(Clone, Copy)]
+struct StoredMarker {
+    block: u64,
+    /// This payment left the marker, and not another payment for the same thing.
+    is_ours: bool,
+}
+
+/// The event of the transaction that has used a reservation's nonce.
+struct NonceUse {
+    /// The Safe's hash of the payment or of its cancellation.
+    used_by: Word,
+    event: Event,
+}
+
+/// A failure that operators are told about.
+#[derive(Clone)]
+struct ReadFailure {
+    at: Instant,
+    why: String,
 }
 
 /// What earlier readings of the same outcome mean for this one.
 #[derive(Clone, Copy)]
-struct Attempt {
+struct Retry {
     /// Blocks that were searched before are searched again.
     forgets: bool,
     /// Even an endpoint that is only unavailable is reported.
@@ -110,7 +141,7 @@ struct Reader {
     events: Events,
     markers: Semaphore,
     headers: Mutex<HashMap<u64, Header>>,
-    failed: Mutex<Option<(Instant, String)>>,
+    failed: Mutex<Option<ReadFailure>>,
 }
 
 impl Outcomes {
@@ -141,7 +172,7 @@ impl Outcomes {
 
     /// Why outcomes cannot be read, if that is so.
     pub(super) fn trouble(&self) -> Option<Trouble> {
-        let (at, why) = self.reader.failed.lock().clone()?;
+        let ReadFailure { at, why } = self.reader.failed.lock().clone()?;
         (at.elapsed() < REPORTED).then(|| Trouble::new(TroubleKind::Refused, why))
     }
 
@@ -155,19 +186,26 @@ impl Outcomes {
     /// Returns where the answer is or will be, and starts to read it if that is necessary.
     fn begin(&self, question: Question) -> watch::Receiver<Answer> {
         let hash = question.hash;
-        let (now, at) = (Instant::now(), question.last.number);
+        let now = Instant::now();
+        let at = question.last.number;
         let mut all = self.known.lock();
-        let (mut again, mut pause) = (0, Duration::from_millis(100));
+        let mut again = 0;
+        let mut pause = FIRST_PAUSE;
         if let Some(known) = all.get_mut(&hash) {
             known.asked = now;
+            // The task drops its sender when it has also searched for the transaction's hash.
             let is_done = known.answer.has_changed().is_err();
             again = match &*known.answer.borrow() {
-                Some(Err(_)) if now >= known.pause.0 + known.pause.1 => {
-                    let (open, ended) = LONGEST_PAUSE;
-                    pause =
-                        (2 * known.pause.1).min(question.hint.concluded.map_or(open, |_| ended));
+                Some(Err(_)) if now >= known.began + known.pause => {
+                    let longest = if question.hint.concluded.is_some() {
+                        LONGEST_ENDED_PAUSE
+                    } else {
+                        LONGEST_OPEN_PAUSE
+                    };
+                    pause = (2 * known.pause).min(longest);
                     known.again
                 }
+                // An endpoint's index of logs can lag, so a missing event may still appear.
                 Some(Ok(seen))
                     if is_done
                         && known.at != at
@@ -184,22 +222,23 @@ impl Outcomes {
         }
         let (says, answer) = watch::channel(None);
         let forgets = all.get(&hash).is_some_and(|known| known.again != again);
-        let known = Known {
+        let known = KnownOutcome {
             answer: answer.clone(),
             at,
             asked: now,
             again,
-            pause: (now, pause),
+            began: now,
+            pause,
         };
         all.insert(hash, known);
         let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         let reader = self.reader.clone();
-        let attempt = Attempt {
+        let retry = Retry {
             forgets,
-            has_failed_often: pause >= Duration::from_secs(3),
+            has_failed_often: pause >= REPORTED_PAUSE,
         };
-        tasks.spawn(async move { reader.answer(&question, hash, attempt, &says).await });
+        tasks.spawn(async move { reader.answer(&question, hash, retry, &says).await });
         answer
     }
 
@@ -224,14 +263,14 @@ impl Reader {
         &self,
         question: &Question,
         hash: Word,
-        attempt: Attempt,
+        retry: Retry,
         says: &watch::Sender<Answer>,
     ) {
-        let forgets = attempt.forgets;
+        let forgets = retry.forgets;
         let read = self.read(question, hash, forgets).await;
         let nonce = question.reservation.nonce;
         if let Err(error) = &read
-            && (attempt.has_failed_often || matches!(error, RpcError::Refused { .. }))
+            && (retry.has_failed_often || matches!(error, RpcError::Refused { .. }))
         {
             self.report(format!(
                 "this node cannot find out what became of the payment with nonce {nonce}: {error}. \
@@ -268,7 +307,10 @@ impl Reader {
     }
 
     fn report(&self, why: String) {
-        *self.failed.lock() = Some((Instant::now(), why));
+        *self.failed.lock() = Some(ReadFailure {
+            at: Instant::now(),
+            why,
+        });
     }
 
     async fn read(
@@ -278,53 +320,80 @@ impl Reader {
         forgets: bool,
     ) -> Result<Sighting, RpcError> {
         let marker = self.marker(question).await?;
-        let marked = |is_ours: bool, block: u64| match is_ours {
-            true => (ChainOutcome::Confirmed, hash.to_vec(), block),
-            false => (ChainOutcome::Reverted, Vec::new(), block),
+        // A marker that was read at the latest block may not be final.
+        if let Some(marker) = marker
+            && !question.is_arbitrum
+            && marker.block <= question.last.number
+        {
+            return self.marked(marker, hash, marker.block).await;
+        }
+        // On Arbitrum only the event shows the block. Elsewhere, a marker that is not final was left
+        // after this nonce was used, so it says nothing about this reservation.
+        let marker = if question.is_arbitrum { marker } else { None };
+        let is_paid = marker.is_some_and(|marker| marker.is_ours);
+        let Some(NonceUse { used_by, event }) =
+            self.event(question, hash, is_paid, forgets).await?
+        else {
+            return self.without_event(question, is_paid).await;
         };
-        let (outcome, tx_hash, block) = match marker {
-            // A marker that was read at the latest block may not be final.
-            Some((block, is_ours)) if !question.is_arbitrum && block <= question.last.number => {
-                marked(is_ours, block)
-            }
-            _ => {
-                let marker = marker.filter(|_| question.is_arbitrum);
-                let is_paid = marker.is_some_and(|(_, is_ours)| is_ours);
-                let Some((used_by, event)) = self.event(question, hash, is_paid, forgets).await?
-                else {
-                    return self.without_event(question, is_paid).await;
-                };
-                let there = self
-                    .header(event.block)
-                    .await?
-                    .map_err(RpcError::Unavailable)?
-                    .l1_block_number;
-                match marker.filter(|(block, _)| there.is_none_or(|there| *block <= there.0)) {
-                    Some((_, is_ours)) => marked(is_ours, event.block),
-                    None if used_by != hash => {
-                        (ChainOutcome::Cancelled, used_by.to_vec(), event.block)
-                    }
-                    None if !event.succeeded => {
-                        (ChainOutcome::Reverted, hash.to_vec(), event.block)
-                    }
-                    None => (ChainOutcome::Confirmed, hash.to_vec(), event.block),
-                }
-            }
+        let header = self.required_header(event.block).await?;
+        // A marker from after the event cannot have decided the outcome.
+        if let Some(marker) = marker
+            && header
+                .l1_block_number
+                .is_none_or(|l1_block| marker.block <= l1_block.0)
+        {
+            return self.marked(marker, hash, event.block).await;
+        }
+        let outcome = if used_by != hash {
+            ChainOutcome::Cancelled
+        } else if event.succeeded {
+            ChainOutcome::Confirmed
+        } else {
+            ChainOutcome::Reverted
         };
+        self.sighting(outcome, used_by.to_vec(), event.block).await
+    }
+
+    /// The outcome that a final marker proves. The courier accepts each marker once, so another
+    /// payment's marker means that this payment was not made.
+    async fn marked(
+        &self,
+        marker: StoredMarker,
+        hash: Word,
+        block: u64,
+    ) -> Result<Sighting, RpcError> {
+        if marker.is_ours {
+            self.sighting(ChainOutcome::Confirmed, hash.to_vec(), block)
+                .await
+        } else {
+            self.sighting(ChainOutcome::Reverted, Vec::new(), block)
+                .await
+        }
+    }
+
+    async fn sighting(
+        &self,
+        outcome: ChainOutcome,
+        tx_hash: Vec<u8>,
+        block_number: u64,
+    ) -> Result<Sighting, RpcError> {
+        let header = self.required_header(block_number).await?;
         Ok(Sighting::Final {
             outcome,
             tx_hash,
-            block_number: block,
-            block_hash: self
-                .header(block)
-                .await?
-                .map_err(RpcError::Unavailable)?
-                .hash
-                .0
-                .to_vec(),
+            block_number,
+            block_hash: header.hash.0.to_vec(),
         })
     }
 
+    /// The header of a final block, without which no outcome can be given.
+    async fn required_header(&self, number: u64) -> Result<Header, RpcError> {
+        self.header(number).await?.map_err(RpcError::Unavailable)
+    }
+
+    /// The outcome of a nonce for which neither the payment nor its cancellation has an event. A
+    /// payment whose marker exists must never be reported as failed, or it might be paid again.
     async fn without_event(
         &self,
         question: &Question,
@@ -344,22 +413,26 @@ impl Reader {
         })
     }
 
-    /// The block number in the payment marker, and whether this payment left it.
-    async fn marker(&self, question: &Question) -> Result<Option<(u64, bool)>, RpcError> {
+    /// What the courier has stored under the reservation's payment marker.
+    async fn marker(&self, question: &Question) -> Result<Option<StoredMarker>, RpcError> {
         let Some(mark) = Mark::of(&question.reservation.payload) else {
             return Ok(None);
         };
         let _turn = self.markers.acquire().await;
+        let decode = |word: &Word| {
+            let (block, is_ours) = mark.read(word)?;
+            Some(StoredMarker { block, is_ours })
+        };
         let slot = mark.slot(&self.safe.account);
         let read = async |at| self.endpoints.storage(&COURIER.address, &slot, &at).await;
         // A marker is written once and names its block, so a later state shows as much as the
         // final one, which a pruned node does not have.
-        if let Some(found) = mark.read(&read(json!("latest")).await?) {
+        if let Some(found) = decode(&read(json!("latest")).await?) {
             return Ok(Some(found));
         }
         // That there is none only counts at a block that is known not to be too old.
         if let Ok(word) = read(question.last.at()).await {
-            return Ok(mark.read(&word));
+            return Ok(decode(&word));
         }
         let latest = blocks::tip(&self.endpoints).await?;
         if latest.number.0 < question.last.number {
@@ -367,7 +440,7 @@ impl Reader {
                 "the endpoint is behind the final block".into(),
             ));
         }
-        Ok(mark.read(&read(by_hash(&latest.hash.0)).await?))
+        Ok(decode(&read(by_hash(&latest.hash.0)).await?))
     }
 
     /// The final event of the payment or of its cancellation, and which hash it names. The
@@ -378,20 +451,23 @@ impl Reader {
         payment: Word,
         is_paid: bool,
         forgets: bool,
-    ) -> Result<Option<(Word, Event)>, RpcError> {
+    ) -> Result<Option<NonceUse>, RpcError> {
         let Question { hint, last, .. } = question;
         let cancellation = self.safe.cancellation(question.reservation.nonce);
         let hashes = [payment, self.safe.hash(&cancellation)];
         let found = || {
-            let known = |hash: Word| Some((hash, self.events.known(&hash)?));
+            let known = |used_by: Word| {
+                let event = self.events.known(&used_by)?;
+                Some(NonceUse { used_by, event })
+            };
             // A payment that succeeded leaves a marker, so its event proves nothing without one.
-            let counts = |(hash, event): &(Word, Event)| {
-                event.block <= last.number && (is_paid || *hash != payment || !event.succeeded)
+            let counts = |NonceUse { used_by, event }: &NonceUse| {
+                event.block <= last.number && (is_paid || *used_by != payment || !event.succeeded)
             };
             hashes.into_iter().filter_map(known).find(counts)
         };
-        let observed = hint.concluded.filter(|block| *block > 0);
-        let likely = question.likely.0.zip(question.likely.1);
+        let observed = hint.concluded.and_then(Conclusion::block);
+        let likely = question.likely.first.zip(question.likely.last);
         let likely = likely.filter(|(from, to)| to.saturating_sub(*from) < RANGES[0]);
         for (from, to) in observed
             .map(|block| (block, block))
@@ -409,12 +485,13 @@ impl Reader {
         if hint.concluded.is_some() && !is_paid {
             return Ok(None);
         }
-        let mut from = question.certain.0.unwrap_or(0);
-        let to = question.certain.1.unwrap_or(last.number);
+        let mut from = question.certain.first.unwrap_or(0);
+        let to = question.certain.last.unwrap_or(last.number);
         if to.saturating_sub(from) >= RANGES[2] {
+            // No transaction is signed before its ballot opens, so older blocks need no search.
             let since = match hint.opened_ms {
-                0 => last.timestamp.saturating_sub(SEARCHED),
-                opened_ms => (opened_ms / 1_000).saturating_sub(SKEW),
+                None => last.timestamp.saturating_sub(SEARCHED),
+                Some(opened_ms) => (opened_ms / 1_000).saturating_sub(SKEW),
             };
             from = self.first_since(since, from..=to).await?;
         }
@@ -461,7 +538,7 @@ impl Reader {
         let params = json!([quantity(number), false]);
         let header = match self
             .endpoints
-            .shown(|it| it.ask("eth_getBlockByNumber", &params))
+            .shown(|server| server.ask("eth_getBlockByNumber", &params))
             .await?
         {
             Ok(header) => header,

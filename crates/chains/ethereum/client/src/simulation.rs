@@ -13,7 +13,7 @@ use super::account::{self, nonce_slot};
 use super::blocks;
 use super::courier::{self, Bundle};
 use super::encoding::{Data, data, quantity};
-use super::gas::{self, GasError, Simulator, floor, state_diff, unused};
+use super::gas::{self, FittedBundle, GasError, Simulator, floor, state_diff, unused};
 use super::network::Network;
 use super::rpc::{Endpoints, RpcError};
 use super::tokens::answers_false;
@@ -211,7 +211,7 @@ pub(super) async fn first_payment(
     let approval = safe.approved(&tx, &signatures);
     let shares = chain.shares(&approval).await?;
     let bundle = Bundle::new(&safe.account, [&approval], shares.extra, network.max_len);
-    let (bundle, gas) = chain.fit(&bundle, network.max_gas).await?;
+    let FittedBundle { bundle, gas } = chain.fit(&bundle, network.max_gas).await?;
     if !chain
         .succeeds(&approval, floor(approval.gas) + shares.extra)
         .await?

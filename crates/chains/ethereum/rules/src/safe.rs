@@ -242,24 +242,26 @@ impl Safe {
     /// The Safe transaction that executes a reservation. `calls` are empty unless it is for a batch.
     pub fn payment(&self, reservation: &Reservation, calls: &[u8]) -> SafeTx {
         let payload = &reservation.payload;
-        // A voted value may never call the account itself, so such a payload is a handover.
-        let own = payload.get(MARK_LEN + 1..);
-        let handover = own.filter(|own| own.starts_with(&self.account.0));
-        let (call_gas, data, handover) = match batch::reserved(payload) {
-            Some((gas, _)) => (
-                gas,
-                multi_send(&[&payload[..MARK_LEN], calls].concat()),
-                None,
-            ),
-            None => (self.call_gas, multi_send(payload), handover),
-        };
-        SafeTx {
+        let transaction = |packed: &[u8], call_gas| SafeTx {
             to: MULTI_SEND.address,
-            data,
+            data: multi_send(packed),
             delegates: true,
-            gas: signed_gas(call_gas + HANDOVER_GAS * handover.map_or(0, <[u8]>::len) as u64),
-            changes_owners: handover.is_some(),
+            gas: signed_gas(call_gas),
+            changes_owners: false,
             nonce: reservation.nonce,
+        };
+        // After its marker, a batch's payload holds the gas and a hash instead of the calls.
+        if let Some((gas, _)) = batch::reserved(payload) {
+            return transaction(&[&payload[..MARK_LEN], calls].concat(), gas);
+        }
+        // A packed call begins with one byte for the operation, which the called address follows.
+        match payload.get(MARK_LEN + 1..) {
+            // A voted value may never call the account itself, so such a payload is a handover.
+            Some(own) if own.starts_with(&self.account.0) => SafeTx {
+                changes_owners: true,
+                ..transaction(payload, self.call_gas + HANDOVER_GAS * own.len() as u64)
+            },
+            _ => transaction(payload, self.call_gas),
         }
     }
 
@@ -325,10 +327,9 @@ impl Safe {
             nobody,
             abi::number(tx.nonce),
         ];
-        let (domain, said) = (
-            keccak(&[domain.as_flattened()]),
-            keccak(&[said.as_flattened()]),
-        );
+        let domain = keccak(&[domain.as_flattened()]);
+        let said = keccak(&[said.as_flattened()]);
+        // EIP-712 prescribes this prefix. The domain binds the signature to one chain and one account.
         [&[0x19, 0x01][..], &domain, &said].concat()
     }
 

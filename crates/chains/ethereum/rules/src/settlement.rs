@@ -121,7 +121,10 @@ fn read_safe(chain: &ChainTarget) -> Result<Safe, RulesError> {
 impl Safe {
     /// The batch that a value is meant as, if this cluster votes on calls.
     fn batch(&self, value: &Value) -> Option<Result<Batch, CallError>> {
-        Batch::read(value).filter(|_| self.template.is_none())
+        if self.template.is_some() {
+            return None;
+        }
+        Batch::read(value)
     }
 }
 
@@ -259,12 +262,14 @@ impl Settlement for Safe {
         reservation: Option<&Reservation>,
     ) -> Result<(), &'static str> {
         // The calls can only be checked against the document, which the marker names.
-        let (account, marker) = (
-            self.account.to_lower(),
-            self.handover(epoch, &digest.0, &[]),
-        );
+        let marker = self.handover(epoch, &digest.0, &[]);
+        let account = self.account.to_lower();
         match reservation {
-            Some(it) if it.account == account && it.payload.starts_with(&marker) => Ok(()),
+            Some(reserved)
+                if reserved.account == account && reserved.payload.starts_with(&marker) =>
+            {
+                Ok(())
+            }
             _ => Err("a change of rules on Ethereum must hand over the paying account"),
         }
     }

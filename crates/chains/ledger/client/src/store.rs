@@ -220,7 +220,8 @@ pub(super) fn look(
             } else {
                 Vec::new()
             };
-            (*block_number, *block_hash) = (first.block_number, first.block_hash);
+            *block_number = first.block_number;
+            *block_hash = first.block_hash;
         }
         return Ok(included);
     }
@@ -247,7 +248,8 @@ pub(super) fn enqueue(
     transaction: &Transaction,
     raw: &[u8],
 ) -> rusqlite::Result<()> {
-    let (account, nonce) = (&transaction.account, transaction.nonce);
+    let account = &transaction.account;
+    let nonce = transaction.nonce;
     if next_nonce(all, identity, account)?.is_none_or(|next| nonce < next) {
         return Ok(());
     }
@@ -319,14 +321,20 @@ pub(super) fn mine(all: &Sql<'_>, identity: &Identity, empty: bool) -> rusqlite:
         .query_row([], |row| Ok((row.get(0)?, row.get(1)?)))?;
     let (last, parent) = head(all)?;
     let number = last + 1;
-    let (mut outcomes, mut markers) = (Vec::new(), BTreeSet::new());
+    let mut outcomes = Vec::new();
+    let mut markers = BTreeSet::new();
     for Ready { signed, .. } in &ready {
-        let marker = marker(&signed.payload).map(|it| (&signed.account, it));
+        let marker = marker(&signed.payload).map(|marker| (&signed.account, marker));
+        // A marker is paid once, also within one block. The debit comes last, because it writes.
         let succeeds = !std::mem::take(&mut revert)
             && paid(all, &signed.account, &signed.payload)?.is_none()
-            && marker.as_ref().is_none_or(|it| !markers.contains(it))
+            && marker
+                .as_ref()
+                .is_none_or(|marker| !markers.contains(marker))
             && debit(all, &identity.assets, signed, number)?;
-        markers.extend(marker.filter(|_| succeeds));
+        if succeeds {
+            markers.extend(marker);
+        }
         outcomes.push(succeeds);
     }
     let included = ready.iter().map(|ready| &*ready.tx_hash);

@@ -69,7 +69,8 @@ impl ChainRules for LedgerRules {
         within("chain.chain_id", chain.chain_id.len() as u64, 1, 64)?;
         within("chain.account", chain.account.len() as u64, 1, 128)?;
         within("chain.destination", chain.destination.len() as u64, 0, 128)?;
-        let (is_sent, count) = (*self == Self::Ledger, chain.ledger_assets.len() as u64);
+        let is_sent = *self == Self::Ledger;
+        let count = chain.ledger_assets.len() as u64;
         let (least, most, assets) = if is_sent { (1, 1000, 16) } else { (0, 0, 0) };
         within(
             "chain.confirmations",
@@ -88,7 +89,10 @@ impl ChainRules for LedgerRules {
     }
 
     fn words(&self, encoding: PayloadEncoding, value: &Value) -> Option<String> {
-        payments::words(value).filter(|_| encoding == PayloadEncoding::QuorateV1)
+        match encoding {
+            PayloadEncoding::QuorateV1 => payments::words(value),
+            _ => None,
+        }
     }
 }
 
@@ -127,7 +131,10 @@ impl Settlement for Ledger {
             ),
             false => "none: a ballot is CONFIRMED when it has its certificate".into(),
         };
-        let assets = self.payments.iter().map(|it| ("assets", it.summary()));
+        let assets = self
+            .payments
+            .iter()
+            .map(|payments| ("assets", payments.summary()));
         [("chain", line)].into_iter().chain(assets).collect()
     }
 

@@ -61,15 +61,20 @@ pub(crate) fn fault_of(
     successor: Option<Pubkey>,
     is_new: bool,
 ) -> Option<Fault> {
-    Some(match mint.marker_mint() {
-        _ if multisig.data.is_empty() || mint.data.is_empty() => Fault::Missing,
-        _ if !multisig.is_multisig(account) => Fault::OtherKeys,
-        Some((1.., _)) if is_new => Fault::Used,
-        Some((_, authority)) if [Some(account.address), successor].contains(&Some(authority)) => {
-            return None;
+    if multisig.data.is_empty() || mint.data.is_empty() {
+        return Some(Fault::Missing);
+    }
+    // Anybody can create an account at these addresses, so their contents must be checked.
+    if !multisig.is_multisig(account) {
+        return Some(Fault::OtherKeys);
+    }
+    match mint.marker_mint() {
+        Some(mint) if is_new && mint.supply > 0 => Some(Fault::Used),
+        Some(mint) if mint.authority == account.address || Some(mint.authority) == successor => {
+            None
         }
-        _ => Fault::OtherAuthority,
-    })
+        _ => Some(Fault::OtherAuthority),
+    }
 }
 
 /// Which account is verified.
@@ -89,31 +94,29 @@ pub(crate) async fn verify(
     checked: Checked,
 ) -> Result<Finding, ChainError> {
     let is_proposed = checked != Checked::InForce;
-    let (account, (_, mint), founder) = (
-        account_of(rules)?,
-        Account::marker_mint(rules),
-        Account::founder(rules),
-    );
+    let account = account_of(rules)?;
+    let mint = Account::marker_mint_address(rules);
+    let founder = Account::founder(rules);
     let [multisig, stored] = node
         .these([account.address, mint], Commitment::Finalized(0))
         .await?;
-    let holder = rules
-        .previous()
-        .filter(|_| is_proposed)
-        .and_then(|it| Account::of(it));
     // The token accounts of an earlier multisig have a later one as their delegate, with removed keys.
     let mut earlier = rules.previous().into_iter().flat_map(Rules::history);
-    if is_proposed && earlier.any(|it| it.chain().account == rules.chain().account) {
+    if is_proposed && earlier.any(|old| old.chain().account == rules.chain().account) {
         return Ok(Finding::new(
             "account",
             Err("these rules return to the multisig of an earlier epoch".into()),
         ));
     }
     let is_new = is_proposed && founder.epoch() == rules.epoch();
+    let holder = match rules.previous() {
+        Some(previous) if is_proposed && !is_new => Account::of(previous),
+        _ => None,
+    };
     if let Some(fault) = fault_of(
         account,
         [&multisig, &stored],
-        holder.map(|it| it.address).filter(|_| !is_new),
+        holder.map(|holder| holder.address),
         is_new,
     ) {
         let why = if is_proposed {
@@ -133,44 +136,41 @@ pub(crate) async fn verify(
     // Whoever controlled the mint first could have frozen markers. The history of a mint that has
     // made a thousand payments is too long to read, and was checked when it was new.
     // Anybody can make the history of an unused mint that long.
-    let has_paid = !is_new && matches!(stored.marker_mint(), Some((1.., _)));
+    let has_supply = stored.marker_mint().is_some_and(|mint| mint.supply > 0);
+    let has_paid = !is_new && has_supply;
     let (history, is_complete) = node.oldest(mint, if has_paid { 1 } else { 200 }).await?;
-    let (data, mut is_proven) = (
-        steps::mint_data(account_of(founder)?.address),
-        !is_complete && has_paid,
-    );
-    for it in history.iter().take(20) {
+    let data = steps::mint_data(account_of(founder)?.address);
+    let mut is_proven = !is_complete && has_paid;
+    for landed in history.iter().take(20) {
         let called = node
             .endpoints
-            .first(|server| has_called(server, &it.signature, (TOKEN, mint), &data));
+            .first(|server| has_called(server, &landed.signature, (TOKEN, mint), &data));
         is_proven = is_proven || called.await?;
     }
     let why = "the endpoint does not show that the multisig has controlled the marker mint since its \
                creation. Check with an endpoint that has the full history, and send no money if that fails too";
-    Ok(match (is_proven, stored.marker_mint()) {
-        (true, _) => Finding::new("account", Ok(right)),
-        (false, Some((1.., _))) => Finding::warning(
+    Ok(match is_proven {
+        true => Finding::new("account", Ok(right)),
+        false if has_supply => Finding::warning(
             "account",
             format!("{} has the trustees' keys, but {why}", account.address),
         ),
-        (false, _) => Finding::new("account", Err(why.into())),
+        false => Finding::new("account", Err(why.into())),
     })
 }
 
 /// Why the handover to these rules could not move one of its tokens.
 pub(crate) async fn unmovable(node: &Node, rules: &Rules) -> Result<Option<String>, ChainError> {
-    let (old, payee) = (
-        account_of(rules.previous().map_or(rules, |it| it))?.address,
-        account_of(rules)?.address,
-    );
+    let old = account_of(rules.previous().map_or(rules, |previous| previous))?.address;
+    let payee = account_of(rules)?.address;
     let mints = rules
         .chain()
         .handover_assets
         .iter()
-        .filter_map(|it| it.parse().ok());
-    let payments = Vec::from_iter(mints.map(|it| Payment {
+        .filter_map(|asset| asset.parse().ok());
+    let payments = Vec::from_iter(mints.map(|address| Payment {
         payee,
-        mint: Some(it),
+        mint: Some(address),
         amount: 0,
     }));
     let refusal = node
@@ -178,10 +178,10 @@ pub(crate) async fn unmovable(node: &Node, rules: &Rules) -> Result<Option<Strin
         .await?
         .into_iter()
         .find_map(Result::err);
-    Ok(refusal.map(|it| {
+    Ok(refusal.map(|doubt| {
         format!(
             "the handover would fail, because {}: name the other tokens with --move",
-            it.detail
+            doubt.detail
         )
     }))
 }
@@ -193,7 +193,9 @@ pub(crate) async fn create(
     wallet: &AccountKey,
     mints: &[Pubkey],
 ) -> Result<Vec<Finding>, ChainError> {
-    let (account, payer, rent) = (account_of(rules)?, key_of(wallet), node.rent().await?);
+    let account = account_of(rules)?;
+    let payer = key_of(wallet);
+    let rent = node.rent().await?;
     let (seed, mint) = Account::marker_mint(rules);
     let [multisig, stored] = node
         .these([account.address, mint], Commitment::Confirmed)

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use quorate_chain::history::{History, Kept};
-use quorate_chain::polled::Follower;
+use quorate_chain::polled::{FinalBlock, Follower};
 use quorate_chain::rpc::{Pool, RpcError};
 use quorate_chain::{
     ChainError, ChainTransaction, Cost, Doubt, Inspection, Report, Trouble, TroubleKind, Wallet,
@@ -14,6 +14,7 @@ use quorate_chain::{
 use quorate_engine::{Delivery, LookHint, Sighting};
 use quorate_invoice::Finding;
 use quorate_protocol::attempt::{Attempt, Plan, Work};
+use quorate_protocol::multisig::has_read_log;
 use quorate_protocol::payment::{Token, Transfer};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{Rules, Value};
@@ -74,7 +75,7 @@ impl Follower for Solana {
         Box::new(Past::new(self.node.clone(), rules))
     }
 
-    async fn read(&self, work: &Work, compares: bool) -> Result<(u64, u64), Trouble> {
+    async fn read(&self, work: &Work, compares: bool) -> Result<FinalBlock, Trouble> {
         let slot = self.node.final_slot().await?;
         if compares {
             self.node.compare(slot).await?;
@@ -82,12 +83,17 @@ impl Follower for Solana {
         self.read_final(work, slot).await?;
         self.read_recent(work).await?;
         let state = self.state.lock();
-        Ok((state.slot.map_or(slot, |it| it.0), state.seconds))
+        Ok(FinalBlock {
+            height: state.last_read.map_or(slot, |read| read.slot),
+            seconds: state.seconds,
+        })
     }
 
     async fn act(&self, work: &Work) -> bool {
+        let has_more_sends = self.send(work).await;
+        let has_more_simulations = self.prepare(work).await;
         // The audit record gets its hashes when no payment needs the endpoints.
-        (self.send(work).await | self.prepare(work).await) || self.name_transactions().await
+        has_more_sends || has_more_simulations || self.name_transactions().await
     }
 
     fn plan(&self, work: &Work) -> Plan {
@@ -95,11 +101,11 @@ impl Follower for Solana {
         state.expire(work);
         let plan = state
             .planner
-            .plan(work, &state.view, (&self.own, self.ceilings), self.now_ms());
+            .plan(work, &state.view, &self.own, self.ceilings, self.now_ms());
         let wanted = BTreeSet::from_iter(&plan.send);
         state
             .outbox
-            .retain(|_, it| wanted.contains(&it.attempt.built.id));
+            .retain(|_, outgoing| wanted.contains(&outgoing.attempt.built.id));
         plan
     }
 
@@ -115,9 +121,10 @@ impl Follower for Solana {
     ) -> Result<bool, String> {
         let (message, signatures) =
             Message::split(&call).ok_or("the attempt is not a Solana transaction")?;
-        let is_it = |it: &Attempt| it.by == self.own && it.built.transaction == message.0;
+        let is_delivered =
+            |attempt: &Attempt| attempt.by == self.own && attempt.built.transaction == message.0;
         if let Some(known) = self.state.lock().outbox.get_mut(&nonce)
-            && is_it(&known.attempt)
+            && is_delivered(&known.attempt)
         {
             known.wanted = Instant::now();
             return Ok(false);
@@ -126,19 +133,20 @@ impl Follower for Solana {
         let Some(attempt) = work
             .attempts
             .iter()
-            .find(|it| is_it(it) && is_wanted(work, it))
+            .find(|attempt| is_delivered(attempt) && is_wanted(work, attempt))
         else {
             return Ok(false);
         };
         let wallet = self
             .wallet
             .as_ref()
-            .filter(|it| message.signers().next() == Some(key_of(it)));
+            .filter(|wallet| message.signers().next() == Some(key_of(wallet)));
         let wallet = wallet.ok_or("another wallet pays for this attempt")?;
         let own = wallet
             .sign_ed25519(&message.0)
             .await
             .map_err(|why| format!("the gas wallet does not sign: {why}"))?;
+        // The payer's signature is the first one, and was left blank.
         let raw = [&message.0, &own, signatures.get(64..).unwrap_or_default()].concat();
         let outgoing = Outgoing {
             attempt: attempt.clone(),
@@ -153,50 +161,49 @@ impl Follower for Solana {
 
     fn report(&self, work: &Work) -> Report {
         let state = self.state.lock();
-        let wallet = state.view.wallet.map(|(address, lamports)| Wallet {
-            address: address.to_string(),
-            balance: u128::from(lamports) * 1_000_000_000,
+        let wallet = state.view.wallet.map(|payer| Wallet {
+            address: payer.address.to_string(),
+            balance: u128::from(payer.spendable) * 1_000_000_000,
             // A simulation needs a reserve, because the payee may lack a token account.
-            payments: (lamports / state.cost(&work.rules)).saturating_sub(2),
+            payments: (payer.spendable / state.cost(&work.rules)).saturating_sub(2),
         });
-        let next_nonce = Some(work.next_nonce).filter(|it| *it < u64::MAX);
-        let wrong = state.fault.filter(|(fault, since)| {
+        let wrong = state.fault.filter(|fault| {
             self.is_command
-                || *fault == Fault::Missing
-                || since.elapsed() >= CATCHING_UP && next_nonce.is_some()
+                || fault.kind == Fault::Missing
+                || (fault.since.elapsed() >= CATCHING_UP && has_read_log(work))
         });
         let low = wallet
             .as_ref()
-            .filter(|it| it.payments < FEW_PAYMENTS)
-            .map(|it| {
+            .filter(|wallet| wallet.payments < FEW_PAYMENTS)
+            .map(|wallet| {
                 format!(
                     "the gas wallet {} has SOL for only {} payments: send it more",
-                    it.address, it.payments
+                    wallet.address, wallet.payments
                 )
             });
         let refusal = state
             .planner
             .refusal()
-            .map(|it| Trouble::new(TroubleKind::Refused, it));
+            .map(|why| Trouble::new(TroubleKind::Refused, why));
         let troubles = (state
             .left_behind
             .iter()
-            .map(|it| Trouble::new(TroubleKind::MoneyLeftBehind, it)))
-        .chain(wrong.map(|it| Trouble::new(TroubleKind::AccountWrong, it.0.advice())))
+            .map(|why| Trouble::new(TroubleKind::MoneyLeftBehind, why)))
+        .chain(wrong.map(|fault| Trouble::new(TroubleKind::AccountWrong, fault.kind.advice())))
         .chain(refusal)
         .chain(
             state
                 .unpriced
                 .iter()
-                .map(|it| Trouble::new(TroubleKind::NoFeeEstimate, it)),
+                .map(|why| Trouble::new(TroubleKind::NoFeeEstimate, why)),
         )
-        .chain(low.map(|it| Trouble::new(TroubleKind::WalletLow, it)));
+        .chain(low.map(|why| Trouble::new(TroubleKind::WalletLow, why)));
         let open = work
             .items
             .keys()
-            .find(|it| !state.view.landed.contains_key(it));
+            .find(|nonce| !state.view.landed.contains_key(nonce));
         Report {
-            next_nonce: open.copied().or(next_nonce).unwrap_or(0),
+            next_nonce: open.copied().or(work.next_nonce).unwrap_or(0),
             balance: Some(state.balance.into()),
             block_seconds: SLOT_SECONDS,
             finality_seconds: FINALITY_SECONDS,
@@ -212,7 +219,7 @@ impl Follower for Solana {
     }
 
     fn expect(&self, next: &Rules) {
-        self.state.lock().successor = Account::of(next).map(|it| it.address);
+        self.state.lock().successor = Account::of(next).map(|account| account.address);
     }
 
     fn take_transactions(&self) -> Vec<ChainTransaction> {
@@ -235,12 +242,12 @@ impl Follower for Solana {
                 .lock()
                 .inspected
                 .remove(&(payment.payee, payment.mint, payment.amount));
-        let found = match known.filter(|it| it.0.elapsed() < INSPECTED) {
+        let found = match known.filter(|(at, _)| at.elapsed() < INSPECTED) {
             Some((_, found)) => Some(found),
             None => self.inspected(rules, &[payment]).await?.pop(),
         };
         Ok(match found.transpose() {
-            Ok(Some(it)) if it.balance < payment.amount => Some(Doubt::new(
+            Ok(Some(payable)) if payable.balance < payment.amount => Some(Doubt::new(
                 Finding::WouldFail,
                 "the payment would wait, because the account has too little of this asset",
             )),
@@ -259,9 +266,11 @@ impl Follower for Solana {
             .collect::<Result<Vec<_>, _>>();
         let payments = payments.map_err(ChainError::Settings)?;
         let all = self.inspected(rules, &payments).await?;
-        let keys = payments.iter().map(|it| (it.payee, it.mint, it.amount));
+        let keys = payments
+            .iter()
+            .map(|payment| (payment.payee, payment.mint, payment.amount));
         self.state.lock().inspected = keys
-            .zip(all.iter().map(|it| (Instant::now(), it.clone())))
+            .zip(all.iter().map(|result| (Instant::now(), result.clone())))
             .collect();
         let marker = sol(self.state.lock().rent.of(TOKEN_ACCOUNT_BYTES));
         let describe = |found| match found {
@@ -273,7 +282,7 @@ impl Follower for Solana {
                 mint, rent, doubt, ..
             }) => Inspection {
                 doubt,
-                decimals: mint.map(|it| it.decimals.into()),
+                decimals: mint.map(|mint| mint.decimals.into()),
                 cost: match rent {
                     0 => format!(
                         "a trustee's gas wallet pays {marker} of rent for the payment marker"
@@ -290,7 +299,7 @@ impl Follower for Solana {
 
     async fn balance(&self, rules: &Rules, token: Token) -> Result<u128, ChainError> {
         let mint = token
-            .map(|it| it.as_str().parse())
+            .map(|address| address.as_str().parse())
             .transpose()
             .map_err(|why: &str| ChainError::Settings(why.into()))?;
         let rent = self.state.lock().rent;

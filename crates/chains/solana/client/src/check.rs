@@ -9,7 +9,7 @@ use quorate_solana_rules::{
 
 use crate::account::Checked;
 use crate::account::{account_of, verify};
-use crate::rpc::{Commitment, MOST_UNITS, Node, key_of};
+use crate::rpc::{Commitment, MOST_UNITS, Node, Quote, key_of};
 use crate::settings::SolanaSettings;
 
 pub(crate) async fn check_chain(
@@ -29,7 +29,7 @@ pub(crate) async fn check_chain(
         .await?;
     all.push(Finding::new(
         "latest block",
-        stale(clock.number(32).unwrap_or(0)).map_or(Ok(format!("slot {slot} is final")), Err),
+        stale(clock.clock_seconds()).map_or(Ok(format!("slot {slot} is final")), Err),
     ));
 
     let (verified, rent) = (
@@ -44,7 +44,7 @@ pub(crate) async fn check_chain(
             Ok(sol(node.balance(account.address, rent, None).await?)),
         ));
     }
-    let (price, doubt) = node.price(&[Account::marker_mint(rules).1]).await?;
+    let Quote { price, doubt } = node.price(&[Account::marker_mint_address(rules)]).await?;
     all.extend(doubt.map(|it| Finding::warning("priority fee", it)));
     let (ceilings, one) = (
         settings.ceilings(rules)?,
@@ -71,14 +71,14 @@ pub(crate) async fn check_chain(
     };
     let (has, payments) = (
         format!("{payer} has {}", sol(wallet.lamports)),
-        wallet.lamports.saturating_sub(rent.0) / one,
+        wallet.lamports.saturating_sub(rent.empty_account) / one,
     );
     all.push(Finding::new(
         "gas wallet",
         match payments {
             0..3 => Err(format!(
                 "{has}: send it at least {}",
-                sol(rent.0 + 20 * one)
+                sol(rent.empty_account + 20 * one)
             )),
             _ => Ok(format!("{has}, enough for {payments} such payments")),
         },
@@ -87,7 +87,13 @@ pub(crate) async fn check_chain(
         return Ok(());
     }
 
-    let signers = Vec::from_iter(account.keys.iter().take(rules.threshold()).map(|it| it.1));
+    let signers = Vec::from_iter(
+        account
+            .keys
+            .iter()
+            .take(rules.threshold())
+            .map(|(_, key)| *key),
+    );
     let mut payment = Steps {
         multisig: account.address,
         signers,
@@ -95,7 +101,11 @@ pub(crate) async fn check_chain(
         all: Vec::new(),
     };
     let mut modern = payment.clone();
-    payment.mark((Account::marker_mint(rules).1, TOKEN), Pubkey([1; 32]), 1);
+    payment.mark(
+        (Account::marker_mint_address(rules), TOKEN),
+        Pubkey([1; 32]),
+        1,
+    );
     payment.pay_sol(payer, Some(0));
     let seed = &account.seed;
     modern.all = steps::create_mint(

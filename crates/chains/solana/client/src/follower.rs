@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use parking_lot::Mutex;
@@ -11,23 +11,25 @@ use quorate_chain::polled::{Polled, sliced};
 use quorate_chain::rpc::RpcError;
 use quorate_chain::{ChainError, ChainTransaction, Doubt, Setup};
 use quorate_protocol::attempt::{Attempt, Ceilings, Item, Task, Work};
-use quorate_protocol::multisig::Order;
+use quorate_protocol::multisig::{Order, SimulationKey};
 use quorate_protocol::{NodeId, Rules, RulesDigest};
 use quorate_signer::AccountKey;
 use quorate_solana_rules::steps::TOKEN_ACCOUNT_BYTES;
 use quorate_solana_rules::{
-    Account, CLOCK, Marker, Planner, Pubkey, TOKEN, View, WRAPPED_SOL, fee_at, sol,
+    Account, CLOCK, FeePayer, Marker, Planner, Pubkey, TOKEN, View, WRAPPED_SOL, fee_at, sol,
 };
 use tokio::sync::Semaphore;
 
 use crate::account::{Fault, account_of, fault_of};
 use crate::inspect::{Payable, spendable};
-use crate::rpc::{Commitment, Node, Rent, key_of};
+use crate::outcome::MissingMarker;
+use crate::rpc::{Commitment, Node, Quote, Rent, key_of};
 use crate::settings::SolanaSettings;
 
 /// Under a rate limit, a poll reads the final state of only so many markers that have landed, and of so
 /// many others.
-const FEW_MARKERS: [usize; 2] = [30, 15];
+const FEW_LANDED: usize = 30;
+const FEW_OTHERS: usize = 15;
 
 /// How often an endpoint may lack the transaction of a marker before it is no longer asked.
 const LOOKUPS: u8 = 5;
@@ -55,20 +57,34 @@ pub(crate) struct Outgoing {
 /// What an inspection has found and when, by payee, mint and amount.
 type Inspected = BTreeMap<(Pubkey, Option<Pubkey>, u64), (Instant, Result<Payable, Doubt>)>;
 
+/// A reading of the final state.
+#[derive(Clone, Copy)]
+pub(crate) struct FinalRead {
+    /// The highest final slot so far.
+    pub(crate) slot: u64,
+    pub(crate) at: Instant,
+}
+
+/// What is wrong with the account.
+#[derive(Clone, Copy)]
+pub(crate) struct AccountFault {
+    pub(crate) kind: Fault,
+    /// Since when every poll has found a fault of any kind, so that nothing was signed.
+    pub(crate) since: Instant,
+    /// The final slot at that time.
+    pub(crate) since_slot: u64,
+}
+
 /// What the last polls have shown.
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) view: View,
-    /// The highest final slot, and when it was seen.
-    pub(crate) slot: Option<(u64, Instant)>,
+    pub(crate) last_read: Option<FinalRead>,
     /// The time of the final state, in seconds since the Unix epoch.
     pub(crate) seconds: u64,
     pub(crate) rent: Rent,
     pub(crate) balance: u64,
-    /// What is wrong with the account, and since when.
-    pub(crate) fault: Option<(Fault, Instant)>,
-    /// The final slot in which that was first seen.
-    pub(crate) fault_slot: u64,
+    pub(crate) fault: Option<AccountFault>,
     /// The account of a decided change of rules.
     pub(crate) successor: Option<Pubkey>,
     pub(crate) left_behind: Vec<String>,
@@ -88,7 +104,7 @@ pub(crate) struct State {
     /// The one transaction that is sent for each nonce.
     pub(crate) outbox: BTreeMap<u64, Outgoing>,
     pub(crate) inspected: Inspected,
-    pub(crate) simulated: BTreeMap<(u64, bool), Instant>,
+    pub(crate) simulated: BTreeMap<SimulationKey, Instant>,
     priced: Option<Instant>,
     /// Says that the price is not an estimate.
     pub(crate) unpriced: Option<String>,
@@ -123,8 +139,8 @@ pub(crate) struct Solana {
     pub(crate) is_command: bool,
     began: Instant,
     pub(crate) state: Mutex<State>,
-    /// The markers of ended ballots that were not set: when that was first seen, and last checked.
-    pub(crate) missing: Mutex<BTreeMap<Pubkey, (SystemTime, Instant)>>,
+    /// The markers of ended ballots that were not set.
+    pub(crate) missing: Mutex<BTreeMap<Pubkey, MissingMarker>>,
     pub(crate) rechecking: Semaphore,
     /// The markers that another nonce has paid.
     pub(crate) foreign: Mutex<BTreeMap<u64, [u8; 32]>>,
@@ -135,7 +151,8 @@ impl Solana {
         settings: &SolanaSettings,
         setup: Setup<'_>,
     ) -> Result<Polled<Self>, ChainError> {
-        let (remote, is_command) = (&settings.remote, setup.data_dir.is_none());
+        let remote = &settings.remote;
+        let is_command = setup.data_dir.is_none();
         let mut node = Node::new(remote, &setup.rules.chain().chain_id)?;
         node.own_price = settings.priority_fee;
         node.endpoints = remote.for_node(node.endpoints, is_command);
@@ -161,45 +178,51 @@ impl Solana {
     }
 
     pub(crate) async fn read_final(&self, work: &Work, slot: u64) -> Result<(), RpcError> {
-        let (rules, payer) = (&work.rules, self.wallet.as_ref().map(key_of));
-        let (account, seldom) = (account_of(rules)?, self.state.lock().seldom);
+        let rules = &work.rules;
+        let payer = self.wallet.as_ref().map(key_of);
+        let account = account_of(rules)?;
+        let seldom = self.state.lock().seldom;
         if seldom.is_none_or(|(of, at)| of != rules.digest() || at.elapsed() > SELDOM) {
             self.read_seldom(rules).await?;
         }
-        let (waiting, highest) = {
+        // A state that is older than the last one could lack a marker, so it is not accepted.
+        let highest = match self.state.lock().last_read {
+            Some(read) if read.at.elapsed() < BEHIND => read.slot,
+            _ => 0,
+        };
+        let waiting = {
             let state = &mut *self.state.lock();
             let known = std::mem::take(&mut state.addresses);
-            let address = |(nonce, it): (&u64, &Item)| {
+            let address = |(nonce, item): (&u64, &Item)| {
                 (
                     *nonce,
                     known
                         .get(nonce)
                         .copied()
-                        .unwrap_or_else(|| Account::marker(&it.rules, &it.payload)),
+                        .unwrap_or_else(|| Account::marker(&item.rules, &item.payload)),
                 )
             };
             state.addresses = work.items.iter().map(address).collect();
             let waiting = state
                 .addresses
                 .iter()
-                .filter(|it| !state.markers.contains_key(it.1));
+                .filter(|(_, address)| !state.markers.contains_key(*address));
             let (mut landed, mut others): (Vec<_>, Vec<_>) =
-                waiting.partition(|it| state.view.landed.contains_key(it.0));
+                waiting.partition(|(nonce, _)| state.view.landed.contains_key(*nonce));
             // While the account is wrong, a ballot can end because it has no marker, so all must be read.
             if state.fault.is_none() && !self.is_command && !self.node.endpoints.limits().is_empty()
             {
                 let first = state.looked % others.len().max(1);
                 others.rotate_left(first);
-                landed.truncate(FEW_MARKERS[0]);
-                others.truncate(FEW_MARKERS[1]);
+                landed.truncate(FEW_LANDED);
+                others.truncate(FEW_OTHERS);
                 state.looked = first + others.len();
             }
-            (
-                Vec::from_iter(landed.into_iter().chain(others).map(|it| *it.1)),
-                state
-                    .slot
-                    .filter(|it| it.1.elapsed() < BEHIND)
-                    .map_or(0, |it| it.0),
+            Vec::from_iter(
+                landed
+                    .into_iter()
+                    .chain(others)
+                    .map(|(_, address)| *address),
             )
         };
         let wrapped = account.address.token_account(WRAPPED_SOL, TOKEN);
@@ -207,7 +230,8 @@ impl Solana {
             CLOCK,
             account.address,
             wrapped,
-            Account::marker_mint(rules).1,
+            Account::marker_mint_address(rules),
+            // Without a wallet, any address keeps the positions in this list.
             payer.unwrap_or(CLOCK),
         ];
         let all = self
@@ -225,53 +249,72 @@ impl Solana {
         for (address, marker) in waiting
             .into_iter()
             .zip(markers)
-            .filter_map(|(at, it)| Some((at, it.marker()?)))
+            .filter_map(|(at, stored)| Some((at, stored.marker()?)))
         {
             state.remember(address, marker);
             state
                 .unnamed
                 .extend((state.unnamed.len() < REMEMBERED).then_some((address, 0)));
         }
-        for item in work.items.values().filter(|it| it.task == Task::HandOver) {
+        for item in work
+            .items
+            .values()
+            .filter(|item| item.task == Task::HandOver)
+        {
             if let Some(Order::HandOver { to, .. }) = Order::read(&item.payload) {
                 state.successor = to.parse().ok();
             }
         }
+        let reserved = work
+            .next_nonce
+            .and_then(|next| next.checked_sub(work.start_nonce));
         // Until the first attempt, nothing may have been minted.
         let is_new = Account::founder(rules).chain().start == rules.chain().start
             && work.attempts.is_empty()
-            && work.next_nonce.checked_sub(work.start_nonce) == Some(work.items.len() as u64);
+            && reserved == Some(work.items.len() as u64);
         let fault = fault_of(account, [multisig, mint], state.successor, is_new);
         state.view.trouble = fault.map(Fault::advice);
-        if state.fault.is_none() {
-            state.fault_slot = slot.max(highest);
-        }
-        state.fault = fault.map(|it| (it, state.fault.map_or_else(Instant::now, |it| it.1)));
-        state.view.wallet = payer.map(|it| (it, wallet.lamports.saturating_sub(state.rent.0)));
-        (state.seconds, state.balance) = (
-            clock.number(32).unwrap_or(0),
-            spendable(multisig, wrapped, state.rent),
-        );
-        state.slot = Some((slot.max(highest), Instant::now()));
+        let slot = slot.max(highest);
+        state.fault = fault.map(|kind| match state.fault {
+            Some(earlier) => AccountFault { kind, ..earlier },
+            None => AccountFault {
+                kind,
+                since: Instant::now(),
+                since_slot: slot,
+            },
+        });
+        // A wallet must keep its own rent.
+        state.view.wallet = payer.map(|address| FeePayer {
+            address,
+            spendable: wallet.lamports.saturating_sub(state.rent.empty_account),
+        });
+        state.seconds = clock.clock_seconds();
+        state.balance = spendable(multisig, wrapped, state.rent);
+        state.last_read = Some(FinalRead {
+            slot,
+            at: Instant::now(),
+        });
         Ok(())
     }
 
     async fn read_seldom(&self, rules: &Arc<Rules>) -> Result<(), RpcError> {
-        let (rent, mut left_behind) = (self.node.rent().await?, Vec::new());
+        let rent = self.node.rent().await?;
+        let mut left_behind = Vec::new();
         for next in rules.history() {
             let Some(old) = next
                 .previous()
-                .filter(|it| it.chain().account != next.chain().account)
+                .filter(|previous| previous.chain().account != next.chain().account)
             else {
                 continue;
             };
-            let (address, epoch) = (account_of(old)?.address, old.epoch());
+            let address = account_of(old)?.address;
+            let epoch = old.epoch();
             // Anybody can send worthless tokens, so only the known ones count.
             let mints = Vec::from_iter(
                 next.chain()
                     .handover_assets
                     .iter()
-                    .filter_map(|it| it.parse().ok())
+                    .filter_map(|asset| asset.parse().ok())
                     .map(Some),
             );
             for mint in mints.into_iter().chain([None]) {
@@ -292,16 +335,18 @@ impl Solana {
             }
         }
         let state = &mut *self.state.lock();
-        (state.rent, state.left_behind, state.seldom) =
-            (rent, left_behind, Some((rules.digest(), Instant::now())));
+        state.rent = rent;
+        state.left_behind = left_behind;
+        state.seldom = Some((rules.digest(), Instant::now()));
         Ok(())
     }
 
     /// Reads what has landed without being final, and what a new attempt needs.
     pub(crate) async fn read_recent(&self, work: &Work) -> Result<(), RpcError> {
         let rivals = work.rivals();
-        let (mut landed, mut open) = (BTreeMap::new(), Vec::new());
-        let (is_priced, is_idle) = {
+        let mut landed = BTreeMap::new();
+        let mut open = Vec::new();
+        let priced = {
             let state = self.state.lock();
             for (nonce, address) in &state.addresses {
                 match state.markers.get(address) {
@@ -310,15 +355,12 @@ impl Solana {
                     None => {}
                 }
             }
-            let is_idle = landed.len() == work.items.len();
-            (
-                state
-                    .priced
-                    .is_some_and(|at| at.elapsed() < if is_idle { SELDOM } else { PRICED }),
-                is_idle,
-            )
+            state.priced
         };
-        let addresses = Vec::from_iter(open.iter().map(|it| it.1));
+        let is_idle = landed.len() == work.items.len();
+        let price_lasts = if is_idle { SELDOM } else { PRICED };
+        let is_priced = priced.is_some_and(|at| at.elapsed() < price_lasts);
+        let addresses = Vec::from_iter(open.iter().map(|(_, address)| *address));
         let markers = self
             .node
             .accounts(&addresses, Commitment::Confirmed)
@@ -326,16 +368,17 @@ impl Solana {
         landed.extend(
             open.into_iter()
                 .zip(markers)
-                .filter_map(|((nonce, _), it)| Some((nonce, it.marker()?))),
+                .filter_map(|((nonce, _), stored)| Some((nonce, stored.marker()?))),
         );
         if !is_priced {
-            let (price, doubt) = self
+            let Quote { price, doubt } = self
                 .node
-                .price(&[Account::marker_mint(&work.rules).1])
+                .price(&[Account::marker_mint_address(&work.rules)])
                 .await?;
             let state = &mut *self.state.lock();
             state.unpriced = doubt;
-            (state.view.price, state.priced) = (price, Some(Instant::now()));
+            state.view.price = price;
+            state.priced = Some(Instant::now());
         }
         if !is_idle {
             let blockhash = self.node.blockhash().await?;
@@ -350,9 +393,12 @@ impl Solana {
         if let Some(known) = self.state.lock().freezers.get(&marker) {
             return Ok(Ok(known.clone()));
         }
-        let (found, state) = (self.node.freezer(marker).await?, &mut *self.state.lock());
-        if let (Ok(it), true) = (&found, state.markers.contains_key(&marker)) {
-            state.freezers.insert(marker, it.clone());
+        let found = self.node.freezer(marker).await?;
+        let state = &mut *self.state.lock();
+        if let Ok(transaction) = &found
+            && state.markers.contains_key(&marker)
+        {
+            state.freezers.insert(marker, transaction.clone());
         }
         Ok(found)
     }
@@ -366,9 +412,10 @@ impl Solana {
                 .unnamed
                 .iter()
                 .take(128)
-                .map(|it| self.freezer(it.0)),
+                .map(|(marker, _)| self.freezer(*marker)),
         );
-        let (mut results, mut works) = (sliced(&self.node.endpoints, due), true);
+        let mut results = sliced(&self.node.endpoints, due);
+        let mut works = true;
         while let Some(found) = results.next().await {
             let state = &mut *self.state.lock();
             let Some((marker, tries)) = state.unnamed.pop_front() else {

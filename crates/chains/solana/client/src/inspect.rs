@@ -13,7 +13,14 @@ use quorate_solana_rules::{
 use crate::rpc::{Commitment, Node, Rent};
 
 /// A token, with the account's and the payee's accounts for it.
-type Accounts = (Mint, [Pubkey; 2]);
+struct TokenAccounts {
+    mint: Mint,
+    source: Pubkey,
+    target: Pubkey,
+}
+
+/// What the extension `ImmutableOwner` adds to each associated account of Token-2022.
+const IMMUTABLE_OWNER_BYTES: u64 = 5;
 
 /// A payment that can be made correctly, if the account has the money.
 #[derive(Clone, Debug)]
@@ -79,45 +86,58 @@ impl Node {
         let named = Vec::from_iter(
             payments
                 .iter()
-                .flat_map(|it| [Some(it.payee), it.mint])
+                .flat_map(|payment| [Some(payment.payee), payment.mint])
                 .flatten(),
         );
         let mut all = self
             .by_address(named.into_iter().chain([multisig, wrapped]))
             .await?;
-        let read = |it: &Payment| {
-            let mint = it.mint.map(|mint| all[&mint].mint(mint)).transpose();
+        let read = |payment: &Payment| {
+            let mint = payment.mint.map(|mint| all[&mint].mint(mint)).transpose();
             mint.map(|mint| {
-                mint.map(|mint| (mint, [multisig, it.payee].map(|it| mint.account(it))))
+                mint.map(|mint| TokenAccounts {
+                    mint,
+                    source: mint.account(multisig),
+                    target: mint.account(payment.payee),
+                })
             })
         };
         let tokens = Vec::from_iter(payments.iter().map(read));
-        let accounts = Vec::from_iter(tokens.iter().flatten().flatten().flat_map(|it| it.1));
+        let accounts = Vec::from_iter(
+            tokens
+                .iter()
+                .flatten()
+                .flatten()
+                .flat_map(|token| [token.source, token.target]),
+        );
         all.extend(self.by_address(accounts.into_iter()).await?);
 
-        let judge = |(it, token): (&Payment, Result<Option<Accounts>, String>)| {
-            let (payee, refuse) = (&all[&it.payee], |why| {
-                Doubt::new(Finding::UnpayablePayee, why)
-            });
-            payee.check_payee(it.payee).map_err(refuse)?;
-            let Some((mint, [source, target])) =
-                token.map_err(|why| Doubt::new(Finding::UnpayableToken, why))?
+        let judge = |(payment, token): (&Payment, Result<Option<TokenAccounts>, String>)| {
+            let payee = &all[&payment.payee];
+            let refuse = |why| Doubt::new(Finding::UnpayablePayee, why);
+            payee.check_payee(payment.payee).map_err(refuse)?;
+            let Some(TokenAccounts {
+                mint,
+                source,
+                target,
+            }) = token.map_err(|why| Doubt::new(Finding::UnpayableToken, why))?
             else {
-                if payee.lamports.saturating_add(it.amount) < rent.0 {
+                if payee.lamports.saturating_add(payment.amount) < rent.empty_account {
                     return Err(refuse(format!(
                         "{} is a new address, which cannot receive less than {}",
-                        it.payee,
-                        sol(rent.0)
+                        payment.payee,
+                        sol(rent.empty_account)
                     )));
                 }
                 return Ok(Payable {
-                    doubt: doubt_about(it.payee, payee),
+                    doubt: doubt_about(payment.payee, payee),
                     mint: None,
                     rent: 0,
                     balance: spendable(&all[&multisig], &all[&wrapped], rent),
                 });
             };
-            let (source, target) = (&all[&source], &all[&target]);
+            let source = &all[&source];
+            let target = &all[&target];
             if source.is_frozen() {
                 return Err(Doubt::new(
                     Finding::UnpayableToken,
@@ -127,13 +147,17 @@ impl Node {
                     ),
                 ));
             }
-            target.check_target(it.payee, &mint).map_err(refuse)?;
+            target.check_target(payment.payee, &mint).map_err(refuse)?;
             // A new account of Token-2022 needs the extensions that the account's own has.
-            let bytes = (source.data.len() as u64)
-                .max(TOKEN_ACCOUNT_BYTES + 5 * u64::from(mint.program == TOKEN_2022));
-            let rent = target.units().map_or(rent.of(bytes), |_| 0);
+            let least_bytes = match mint.program == TOKEN_2022 {
+                true => TOKEN_ACCOUNT_BYTES + IMMUTABLE_OWNER_BYTES,
+                false => TOKEN_ACCOUNT_BYTES,
+            };
+            let bytes = (source.data.len() as u64).max(least_bytes);
+            let has_account = target.units().is_some();
+            let rent = if has_account { 0 } else { rent.of(bytes) };
             Ok(Payable {
-                doubt: doubt_about(it.payee, payee),
+                doubt: doubt_about(payment.payee, payee),
                 mint: Some(mint),
                 rent,
                 balance: source.units().unwrap_or(0),
@@ -160,7 +184,7 @@ impl Node {
         };
         let both = self
             .these(
-                [TOKEN, TOKEN_2022].map(|it| multisig.token_account(mint, it)),
+                [TOKEN, TOKEN_2022].map(|program| multisig.token_account(mint, program)),
                 Commitment::Confirmed,
             )
             .await?;

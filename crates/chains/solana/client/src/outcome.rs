@@ -4,31 +4,56 @@ use std::time::{Duration, Instant, SystemTime};
 
 use quorate_engine::{LookHint, Sighting};
 use quorate_protocol::attempt::{Task, Work};
+use quorate_protocol::multisig::has_read_log;
 use quorate_protocol::wire::{ChainOutcome, Reservation};
 use quorate_solana_rules::{Account, CLOCK, Marker, Pubkey};
 
 use crate::account::Fault;
-use crate::follower::Solana;
+use crate::follower::{AccountFault, FinalRead, Solana};
 use crate::rpc::Commitment;
 
 /// A final state this much later than a ballot's end must have its marker, even if clocks differ.
-const MISSING: Duration = Duration::from_secs(120);
+const CLOCK_MARGIN: Duration = Duration::from_secs(120);
 
 /// No attempt is signed while the account is wrong, so after this time all have expired.
-const EXPIRED: Duration = Duration::from_secs(180);
+const EXPIRY_TIME: Duration = Duration::from_secs(180);
 
 /// A blockhash lasts for 150 blocks, so nothing expires while the chain has halted.
-const EXPIRED_SLOTS: u64 = 300;
+const EXPIRY_SLOTS: u64 = 300;
+
+/// The marker of an ended ballot that the endpoint has not shown.
+#[derive(Clone, Copy)]
+pub(crate) struct MissingMarker {
+    /// When it was first missed. This is compared with the chain's clock.
+    since: SystemTime,
+    checked_at: Instant,
+}
+
+impl AccountFault {
+    /// Whether every attempt from before this fault had expired when a final state was read. Such an
+    /// attempt is either in that state, or can never land.
+    fn has_outlasted_attempts(self, read: FinalRead) -> bool {
+        read.slot > self.since_slot + EXPIRY_SLOTS && read.at > self.since + EXPIRY_TIME
+    }
+}
+
+/// A marker does not say which transaction has set it, so its address takes the place of a hash.
+fn final_sighting(outcome: ChainOutcome, marker: Option<Pubkey>) -> Sighting {
+    Sighting::Final {
+        outcome,
+        tx_hash: marker.map_or_else(Vec::new, |address| address.0.into()),
+        block_number: 0,
+        block_hash: Vec::new(),
+    }
+}
 
 impl Solana {
     /// Reads the marker of a ballot that has ended. An endpoint that lags does not have it yet, so its
     /// absence counts only in a state that is certainly later.
     async fn recheck(&self, address: Pubkey) -> Result<Option<Marker>, String> {
-        let (unknown, known) = (
-            "the endpoint does not show the payment marker yet",
-            self.missing.lock().get(&address).copied(),
-        );
-        if known.is_some_and(|it| it.1.elapsed() < MISSING) {
+        let unknown = "the endpoint does not show the payment marker yet";
+        let known = self.missing.lock().get(&address).copied();
+        if known.is_some_and(|entry| entry.checked_at.elapsed() < CLOCK_MARGIN) {
             return Err(unknown.into());
         }
         // After a restart, hundreds of these must not get ahead of the polls.
@@ -38,16 +63,26 @@ impl Solana {
             .these([CLOCK, address], Commitment::Finalized(0))
             .await?;
         let missing = &mut *self.missing.lock();
-        missing.retain(|at, it| *at != address && it.1.elapsed() < 2 * MISSING);
+        missing.retain(|other, entry| {
+            *other != address && entry.checked_at.elapsed() < 2 * CLOCK_MARGIN
+        });
         if let Some(marker) = marker.marker() {
             self.state.lock().remember(address, marker);
             return Ok(Some(marker));
         }
-        let since = known.map_or_else(SystemTime::now, |it| it.0);
-        missing.insert(address, (since, Instant::now()));
-        let seen = SystemTime::UNIX_EPOCH
-            + Duration::from_secs(clock.number(32).unwrap_or(0).min(u32::MAX.into()));
-        match self.is_command || seen > since + MISSING {
+        let since = known.map_or_else(SystemTime::now, |entry| entry.since);
+        missing.insert(
+            address,
+            MissingMarker {
+                since,
+                checked_at: Instant::now(),
+            },
+        );
+        // The limit keeps an absurd time from overflowing.
+        let chain_time = SystemTime::UNIX_EPOCH
+            + Duration::from_secs(clock.clock_seconds().min(u32::MAX.into()));
+        // A command does not run for long enough to ask again.
+        match self.is_command || chain_time > since + CLOCK_MARGIN {
             true => Ok(None),
             false => Err(unknown.into()),
         }
@@ -67,58 +102,60 @@ impl Solana {
         let rules = work
             .rules
             .history()
-            .find(|it| it.chain().account == account);
-        let rules = rules
-            .filter(|_| work.next_nonce < u64::MAX)
-            .ok_or("the nonce is newer than the last plan")?;
+            .find(|rules| rules.chain().account == account);
+        let rules = match rules {
+            Some(rules) if has_read_log(work) => rules,
+            _ => return Err("the nonce is newer than the last plan".into()),
+        };
         let cached = self.state.lock().addresses.get(&nonce).copied();
         let address = cached.unwrap_or_else(|| Account::marker(rules, &payload));
-        let (known, fault, read) = {
+        // These are read under one lock, so that the marker's absence belongs to that final state.
+        let known;
+        let fault;
+        let last_read;
+        {
             let state = self.state.lock();
-            (
-                state.markers.get(&address).copied(),
-                state.fault,
-                state
-                    .slot
-                    .filter(|it| it.0 > state.fault_slot + EXPIRED_SLOTS),
-            )
-        };
-        let is_void = |since: Instant| {
-            !work.attempts.iter().any(|it| it.pays(nonce))
-                || known.is_none() && read.is_some_and(|it| it.1 > since + EXPIRED)
-        };
+            known = state.markers.get(&address).copied();
+            fault = state.fault;
+            last_read = state.last_read;
+        }
         let is_open = hint.concluded.is_none();
         let is_given_up = work
             .items
             .get(&nonce)
-            .is_some_and(|it| it.task == Task::Cancel);
+            .is_some_and(|item| item.task == Task::Cancel);
         let marker = match known {
             None if !is_open => self.recheck(address).await?,
             known => known,
         };
-        let (outcome, tx_hash) = match (marker, fault) {
-            // Otherwise a missing account would block every change of the rules for ever.
-            (_, Some((_, since))) if is_open && is_given_up && is_void(since) => {
-                (ChainOutcome::NonceTaken, Vec::new())
+        if is_open && let Some(fault) = fault {
+            // A wrong account cannot cancel, so its ballots would block every change of the rules
+            // for ever. A given-up ballot therefore ends as soon as nothing can pay it.
+            let has_attempt = work.attempts.iter().any(|attempt| attempt.pays(nonce));
+            let has_expired_unpaid = marker.is_none()
+                && last_read.is_some_and(|read| fault.has_outlasted_attempts(read));
+            if is_given_up && (!has_attempt || has_expired_unpaid) {
+                return Ok(final_sighting(ChainOutcome::NonceTaken, None));
             }
             // A marker that was set before any attempt proves nothing.
-            (_, Some((fault @ Fault::Used, _))) if is_open => return Err(fault.advice()),
-            (Some(Marker::Paid(paid)), _) => {
-                self.foreign
-                    .lock()
-                    .extend((is_open && paid != nonce).then_some((nonce, address.0)));
-                (ChainOutcome::Confirmed, address.0.into())
+            if fault.kind == Fault::Used {
+                return Err(fault.kind.advice());
             }
-            (Some(Marker::Cancelled), _) if is_given_up || !is_open => {
-                (ChainOutcome::Cancelled, address.0.into())
+        }
+        Ok(match marker {
+            Some(Marker::Paid(paid_nonce)) => {
+                // The id is paid in any case. If another nonce has paid it, operators are told.
+                if is_open && paid_nonce != nonce {
+                    self.foreign.lock().insert(nonce, address.0);
+                }
+                final_sighting(ChainOutcome::Confirmed, Some(address))
             }
-            _ => return Ok(Sighting::Unused { final_block: 0 }),
-        };
-        Ok(Sighting::Final {
-            outcome,
-            tx_hash,
-            block_number: 0,
-            block_hash: Vec::new(),
+            // If nobody has given the ballot up, the log does not explain this cancellation. The
+            // ballot then stays open, and the planner asks the operators to give it up.
+            Some(Marker::Cancelled) if is_given_up || !is_open => {
+                final_sighting(ChainOutcome::Cancelled, Some(address))
+            }
+            _ => Sighting::Unused { final_block: None },
         })
     }
 }

@@ -24,7 +24,7 @@ use quorate_solana_rules::{
 use serde_json::{Value, json};
 
 use crate::account::account_of;
-use crate::rpc::{Commitment, MOST_UNITS, Node, Rent, key_of, signature_of};
+use crate::rpc::{Commitment, MOST_UNITS, Node, Rent, Status, key_of, signature_of};
 use crate::settings::{SolanaSettings, random};
 
 /// The most tokens of a plan. Each may need a new account, and a transaction has 64 instructions.
@@ -43,17 +43,15 @@ fn invalid(why: impl ToString) -> RecoveryError {
 fn mint_of(token: &Token) -> Result<Option<Pubkey>, RecoveryError> {
     token
         .as_ref()
-        .map(|it| it.as_str().parse().map_err(invalid))
+        .map(|address| address.as_str().parse().map_err(invalid))
         .transpose()
 }
 
 /// Each token's program and decimals are parameters. The transaction fails unless they are true.
 fn message(plan: &Plan) -> Result<Message, RecoveryError> {
     check_recipient(&plan.rules, &plan.to)?;
-    let (account, to) = (
-        account_of(&plan.rules)?,
-        plan.to.as_str().parse().map_err(invalid)?,
-    );
+    let account = account_of(&plan.rules)?;
+    let to = plan.to.as_str().parse().map_err(invalid)?;
     let names = Vec::from_iter(
         plan.parameter::<String>("signers")?
             .split(',')
@@ -66,7 +64,8 @@ fn message(plan: &Plan) -> Result<Message, RecoveryError> {
         ))
     })?;
     let payer: Pubkey = plan.parameter("wallet")?;
-    if account.keys.iter().any(|it| it.1 == payer) {
+    // A chain key that signs as the payer would lose its own lamports.
+    if account.member(payer).is_some() {
         return Err(invalid("its wallet is a chain key"));
     }
     let all = vec![steps::advance_nonce(
@@ -84,10 +83,8 @@ fn message(plan: &Plan) -> Result<Message, RecoveryError> {
         match mint_of(token)? {
             None => steps.pay_sol(to, Some(amount)),
             Some(address) => {
-                let (program, decimals) = (
-                    plan.parameter(&format!("program_{address}"))?,
-                    plan.parameter(&format!("decimals_{address}"))?,
-                );
+                let program = plan.parameter(&format!("program_{address}"))?;
+                let decimals = plan.parameter(&format!("decimals_{address}"))?;
                 steps.pay_token(
                     to,
                     &Mint {
@@ -130,7 +127,8 @@ impl Recovery for NonceRecovery<'_> {
     }
 
     async fn plan(&self, wish: Wish<'_>) -> Result<(Plan, Rest), RecoveryError> {
-        let (mut plan, rules) = (wish.draft(), wish.scope.rules);
+        let mut plan = wish.draft();
+        let rules = wish.scope.rules;
         let Wish {
             scope,
             to,
@@ -138,18 +136,14 @@ impl Recovery for NonceRecovery<'_> {
             wallet,
             ..
         } = wish;
-        let (wallet, node) = (
-            wallet.ok_or(RecoveryError::NoWallet)?,
-            self.0.connect(rules).await?,
-        );
-        let (payer, payee, rent) = (
-            key_of(&wallet),
-            to.as_str().parse().map_err(invalid)?,
-            node.rent().await?,
-        );
+        let wallet = wallet.ok_or(RecoveryError::NoWallet)?;
+        let node = self.0.connect(rules).await?;
+        let payer = key_of(&wallet);
+        let payee = to.as_str().parse().map_err(invalid)?;
+        let rent = node.rent().await?;
         let seed = format!("recovery-{}", random()?);
         let nonce_account = payer.with_seed(&seed, SYSTEM);
-        let mut signers = Vec::from_iter(signers.iter().map(|it| it.as_str()));
+        let mut signers = Vec::from_iter(signers.iter().map(|signer| signer.as_str()));
         signers.sort_unstable();
         let parameters = [
             ("signers", signers.join(",")),
@@ -160,21 +154,21 @@ impl Recovery for NonceRecovery<'_> {
                 "priority_fee",
                 node.price(&[])
                     .await?
-                    .0
+                    .price
                     .saturating_mul(2)
                     .min(self.0.ceilings(rules)?.max_fee / 2)
                     .to_string(),
             ),
         ];
-        plan.parameters = BTreeMap::from(parameters.map(|(name, it)| (name.to_owned(), it)));
+        plan.parameters = BTreeMap::from(parameters.map(|(name, value)| (name.to_owned(), value)));
 
         // Only named tokens are moved, because each can cost the wallet the rent of a new account.
         let assets = Vec::from_iter(scope.wanted());
-        let payments = assets.iter().map(|it| {
+        let payments = assets.iter().map(|token| {
             Ok(Payment {
                 payee,
-                mint: mint_of(it)?,
-                amount: rent.0,
+                mint: mint_of(token)?,
+                amount: rent.empty_account,
             })
         });
         let payments = payments.collect::<Result<Vec<_>, RecoveryError>>()?;
@@ -187,8 +181,8 @@ impl Recovery for NonceRecovery<'_> {
             match found {
                 Err(refusal) if token.is_none() => return Err(invalid(refusal.detail)),
                 Err(refusal) => rest.left.push(held.because(refusal.detail)),
-                Ok(it) if it.balance == 0 => {}
-                Ok(it) if it.mint.is_none() && it.balance < rent.0 => {
+                Ok(payable) if payable.balance == 0 => {}
+                Ok(payable) if payable.mint.is_none() && payable.balance < rent.empty_account => {
                     rest.add(held.because("it is less than a new address can receive"));
                 }
                 Ok(_) if plan.amounts.keys().flatten().count() >= MOST_TOKENS => {
@@ -196,14 +190,14 @@ impl Recovery for NonceRecovery<'_> {
                         "a plan moves at most {MOST_TOKENS} tokens: write another plan for it"
                     )));
                 }
-                Ok(it) => {
-                    plan.amounts.insert(token, it.balance.into());
+                Ok(payable) => {
+                    plan.amounts.insert(token, payable.balance.into());
                     for Mint {
                         address,
                         program,
                         decimals,
                         ..
-                    } in it.mint.iter()
+                    } in payable.mint.iter()
                     {
                         plan.parameters
                             .insert(format!("program_{address}"), program.to_string());
@@ -231,7 +225,8 @@ impl Recovery for NonceRecovery<'_> {
     }
 
     fn build(&self, plan: &Plan) -> Result<Vec<Unsigned>, RecoveryError> {
-        let (Message(bytes), signers) = (message(plan)?, plan.parameter::<String>("signers")?);
+        let Message(bytes) = message(plan)?;
+        let signers = plan.parameter::<String>("signers")?;
         Ok(vec![Unsigned {
             hash: Pubkey(blake3::hash(&bytes).into()).to_string(),
             summary: format!(
@@ -251,7 +246,7 @@ impl Recovery for NonceRecovery<'_> {
     async fn sign(&self, key: &AccountKey, message: &[u8]) -> Result<Vec<u8>, SignError> {
         if Message(message.into())
             .signers()
-            .all(|it| it != key_of(key))
+            .all(|signer| signer != key_of(key))
         {
             return Err(SignError::WrongKey(
                 "the plan names other signers: write a new plan with --signers".into(),
@@ -261,7 +256,7 @@ impl Recovery for NonceRecovery<'_> {
     }
 
     fn verifies(&self, rules: &Rules, member: &Member, message: &[u8], signature: &[u8]) -> bool {
-        let key = Account::of(rules).and_then(|it| it.key(&member.node_id));
+        let key = Account::of(rules).and_then(|account| account.key(&member.node_id));
         key.is_some_and(|key| Message(message.into()).verifies(key, signature))
     }
 
@@ -271,11 +266,9 @@ impl Recovery for NonceRecovery<'_> {
         signatures: &Signatures,
         wallet: Option<AccountKey>,
     ) -> Result<Vec<String>, RecoveryError> {
-        let (message, wallet, payer) = (
-            message(plan)?,
-            wallet.ok_or(RecoveryError::NoWallet)?,
-            plan.parameter::<Pubkey>("wallet")?,
-        );
+        let message = message(plan)?;
+        let wallet = wallet.ok_or(RecoveryError::NoWallet)?;
+        let payer: Pubkey = plan.parameter("wallet")?;
         if key_of(&wallet) != payer {
             return Err(ChainError::Settings(format!(
                 "only the wallet {payer} can send this plan: name it with --wallet-key"
@@ -286,28 +279,29 @@ impl Recovery for NonceRecovery<'_> {
         if plan.parameter::<u64>("priority_fee")? > self.0.ceilings(&plan.rules)?.max_fee {
             return Err(invalid("its priority fee is above chain.max_fee"));
         }
-        let (account, own) = (
-            account_of(&plan.rules)?,
-            wallet
-                .sign_ed25519(&message.0)
-                .await
-                .map_err(|it| ChainError::Key(it.to_string()))?,
-        );
-        let signed = message.signed(|key| match account.keys.iter().find(|it| it.1 == key) {
-            Some((member, _)) => Some(signatures.get(member)?.first()?),
+        let account = account_of(&plan.rules)?;
+        let own = wallet
+            .sign_ed25519(&message.0)
+            .await
+            .map_err(|error| ChainError::Key(error.to_string()))?;
+        let signed = message.signed(|key| match account.member(key) {
+            Some(member) => Some(signatures.get(member)?.first()?),
             None => Some(&own),
         });
         let node = self.0.connect(&plan.rules).await?;
         let [stored] = node
             .these([plan.parameter("nonce_account")?], Commitment::Confirmed)
             .await?;
+        // Even a transaction that fails advances the nonce, so only its status shows the result.
         if stored.key(NONCE_AT) != Some(plan.parameter("nonce")?) {
             return match node.status(&signature_of(&signed)).await? {
-                Some((true, true)) => Ok(Vec::new()),
-                Some((_, false)) => Err(RecoveryError::NotSent(
+                Some(Status::Succeeded) => Ok(Vec::new()),
+                Some(Status::NotFinal) => Err(RecoveryError::NotSent(
                     "the plan's transaction is in a block that is not final yet".into(),
                 )),
-                Some(_) => Err(RecoveryError::Outdated("its transaction has failed".into())),
+                Some(Status::Failed) => {
+                    Err(RecoveryError::Outdated("its transaction has failed".into()))
+                }
                 None => Err(RecoveryError::NotSent(
                     "the plan's nonce is used, but the endpoint does not show by which transaction"
                         .into(),
@@ -338,14 +332,16 @@ impl Node {
         owner: Pubkey,
         program: Pubkey,
     ) -> Result<Vec<(Pubkey, Pubkey, u64)>, RpcError> {
-        let one = |it: &Value| {
-            let data = STANDARD.decode(it["account"]["data"][0].as_str()?).ok()?;
+        let one = |entry: &Value| {
+            let data = STANDARD
+                .decode(entry["account"]["data"][0].as_str()?)
+                .ok()?;
             let stored = Stored {
                 data,
                 ..Stored::default()
             };
             Some((
-                it["pubkey"].as_str()?.parse().ok()?,
+                entry["pubkey"].as_str()?.parse().ok()?,
                 stored.key(0)?,
                 stored.number(64)?,
             ))
@@ -354,7 +350,7 @@ impl Node {
         let options =
             json!({ "encoding": "base64", "commitment": "confirmed", "dataSlice": slice });
         let params = json!([owner.to_string(), { "programId": program.to_string() }, options]);
-        let read = |it: Value| it["value"].as_array()?.iter().map(one).collect();
+        let read = |result: Value| result["value"].as_array()?.iter().map(one).collect();
         self.ask("getTokenAccountsByOwner", params, read).await
     }
 

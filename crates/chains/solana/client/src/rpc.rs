@@ -34,7 +34,7 @@ pub(crate) const SKIPPED: [i64; 2] = [-32_007, -32_009];
 
 const DIALECT: Dialect = Dialect {
     identify: || ("getGenesisHash", json!([])),
-    network_in: |it| Some(it.as_str()?.into()),
+    network_in: |result| Some(result.as_str()?.into()),
     classify: |code, message| match code {
         WOULD_FAIL => Some(Class::Refusal(Meaning::Verdict)),
         // The block is cleaned up, or the node keeps no history.
@@ -80,13 +80,31 @@ pub(crate) enum Commitment {
 
 /// The rent that exempts an account without data. Rent is falling, so it is never assumed.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Rent(pub(crate) u64);
+pub(crate) struct Rent {
+    pub(crate) empty_account: u64,
+}
 
 impl Rent {
     /// The rent is proportional to the data and 128 bytes of overhead.
     pub(crate) fn of(self, bytes: u64) -> u64 {
-        self.0.saturating_mul(128 + bytes).div_ceil(128)
+        self.empty_account.saturating_mul(128 + bytes).div_ceil(128)
     }
+}
+
+/// The current priority fee.
+pub(crate) struct Quote {
+    /// In lamports for a million compute units.
+    pub(crate) price: u64,
+    /// A warning if no endpoint has estimated it.
+    pub(crate) doubt: Option<String>,
+}
+
+/// What has become of a transaction that is in a block.
+pub(crate) enum Status {
+    /// Its block may be on a fork, so its result does not count yet.
+    NotFinal,
+    Succeeded,
+    Failed,
 }
 
 /// A successful transaction.
@@ -110,14 +128,14 @@ pub(crate) fn key_of(key: &AccountKey) -> Pubkey {
     }
 }
 
-fn stored(it: &Value) -> Option<Stored> {
-    Some(match it {
+fn stored(account: &Value) -> Option<Stored> {
+    Some(match account {
         Value::Null => Stored::default(),
         _ => Stored {
-            lamports: it["lamports"].as_u64()?,
-            owner: it["owner"].as_str()?.parse().ok()?,
-            is_program: it["executable"].as_bool()?,
-            data: STANDARD.decode(it["data"][0].as_str()?).ok()?,
+            lamports: account["lamports"].as_u64()?,
+            owner: account["owner"].as_str()?.parse().ok()?,
+            is_program: account["executable"].as_bool()?,
+            data: STANDARD.decode(account["data"][0].as_str()?).ok()?,
         },
     })
 }
@@ -128,21 +146,21 @@ async fn signatures(
     address: Pubkey,
     options: &Value,
 ) -> Result<(Vec<Landed>, Option<Value>), RpcError> {
-    let read = |it: Value| {
-        let all = it.as_array()?;
-        let landed = |it: &Value| {
+    let read = |result: Value| {
+        let all = result.as_array()?;
+        let landed = |entry: &Value| {
             Some(Landed {
-                signature: it["signature"].as_str()?.into(),
-                slot: it["slot"].as_u64()?,
+                signature: entry["signature"].as_str()?.into(),
+                slot: entry["slot"].as_u64()?,
             })
         };
         Some((
             all.iter()
                 .rev()
-                .filter(|it| it["err"].is_null())
+                .filter(|entry| entry["err"].is_null())
                 .map(landed)
                 .collect::<Option<_>>()?,
-            all.get(999).map(|it| it["signature"].clone()),
+            all.get(999).map(|entry| entry["signature"].clone()),
         ))
     };
     server
@@ -177,15 +195,15 @@ pub(crate) async fn has_called(
         account.to_string(),
         bs58::encode(data).into_string(),
     ];
-    let read = |it: Value| {
-        let message = &it["transaction"]["message"];
+    let read = |result: Value| {
+        let message = &result["transaction"]["message"];
         let key = |at: &Value| message["accountKeys"].get(at.as_u64()? as usize)?.as_str();
-        let fits = |it: &Value| {
+        let fits = |instruction: &Value| {
             [
-                key(&it["programIdIndex"]),
-                key(&it["accounts"][0]),
-                it["data"].as_str(),
-            ] == wanted.each_ref().map(|it| Some(&**it))
+                key(&instruction["programIdIndex"]),
+                key(&instruction["accounts"][0]),
+                instruction["data"].as_str(),
+            ] == wanted.each_ref().map(|text| Some(&**text))
         };
         Some(message["instructions"].as_array()?.iter().any(fits))
     };
@@ -209,12 +227,11 @@ impl Node {
 
     /// The last final slot that all endpoints have reached, apart from those that lag.
     pub(crate) async fn final_slot(&self) -> Result<u64, RpcError> {
-        let (params, read) = (json!([{ "commitment": "finalized" }]), |it: Value| {
-            Some((it.as_u64()?, ()))
-        });
+        let params = json!([{ "commitment": "finalized" }]);
+        let read = |result: Value| Some((result.as_u64()?, ()));
         let all = self
             .endpoints
-            .choose(LAG, |it| it.call("getSlot", params.clone(), read));
+            .choose(LAG, |server| server.call("getSlot", params.clone(), read));
         Ok(all.await?.into_iter().min().unwrap_or_default().0)
     }
 
@@ -222,9 +239,11 @@ impl Node {
     pub(crate) async fn compare(&self, slot: u64) -> Result<(), Trouble> {
         let options =
             json!({ "commitment": "finalized", "transactionDetails": "none", "rewards": false });
-        let read = |it: Value| it["blockhash"].as_str().map(str::to_owned);
+        let read = |result: Value| result["blockhash"].as_str().map(str::to_owned);
         self.endpoints
-            .compare(slot, |it| it.call("getBlock", json!([slot, options]), read))
+            .compare(slot, |server| {
+                server.call("getBlock", json!([slot, options]), read)
+            })
             .await
     }
 
@@ -252,13 +271,16 @@ impl Node {
         // A payee can be a program of many megabytes.
         let mut options = json!({ "encoding": "base64", "commitment": "confirmed", "dataSlice": { "offset": 0, "length": 4_096 } });
         if let Commitment::Finalized(slot) = commitment {
-            (options["commitment"], options["minContextSlot"]) = ("finalized".into(), slot.into());
+            options["commitment"] = "finalized".into();
+            options["minContextSlot"] = slot.into();
         }
         let options = &options;
         let asked = self.endpoints.first(|server| {
             server.in_parts(addresses, move |some| {
-                let read = |it: Value| {
-                    let values = it["value"].as_array().filter(|it| it.len() == some.len())?;
+                let read = |result: Value| {
+                    let values = result["value"]
+                        .as_array()
+                        .filter(|values| values.len() == some.len())?;
                     values.iter().map(stored).collect()
                 };
                 let names = Vec::from_iter(some.iter().map(Pubkey::to_string));
@@ -279,14 +301,14 @@ impl Node {
     }
 
     pub(crate) async fn rent(&self) -> Result<Rent, RpcError> {
-        self.ask("getMinimumBalanceForRentExemption", json!([0]), |it| {
-            it.as_u64().map(Rent)
+        self.ask("getMinimumBalanceForRentExemption", json!([0]), |result| {
+            result.as_u64().map(|empty_account| Rent { empty_account })
         })
         .await
     }
 
     pub(crate) async fn blockhash(&self) -> Result<Pubkey, RpcError> {
-        let read = |it: Value| it["value"]["blockhash"].as_str()?.parse().ok();
+        let read = |result: Value| result["value"]["blockhash"].as_str()?.parse().ok();
         self.ask(
             "getLatestBlockhash",
             json!([{ "commitment": "confirmed" }]),
@@ -297,18 +319,15 @@ impl Node {
 
     /// A price that was enough in three of four recent blocks, for a transaction that writes these
     /// accounts. If the endpoints refuse that question, it is the lowest price, with a warning.
-    pub(crate) async fn price(
-        &self,
-        written: &[Pubkey],
-    ) -> Result<(u64, Option<String>), RpcError> {
+    pub(crate) async fn price(&self, written: &[Pubkey]) -> Result<Quote, RpcError> {
         if let Some(price) = self.own_price {
-            return Ok((price, None));
+            return Ok(Quote { price, doubt: None });
         }
-        let read = |it: Value| {
-            let mut all = it
+        let read = |result: Value| {
+            let mut all = result
                 .as_array()?
                 .iter()
-                .map(|it| it["prioritizationFee"].as_u64())
+                .map(|entry| entry["prioritizationFee"].as_u64())
                 .collect::<Option<Vec<_>>>()?;
             all.sort_unstable();
             Some(
@@ -325,9 +344,15 @@ impl Node {
                     "no endpoint estimates fees ({why}), so transactions start at the lowest priority \
                      fee and may never land. Set chain.priority_fee, or add another endpoint"
                 );
-                Ok((LEAST_PRICE, Some(why)))
+                Ok(Quote {
+                    price: LEAST_PRICE,
+                    doubt: Some(why),
+                })
             }
-            price => Ok((price?, None)),
+            price => Ok(Quote {
+                price: price?,
+                doubt: None,
+            }),
         }
     }
 
@@ -339,27 +364,32 @@ impl Node {
         let options = json!({ "encoding": "base64", "commitment": "confirmed", "sigVerify": false, "replaceRecentBlockhash": true });
         let params = &json!([STANDARD.encode(message.signed(|_| None)), options]);
         let ask = |server| {
-            Server::call(server, "simulateTransaction", params.clone(), move |it| {
-                let logs = it["value"]["logs"]
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .filter_map(Value::as_str);
-                let said = logs
-                    .filter_map(|it| it.strip_prefix("Program log: Error: "))
-                    .next_back();
-                Some(match it["value"].get("err")? {
-                    Value::Null => Ok(()),
-                    // The endpoint has chosen that blockhash itself.
-                    error if error == "BlockhashNotFound" => return None,
-                    error if error["InstructionError"] == json!([1, { "Custom": 17 }]) => {
-                        Err(Failure::Marked)
-                    }
-                    error => Err(Failure::Other(
-                        server.quoted(&said.map_or(error.to_string(), str::to_owned)),
-                    )),
-                })
-            })
+            Server::call(
+                server,
+                "simulateTransaction",
+                params.clone(),
+                move |result| {
+                    let logs = result["value"]["logs"]
+                        .as_array()
+                        .into_iter()
+                        .flatten()
+                        .filter_map(Value::as_str);
+                    let said = logs
+                        .filter_map(|line| line.strip_prefix("Program log: Error: "))
+                        .next_back();
+                    Some(match result["value"].get("err")? {
+                        Value::Null => Ok(()),
+                        // The endpoint has chosen that blockhash itself.
+                        error if error == "BlockhashNotFound" => return None,
+                        error if error["InstructionError"] == json!([1, { "Custom": 17 }]) => {
+                            Err(Failure::Marked)
+                        }
+                        error => Err(Failure::Other(
+                            server.quoted(&said.map_or(error.to_string(), str::to_owned)),
+                        )),
+                    })
+                },
+            )
         };
         self.endpoints.first(ask).await
     }
@@ -379,8 +409,8 @@ impl Node {
         let options =
             json!({ "encoding": "base64", "preflightCommitment": "confirmed", "maxRetries": 0 });
         let params = &json!([STANDARD.encode(transaction), options]);
-        let sent = self.endpoints.any(|it| async move {
-            match it.ask::<Value>("sendTransaction", params).await {
+        let sent = self.endpoints.any(|server| async move {
+            match server.ask::<Value>("sendTransaction", params).await {
                 Err(why) if why.mentions(harmless) => Ok(()),
                 answer => answer.map(drop),
             }
@@ -393,14 +423,14 @@ impl Node {
         let found = self.endpoints.shown(|server| async move {
             let (all, _) =
                 signatures(server, marker, &json!({ "commitment": "finalized" })).await?;
-            for it in all.iter().take(10) {
-                if has_called(server, &it.signature, (TOKEN, marker), &[FREEZE]).await?
-                    && let Ok(chain_tx_hash) = bs58::decode(&it.signature).into_vec()
+            for landed in all.iter().take(10) {
+                if has_called(server, &landed.signature, (TOKEN, marker), &[FREEZE]).await?
+                    && let Ok(chain_tx_hash) = bs58::decode(&landed.signature).into_vec()
                 {
                     return Ok(ChainTransaction {
                         tx_hash: marker.0,
                         chain_tx_hash,
-                        block_number: it.slot,
+                        block_number: landed.slot,
                     });
                 }
             }
@@ -419,11 +449,12 @@ impl Node {
         address: Pubkey,
         pages: usize,
     ) -> Result<(Vec<Landed>, bool), RpcError> {
-        let (mut all, mut options) = (Vec::new(), json!({ "commitment": "finalized" }));
+        let mut all = Vec::new();
+        let mut options = json!({ "commitment": "finalized" });
         for _ in 0..pages {
             let (older, before) = self
                 .endpoints
-                .first(|it| signatures(it, address, &options))
+                .first(|server| signatures(server, address, &options))
                 .await?;
             all.truncate(1_000);
             all.splice(..0, older);
@@ -436,23 +467,24 @@ impl Node {
     }
 
     pub(crate) async fn block_time_ms(&self, slot: u64) -> Result<Kept<u64>, RpcError> {
-        let found = self.endpoints.shown(|it| async move {
-            let seconds: Option<u64> = it.ask("getBlockTime", &json!([slot])).await?;
+        let found = self.endpoints.shown(|server| async move {
+            let seconds: Option<u64> = server.ask("getBlockTime", &json!([slot])).await?;
             seconds.ok_or_else(|| {
-                it.refusal(Meaning::NotUnderstood, &format!("slot {slot} has no time"))
+                server.refusal(Meaning::NotUnderstood, &format!("slot {slot} has no time"))
             })
         });
-        Ok(found.await?.map(|it| it.saturating_mul(1_000)))
+        Ok(found.await?.map(|seconds| seconds.saturating_mul(1_000)))
     }
 
-    /// Whether a transaction has succeeded and whether that is final, if it is in a block.
-    pub(crate) async fn status(&self, signature: &str) -> Result<Option<(bool, bool)>, RpcError> {
-        let read = |it: Value| {
-            let it = it["value"].get(0)?;
-            Some(
-                (!it.is_null())
-                    .then(|| (it["err"].is_null(), it["confirmationStatus"] == "finalized")),
-            )
+    /// The status of a transaction, if it is in a block.
+    pub(crate) async fn status(&self, signature: &str) -> Result<Option<Status>, RpcError> {
+        let read = |result: Value| {
+            Some(match result["value"].get(0)? {
+                Value::Null => None,
+                status if status["confirmationStatus"] != "finalized" => Some(Status::NotFinal),
+                status if status["err"].is_null() => Some(Status::Succeeded),
+                _ => Some(Status::Failed),
+            })
         };
         let ask = |searches: bool| {
             self.ask(
@@ -480,8 +512,8 @@ impl Node {
             tokio::time::sleep(Duration::from_millis(500)).await;
             // A result that is not final may be on a fork, and a failed question may work next time.
             match self.status(&signature).await {
-                Ok(Some((true, true))) => return Ok(signature),
-                Ok(Some((false, true))) => {
+                Ok(Some(Status::Succeeded)) => return Ok(signature),
+                Ok(Some(Status::Failed)) => {
                     return Err(RpcError::Refused {
                         meaning: Meaning::Verdict,
                         what: format!("transaction {signature}"),
@@ -491,7 +523,7 @@ impl Node {
                     });
                 }
                 Ok(None) => _ = self.send(transaction).await,
-                Ok(Some(_)) | Err(_) => {}
+                Ok(Some(Status::NotFinal)) | Err(_) => {}
             }
         }
         Err(RpcError::Unavailable(format!(
@@ -505,10 +537,9 @@ impl Node {
         wallet: &AccountKey,
         steps: &[Instruction],
     ) -> Result<String, ChainError> {
-        let (payer, priority_fee) = (
-            key_of(wallet),
-            self.price(&[]).await?.0.min(1_000_000) * u64::from(MOST_UNITS) / 1_000_000,
-        );
+        let payer = key_of(wallet);
+        let priority_fee =
+            self.price(&[]).await?.price.min(1_000_000) * u64::from(MOST_UNITS) / 1_000_000;
         let message = Message::new(
             payer,
             steps,
@@ -525,7 +556,7 @@ impl Node {
         let own = wallet
             .sign_ed25519(&message.0)
             .await
-            .map_err(|it| ChainError::Key(it.to_string()))?;
+            .map_err(|error| ChainError::Key(error.to_string()))?;
         let creator = SigningKey::from_seed(CREATOR_SECRET).sign_tagged(&message.0);
         Ok(self
             .finish(&message.signed(|key| Some(if key == payer { &own } else { &creator })))
@@ -535,6 +566,6 @@ impl Node {
 
 /// A transaction's id, which is its first signature.
 pub(crate) fn signature_of(transaction: &[u8]) -> String {
-    let first = Message::split(transaction).and_then(|it| it.1.get(..64));
+    let first = Message::split(transaction).and_then(|(_, signatures)| signatures.get(..64));
     bs58::encode(first.unwrap_or_default()).into_string()
 }

@@ -40,10 +40,8 @@ fn seed_of(parts: &[&[u8]]) -> String {
 impl Account {
     /// The account that follows from a document. Messages name no network, so the seed does.
     pub fn derive(document: &RulesDocument) -> Option<Self> {
-        let (chain, threshold) = (
-            document.chain.as_ref()?,
-            document.threshold.try_into().ok()?,
-        );
+        let chain = document.chain.as_ref()?;
+        let threshold = document.threshold.try_into().ok()?;
         let key = |record: &[u8]| {
             let record = MemberRecord::decode(record).ok()?;
             Some((
@@ -54,7 +52,7 @@ impl Account {
         let keys: Vec<_> = document
             .members
             .iter()
-            .map(|it| key(&it.record))
+            .map(|member| key(&member.record))
             .collect::<Option<_>>()?;
         let names = format!(
             "quorate.solana.account.v1\0{}\0{}\0{}\0",
@@ -63,7 +61,7 @@ impl Account {
         let seed = seed_of(&[
             names.as_bytes(),
             &[threshold],
-            &Vec::from_iter(keys.iter().flat_map(|it| it.1.0)),
+            &Vec::from_iter(keys.iter().flat_map(|(_, key)| key.0)),
         ]);
         Some(Self {
             address: CREATOR.with_seed(&seed, TOKEN),
@@ -75,7 +73,14 @@ impl Account {
 
     /// A member's key.
     pub fn key(&self, member: &NodeId) -> Option<Pubkey> {
-        Some(self.keys.iter().find(|it| it.0 == *member)?.1)
+        let (_, key) = self.keys.iter().find(|(node_id, _)| node_id == member)?;
+        Some(*key)
+    }
+
+    /// The member that has this key.
+    pub fn member(&self, key: Pubkey) -> Option<&NodeId> {
+        let (member, _) = self.keys.iter().find(|(_, listed)| *listed == key)?;
+        Some(member)
     }
 
     /// The keys of exactly t members that are named in ascending order.
@@ -85,7 +90,7 @@ impl Account {
         is_valid.then(|| {
             names
                 .iter()
-                .map(|it| self.key(&NodeId::new(it).ok()?))
+                .map(|name| self.key(&NodeId::new(name).ok()?))
                 .collect()
         })?
     }
@@ -93,8 +98,9 @@ impl Account {
     /// The epoch whose account was the first authority of the marker mint. A handover takes the mint
     /// along, and an account without a handover gets a new one.
     pub fn founder(mut rules: &Rules) -> &Rules {
-        while let Some(old) = rules.previous().filter(|it| {
-            it.chain().account == rules.chain().account || !rules.chain().handover_assets.is_empty()
+        while let Some(old) = rules.previous().filter(|previous| {
+            previous.chain().account == rules.chain().account
+                || !rules.chain().handover_assets.is_empty()
         }) {
             rules = old;
         }
@@ -109,6 +115,12 @@ impl Account {
         ]);
         let address = CREATOR.with_seed(&seed, TOKEN);
         (seed, address)
+    }
+
+    /// The address of the marker mint.
+    pub fn marker_mint_address(rules: &Rules) -> Pubkey {
+        let (_seed, address) = Self::marker_mint(rules);
+        address
     }
 
     /// The owner of a payload's marker, for which nobody has a key. All tries of an id share it.
@@ -127,6 +139,6 @@ impl Account {
 
     /// The payment marker of a reserved payload.
     pub fn marker(rules: &Rules, payload: &[u8]) -> Pubkey {
-        Self::marker_owner(rules, payload).token_account(Self::marker_mint(rules).1, TOKEN)
+        Self::marker_owner(rules, payload).token_account(Self::marker_mint_address(rules), TOKEN)
     }
 }

@@ -23,9 +23,9 @@ pub use account::{Account, CREATOR, CREATOR_SECRET, MAX_KEYS};
 pub use address::{CLOCK, Pubkey, SYSTEM, TOKEN, TOKEN_2022, WRAPPED_SOL};
 pub use message::{Instruction, Message};
 pub use payments::{Payment, Payments, SOL, sol};
-pub use planner::{Planner, Prospect, View, fee_at};
+pub use planner::{FeePayer, Planner, Prospect, View, fee_at};
 pub use settlement::{MAX_TOKENS, SolanaRules, message_of};
-pub use stored::{Marker, Mint, Stored};
+pub use stored::{Marker, MarkerMint, Mint, Stored};
 
 /// The public networks and their genesis hashes.
 pub const NETWORKS: [(&str, &str); 3] = [

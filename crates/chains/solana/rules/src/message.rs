@@ -64,24 +64,25 @@ impl Message {
                 writes: false,
             };
             for role in step.accounts.iter().chain([&program]) {
-                match roles.iter_mut().find(|it| it.key == role.key) {
-                    Some(it) => {
-                        (it.signs, it.writes) = (it.signs || role.signs, it.writes || role.writes)
+                match roles.iter_mut().find(|known| known.key == role.key) {
+                    Some(known) => {
+                        known.signs |= role.signs;
+                        known.writes |= role.writes;
                     }
                     None => roles.push(*role),
                 }
             }
         }
         // The sort is stable, so the payer stays first.
-        roles.sort_by_key(|it| Reverse((it.signs, it.writes)));
+        roles.sort_by_key(|role| Reverse((role.signs, role.writes)));
         let count = |signs, writes| {
             roles
                 .iter()
-                .filter(|it| (it.signs, it.writes) == (signs, writes))
+                .filter(|role| (role.signs, role.writes) == (signs, writes))
                 .count()
         };
         let signers = count(true, true) + count(true, false);
-        let place = |key| roles.iter().position(|it| it.key == key).unwrap_or(0) as u8;
+        let place = |key| roles.iter().position(|role| role.key == key).unwrap_or(0) as u8;
 
         let mut out = vec![
             VERSION,
@@ -92,7 +93,7 @@ impl Message {
         out.extend(CONFIGURED.to_le_bytes());
         out.extend(blockhash.0);
         out.extend([steps.len() as u8, roles.len() as u8]);
-        out.extend(roles.iter().flat_map(|it| it.key.0));
+        out.extend(roles.iter().flat_map(|role| role.key.0));
         out.extend(priority_fee.to_le_bytes());
         out.extend([units, LOADED_BYTES].map(u32::to_le_bytes).concat());
         for step in steps {
@@ -100,7 +101,7 @@ impl Message {
             out.extend((step.data.len() as u16).to_le_bytes());
         }
         for step in steps {
-            out.extend(step.accounts.iter().map(|it| place(it.key)));
+            out.extend(step.accounts.iter().map(|role| place(role.key)));
             out.extend(&step.data);
         }
         match steps.len().max(roles.len()) <= MOST_ITEMS
@@ -118,14 +119,14 @@ impl Message {
         keys.iter()
             .copied()
             .map(Pubkey)
-            .take(self.0.get(1).map_or(0, |it| (*it).into()))
+            .take(self.0.get(1).map_or(0, |count| (*count).into()))
     }
 
     /// The transaction with these signatures. A missing one is left blank.
     pub fn signed<'a>(&self, signature: impl Fn(Pubkey) -> Option<&'a [u8]>) -> Vec<u8> {
         let all = self
             .signers()
-            .flat_map(|it| signature(it).unwrap_or(&[0; 64]));
+            .flat_map(|signer| signature(signer).unwrap_or(&[0; 64]));
         self.0.iter().chain(all).copied().collect()
     }
 
@@ -139,9 +140,11 @@ impl Message {
 
     /// Verifies a signature as Solana does, which is stricter than the check of a vote.
     pub fn verifies(&self, key: Pubkey, signature: &[u8]) -> bool {
-        let named = ed25519_dalek::VerifyingKey::from_bytes(&key.0)
-            .ok()
-            .filter(|_| self.signers().any(|it| it == key));
+        // The message names its signers, so the signature of another member cannot complete it.
+        if !self.signers().any(|signer| signer == key) {
+            return false;
+        }
+        let named = ed25519_dalek::VerifyingKey::from_bytes(&key.0).ok();
         let both = named.zip(ed25519_dalek::Signature::from_slice(signature).ok());
         both.is_some_and(|(key, signature)| key.verify_strict(&self.0, &signature).is_ok())
     }

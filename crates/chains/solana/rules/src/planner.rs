@@ -10,6 +10,7 @@ use quorate_protocol::NodeId;
 use quorate_protocol::attempt::{
     Attempt, AttemptId, Cause, Ceilings, Draft, Item, Plan, Task, Work,
 };
+use quorate_protocol::multisig::{SimulationKey, Wait};
 use quorate_protocol::sends::{Sends, Sent};
 use quorate_protocol::wire::{SolanaAttempt, SolanaToken};
 
@@ -30,7 +31,8 @@ const MISSED_MS: u64 = 20_000;
 
 /// A member's wait before its next attempt grows by three fifths, from the first of these up to the
 /// second. Its quota of attempts then lasts until the wait is as long as the log demands anyway.
-const AGAIN_MS: (u64, u64) = (4_000, 3_600_000);
+const FIRST_REST_MS: u64 = 4_000;
+const LONGEST_REST_MS: u64 = 3_600_000;
 
 /// While the endpoints take no transactions, the wait doubles from this. It matters only if their
 /// answer to an expired transaction is not recognised as a rejection.
@@ -51,6 +53,15 @@ pub struct Prospect {
     pub rent: u64,
 }
 
+/// A gas wallet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FeePayer {
+    /// Its address.
+    pub address: Pubkey,
+    /// The lamports that it can spend.
+    pub spendable: u64,
+}
+
 /// What a node has seen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
@@ -60,14 +71,30 @@ pub struct View {
     pub blockhash: Pubkey,
     /// The usual priority fee, in lamports for a million compute units.
     pub price: u64,
-    /// This node's wallet, and the lamports that it can spend.
-    pub wallet: Option<(Pubkey, u64)>,
+    /// This node's wallet.
+    pub wallet: Option<FeePayer>,
     /// Whether that wallet has enough to simulate a payment.
     pub is_funded: bool,
     /// The markers of waiting nonces that are set, even if that is not final yet.
     pub landed: BTreeMap<u64, Marker>,
-    /// What each nonce needs, or why it cannot be done. The key also says whether it is cancelled.
-    pub prospects: BTreeMap<(u64, bool), Result<Prospect, (Cause, String)>>,
+    /// What each nonce needs, or why it cannot be done.
+    pub prospects: BTreeMap<SimulationKey, Result<Prospect, Wait>>,
+}
+
+/// The tokens when this node first considered a handover, which must move at least these. If it had
+/// to move the current balances, anybody could block it with a stream of small deposits.
+#[derive(Clone, Debug)]
+struct HandoverFloor {
+    nonce: u64,
+    tokens: Vec<SolanaToken>,
+}
+
+/// A member as the signer of cancellations or of other attempts. They are kept apart, because a
+/// paused member signs cancellations and nothing else.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Signer {
+    member: NodeId,
+    cancels: bool,
 }
 
 /// Makes plans. Its times are on any monotonic clock.
@@ -75,11 +102,9 @@ pub struct View {
 pub struct Planner {
     /// When each attempt was first seen.
     seen: BTreeMap<AttemptId, u64>,
-    /// When each member last left an attempt of this node unsigned. The key also says whether that was a
-    /// cancellation, because a paused member signs those and nothing else.
-    silent: BTreeMap<(NodeId, bool), u64>,
-    /// The amounts that a handover must move at least. Deposits can raise them at any time.
-    floor: Option<(u64, Vec<SolanaToken>)>,
+    /// When each member last left an attempt of this node unsigned.
+    silent: BTreeMap<Signer, u64>,
+    floor: Option<HandoverFloor>,
     sends: Sends,
     /// The attempts whose last send has failed because of the transaction, and not of the endpoint.
     rejected: BTreeSet<AttemptId>,
@@ -104,21 +129,21 @@ fn unsigned(attempt: &Attempt) -> Vec<NodeId> {
     let named = parameters(attempt)
         .signers
         .into_iter()
-        .filter_map(|it| NodeId::new(&it).ok());
+        .filter_map(|name| NodeId::new(&name).ok());
     named
-        .filter(|it| !attempt.signatures.contains_key(it))
+        .filter(|member| !attempt.signatures.contains_key(member))
         .collect()
 }
 
 /// Whether every token of `less` is in `more`, with the same facts and at least its amount.
 fn covers(more: &[SolanaToken], less: &[SolanaToken]) -> bool {
-    less.iter().all(|it| {
+    less.iter().all(|token| {
         more.iter().any(|other| {
-            other.amount >= it.amount
+            other.amount >= token.amount
                 && SolanaToken {
-                    amount: it.amount,
+                    amount: token.amount,
                     ..other.clone()
-                } == *it
+                } == *token
         })
     })
 }
@@ -149,42 +174,43 @@ impl Planner {
         &mut self,
         work: &Work,
         view: &View,
-        (own, ceilings): (&NodeId, Ceilings),
+        own: &NodeId,
+        ceilings: Ceilings,
         now_ms: u64,
     ) -> Plan {
         let mut plan = Plan {
-            height: now_ms / RESEND_MS,
+            // The engine repeats its deliveries whenever this count changes. Solana has no mempool,
+            // so a transaction is sent again and again until it lands.
+            resend_round: Some(now_ms / RESEND_MS),
             ceilings,
             ..Plan::default()
         };
-        let seen = |it: &std::sync::Arc<Attempt>| {
+        let seen = |attempt: &std::sync::Arc<Attempt>| {
             (
-                it.built.id,
-                self.seen.get(&it.built.id).copied().unwrap_or(now_ms),
+                attempt.built.id,
+                self.seen.get(&attempt.built.id).copied().unwrap_or(now_ms),
             )
         };
         self.seen = work.attempts.iter().map(seen).collect();
-        self.sends.retain(|it| self.seen.contains_key(it));
-        self.rejected.retain(|it| self.seen.contains_key(it));
+        self.sends.retain(|id| self.seen.contains_key(id));
+        self.rejected.retain(|id| self.seen.contains_key(id));
         self.refusal = None;
         self.silent.retain(|_, at| now_ms < *at + SILENT_MS);
+        // Markers prevent a second payment only while the right multisig controls them.
         if let Some(why) = &view.trouble {
             plan.wait(0..u64::MAX, Cause::Account, why.clone());
             return plan;
         }
         plan.start = Some(work.rules.chain().start.clone());
-        let (rivals, mut spare) = (work.rivals(), view.wallet.map_or(0, |it| it.1));
-        let spent = work
-            .daily_fees
-            .values()
-            .copied()
-            .fold(0, u64::saturating_add);
-        let mut ready = Vec::from_iter(work.items.iter().filter(|(_, it)| it.is_ready));
+        let rivals = work.rivals();
+        let mut spare = view.wallet.map_or(0, |wallet| wallet.spendable);
+        let spent = work.daily_fees.total();
+        let mut ready = Vec::from_iter(work.items.iter().filter(|(_, item)| item.is_ready));
         // Payments must not use up the wallet before a cancellation.
-        ready.sort_by_key(|(_, it)| it.task != Task::Cancel);
+        ready.sort_by_key(|(_, item)| item.task != Task::Cancel);
         for (&nonce, item) in ready {
             let rivals = rivals.get(&nonce).map_or(&[][..], Vec::as_slice);
-            let next = Next {
+            let next = Conditions {
                 work,
                 view,
                 own,
@@ -196,15 +222,19 @@ impl Planner {
                 now_ms,
             };
             let wait = match view.landed.get(&nonce) {
-                Some(Marker::Cancelled) if item.task != Task::Cancel => Some((
+                Some(Marker::Cancelled) if item.task != Task::Cancel => Some(Wait::new(
                     Cause::Failure,
-                    "its payment marker was frozen without a payment, so it can never be paid: give it up".into(),
+                    "its payment marker was frozen without a payment, so it can never be paid: \
+                     give it up",
                 )),
-                Some(_) => Some((Cause::Finality, "its transaction is in a block that is not final yet".into())),
+                Some(_) => Some(Wait::new(
+                    Cause::Finality,
+                    "its transaction is in a block that is not final yet",
+                )),
                 None => self.advance(&next, &mut plan, &mut spare),
             };
-            if let Some((cause, detail)) = wait {
-                plan.wait(nonce..nonce + 1, cause, detail);
+            if let Some(wait) = wait {
+                plan.wait(nonce..nonce + 1, wait.cause, wait.detail);
             }
         }
         plan.wait(
@@ -228,7 +258,7 @@ impl Planner {
     }
 
     /// Whether an attempt can still be expected to get its signatures, or to land.
-    fn is_live(&self, next: &Next<'_>, attempt: &Attempt) -> bool {
+    fn is_live(&self, next: &Conditions<'_>, attempt: &Attempt) -> bool {
         let age = self.age(attempt, next.now_ms);
         match attempt.is_complete() {
             true => age < LANDING_MS && !next.is_outbid(parameters(attempt).priority_fee),
@@ -237,103 +267,117 @@ impl Planner {
     }
 
     /// Adds what to do for one nonce, and returns what it waits for.
-    fn advance(
-        &mut self,
-        next: &Next<'_>,
-        plan: &mut Plan,
-        spare: &mut u64,
-    ) -> Option<(Cause, String)> {
-        let Next {
+    fn advance(&mut self, next: &Conditions<'_>, plan: &mut Plan, spare: &mut u64) -> Option<Wait> {
+        let Conditions {
             work,
             view,
             item,
             rivals,
             ..
         } = *next;
-        let prospect = view.prospects.get(&(next.nonce, item.task == Task::Cancel));
-        self.sign(next, prospect.and_then(|it| it.as_ref().ok()), plan);
+        let prospect = view
+            .prospects
+            .get(&SimulationKey::new(next.nonce, item.task));
+        self.sign(next, prospect.and_then(|result| result.as_ref().ok()), plan);
         let sent = self.send(next, plan);
         let status = self.status(next, sent);
-        let is_refused = status.0 == Cause::Unsent && sent.is_some_and(|it| self.is_unsent(it));
+        let is_refused =
+            status.cause == Cause::Unsent && sent.is_some_and(|attempt| self.is_unsent(attempt));
         if is_refused && self.refusal.is_none() {
-            self.refusal = sent.map(|it| {
-                self.sends
-                    .wait(&it.built.id, "a transaction of this node")
-                    .1
+            self.refusal = sent.map(|attempt| {
+                let (_, detail) = self
+                    .sends
+                    .wait(&attempt.built.id, "a transaction of this node");
+                detail
             });
         }
         let obstacle = match prospect {
             Some(Err(wait)) => Some(wait.clone()),
             _ if work.pause.is_some() && item.task != Task::Cancel => {
+                // A pause cannot stop a signed transaction, so it is not named while one may land.
                 let may_land = rivals
                     .iter()
-                    .any(|it| it.is_complete() && self.age(it, next.now_ms) < EXPIRY_MS);
+                    .any(|rival| rival.is_complete() && self.age(rival, next.now_ms) < EXPIRY_MS);
                 let why = "this trustee has paused, so its node signs only cancellations";
-                (!may_land).then(|| (Cause::Pause, why.into()))
+                (!may_land).then(|| Wait::new(Cause::Pause, why))
             }
             Some(Ok(prospect)) => self.propose(next, prospect, sent, plan, spare),
             None if rivals.is_empty() && view.is_funded => return None,
             None => None,
         };
-        obstacle.filter(|_| !is_refused).or(Some(status))
+        // While the endpoints take no transactions, removing another obstacle would not help.
+        if is_refused {
+            return Some(status);
+        }
+        Some(obstacle.unwrap_or(status))
     }
 
     /// Adds the rivals to sign. Their fees do not matter, because each proposer pays its own.
-    fn sign(&mut self, next: &Next<'_>, current: Option<&Prospect>, plan: &mut Plan) {
-        let Next {
+    fn sign(&mut self, next: &Conditions<'_>, current: Option<&Prospect>, plan: &mut Plan) {
+        let Conditions {
             own,
             nonce,
             item,
             now_ms,
             ..
         } = *next;
-        if let Some(it) = current.filter(|_| {
-            item.task == Task::HandOver && self.floor.as_ref().is_none_or(|it| it.0 != nonce)
-        }) {
-            self.floor = Some((nonce, it.tokens.clone()));
+        if let Some(prospect) = current
+            && item.task == Task::HandOver
+            && self.floor.as_ref().is_none_or(|floor| floor.nonce != nonce)
+        {
+            self.floor = Some(HandoverFloor {
+                nonce,
+                tokens: prospect.tokens.clone(),
+            });
         }
-        let floor = self
-            .floor
-            .as_ref()
-            .filter(|it| it.0 == nonce)
-            .map(|it| &it.1);
-        for rival in next.rivals.iter().filter(|it| !it.is_complete()) {
-            let (it, age, unsigned) = (parameters(rival), self.age(rival, now_ms), unsigned(rival));
+        let floor = self.floor.as_ref().filter(|floor| floor.nonce == nonce);
+        for rival in next.rivals.iter().filter(|rival| !rival.is_complete()) {
+            let proposed = parameters(rival);
+            let age = self.age(rival, now_ms);
+            let unsigned = unsigned(rival);
+            // Only own attempts count, because a liar can propose what no honest member signs.
             if rival.by == *own && (SIGNING_MS..EXPIRY_MS).contains(&age) {
                 let since = now_ms - age + SIGNING_MS;
                 for member in &unsigned {
-                    let last = self.silent.entry((member.clone(), it.cancels)).or_default();
+                    let signer = Signer {
+                        member: member.clone(),
+                        cancels: proposed.cancels,
+                    };
+                    let last = self.silent.entry(signer).or_default();
                     *last = since.max(*last);
                 }
             }
-            let is_right = current.is_some_and(|now| {
-                covers(&now.tokens, &it.tokens) && covers(&it.tokens, floor.unwrap_or(&now.tokens))
+            // More than this node has simulated could fail, and less would leave money behind.
+            let is_right = current.is_some_and(|prospect| {
+                let least = floor.map_or(&prospect.tokens, |floor| &floor.tokens);
+                covers(&prospect.tokens, &proposed.tokens) && covers(&proposed.tokens, least)
             });
-            plan.sign.extend(
-                (is_right && age < LANDING_MS && unsigned.contains(own)).then_some(rival.built.id),
-            );
+            if is_right && age < LANDING_MS && unsigned.contains(own) {
+                plan.sign.push(rival.built.id);
+            }
         }
     }
 
     /// Adds the cheapest own attempt that can be expected to land, or else the latest. It adds only one,
     /// because a rival that lands after the winner still costs its fee. Returns the attempt that shows
     /// best how sending goes.
-    fn send<'a>(&self, next: &Next<'a>, plan: &mut Plan) -> Option<&'a Attempt> {
-        let (wallet, _) = next.wallet()?;
-        let all = Vec::from_iter(next.own_rivals().rev().filter(|it| {
-            it.is_complete()
-                && parameters(it).payer == wallet.0
-                && it.built.fee <= next.ceilings.max_fee
+    fn send<'a>(&self, next: &Conditions<'a>, plan: &mut Plan) -> Option<&'a Attempt> {
+        let wallet = next.wallet()?.address;
+        // The operator may have changed the wallet or lowered the ceiling since a proposal.
+        let all = Vec::from_iter(next.own_rivals().rev().filter(|rival| {
+            rival.is_complete()
+                && parameters(rival).payer == wallet.0
+                && rival.built.fee <= next.ceilings.max_fee
         }));
         let live = all
             .iter()
-            .filter(|it| self.is_live(next, it) && !self.rejected.contains(&it.built.id));
-        let best = *live.min_by_key(|it| it.built.fee).or(all.first())?;
+            .filter(|rival| self.is_live(next, rival) && !self.rejected.contains(&rival.built.id));
+        let best = *live.min_by_key(|rival| rival.built.fee).or(all.first())?;
         // An expired transaction costs nothing, and its rejection shows that an outage has ended.
         if self.age(best, next.now_ms) < EXPIRY_MS || self.is_unsent(best) {
             plan.send.push(best.built.id);
         }
-        let has_answer = |it: &&Attempt| self.sends.last(&it.built.id).is_some();
+        let has_answer = |rival: &&Attempt| self.sends.last(&rival.built.id).is_some();
         [best]
             .into_iter()
             .chain(all)
@@ -342,22 +386,23 @@ impl Planner {
     }
 
     /// What the attempts of a nonce wait for. A failed send stays on show while its successor is signed.
-    fn status(&self, next: &Next<'_>, sent: Option<&Attempt>) -> (Cause, String) {
+    fn status(&self, next: &Conditions<'_>, sent: Option<&Attempt>) -> Wait {
         let Some(last) = next.rivals.last() else {
             let why = "no trustee with a funded gas wallet has proposed a transaction yet: check the gas wallets with `quorate chain check`";
-            return (Cause::Signatures, why.into());
+            return Wait::new(Cause::Signatures, why);
         };
         let latest = next.own_rivals().next_back();
-        let lacks_signers = latest.is_some_and(|it| !it.is_complete() && !self.is_live(next, it));
-        if let Some(it) = sent {
-            let wait = self.sends.wait(&it.built.id, "its transaction");
-            if self.is_unsent(it) || wait.0 == Cause::Unsent && !lacks_signers {
-                return wait;
+        let lacks_signers =
+            latest.is_some_and(|attempt| !attempt.is_complete() && !self.is_live(next, attempt));
+        if let Some(attempt) = sent {
+            let (cause, detail) = self.sends.wait(&attempt.built.id, "its transaction");
+            if self.is_unsent(attempt) || (cause == Cause::Unsent && !lacks_signers) {
+                return Wait { cause, detail };
             }
         }
         if !last.is_complete() {
             let names = Vec::from_iter(unsigned(last).iter().map(NodeId::to_string)).join(", ");
-            return (
+            return Wait::new(
                 Cause::Signatures,
                 format!("its transaction lacks the signatures of {names}"),
             );
@@ -373,61 +418,69 @@ impl Planner {
               endpoint, or set a higher chain.priority_fee"
             }
         };
-        (Cause::Block, stands + advice)
+        Wait::new(Cause::Block, stands + advice)
     }
 
     /// The priority fees of the own attempts that an endpoint has held in vain.
-    fn missed(&self, next: &Next<'_>) -> impl Iterator<Item = u64> {
+    fn missed(&self, next: &Conditions<'_>) -> impl Iterator<Item = u64> {
         let held = next
             .rivals
             .iter()
-            .filter(|it| self.sends.held_for(&it.built.id) >= MISSED_MS);
-        held.map(|it| parameters(it).priority_fee)
+            .filter(|rival| self.sends.held_for(&rival.built.id) >= MISSED_MS);
+        held.map(|rival| parameters(rival).priority_fee)
     }
 
     /// The priority fee to offer. It is bounded, because an endpoint may lose what it has accepted.
-    fn priority(&self, next: &Next<'_>) -> u64 {
+    fn priority(&self, next: &Conditions<'_>) -> u64 {
         let usual = next.usual();
         let doubled = self.missed(next).max().unwrap_or(0).saturating_mul(2);
         doubled.min(usual.saturating_mul(5) / 2).max(usual)
     }
 
     /// Whether it is time for a further own attempt.
-    fn is_due(&self, next: &Next<'_>, sent: Option<&Attempt>) -> bool {
+    fn is_due(&self, next: &Conditions<'_>, sent: Option<&Attempt>) -> bool {
         let mut proposers = BTreeSet::new();
         // Each member holds the others off only once, because a liar may never send.
-        let is_held_off = next
-            .rivals
-            .iter()
-            .any(|it| (proposers.insert(&it.by) || it.by == *next.own) && self.is_live(next, it));
+        let is_held_off = next.rivals.iter().any(|rival| {
+            let is_first_of_member = proposers.insert(&rival.by);
+            (is_first_of_member || rival.by == *next.own) && self.is_live(next, rival)
+        });
         // Once sending works again, the attempts that were never sent prolong no wait.
-        let tries = next.own_rivals().filter(|it| !self.is_unsent(it)).count();
-        let rest_ms = match sent.is_some_and(|it| self.is_unsent(it)) {
+        let tries = next
+            .own_rivals()
+            .filter(|rival| !self.is_unsent(rival))
+            .count();
+        let rest_ms = match sent.is_some_and(|attempt| self.is_unsent(attempt)) {
             true => OUTAGE_MS << (next.own_rivals().count() - tries).min(10),
-            false => (1..tries).fold(AGAIN_MS.0, |ms, _| AGAIN_MS.1.min(ms * 8 / 5)),
+            false => (1..tries).fold(FIRST_REST_MS, |ms, _| LONGEST_REST_MS.min(ms * 8 / 5)),
         };
         let latest = next.own_rivals().next_back();
-        !is_held_off && latest.is_none_or(|it| self.age(it, next.now_ms) >= rest_ms)
+        !is_held_off && latest.is_none_or(|attempt| self.age(attempt, next.now_ms) >= rest_ms)
     }
 
     /// Adds a proposal if one is due. Returns the obstacle if the ceiling or the wallet is one.
     fn propose(
         &self,
-        next: &Next<'_>,
+        next: &Conditions<'_>,
         prospect: &Prospect,
         sent: Option<&Attempt>,
         plan: &mut Plan,
         spare: &mut u64,
-    ) -> Option<(Cause, String)> {
-        let ((wallet, _), (max_fee, setting)) = (next.wallet()?, next.ceiling());
+    ) -> Option<Wait> {
+        let wallet = next.wallet()?.address;
+        let FeeLimit { max_fee, setting } = next.ceiling();
+        // Only the priority fee can give way to a ceiling or to the wallet's balance.
         let fixed = fee_at(0, next.work.rules.threshold()).saturating_add(prospect.rent);
-        let (most, needed) = (max_fee.min(*spare), fixed.saturating_add(next.usual()));
+        let most = max_fee.min(*spare);
+        let needed = fixed.saturating_add(next.usual());
         let offer = most
             .checked_sub(fixed)
             .map(|room| room.min(self.priority(next)));
         // A fee far below the usual one gets one try, so that the quota is left for a lower price.
-        let offer = offer.filter(|it| sent.is_none() || !next.is_outbid(*it));
-        if let Some(priority_fee) = offer.filter(|_| self.is_due(next, sent)) {
+        let offer = offer.filter(|fee| sent.is_none() || !next.is_outbid(*fee));
+        if let Some(priority_fee) = offer
+            && self.is_due(next, sent)
+        {
             *spare -= fixed + priority_fee;
             let parameters = SolanaAttempt {
                 payer: wallet.0.into(),
@@ -443,38 +496,57 @@ impl Planner {
                 parameters: parameters.encode_to_vec(),
             });
         }
-        let is_blocked = offer.is_none() && !next.rivals.iter().any(|it| self.is_live(next, it));
-        (needed > most && (is_blocked || self.missed(next).next().is_some())).then_some(())?;
+        let is_blocked =
+            offer.is_none() && !next.rivals.iter().any(|rival| self.is_live(next, rival));
+        let has_missed = self.missed(next).next().is_some();
+        // A lowered fee may still land, so the limit is named only once it has held the payment up.
+        let is_obstacle = needed > most && (is_blocked || has_missed);
+        if !is_obstacle {
+            return None;
+        }
         let fee = sol(needed);
         if needed > max_fee {
             let why = format!(
                 "its fee and its rent of {fee} would exceed {setting}: wait, or raise that setting"
             );
-            return Some((Cause::Fee, why));
+            return Some(Wait::new(Cause::Fee, why));
         }
         let why = format!(
             "this node's gas wallet {wallet} cannot pay {fee} for its fee and its rent: send it SOL"
         );
-        Some((Cause::Signatures, why))
+        Some(Wait::new(Cause::Signatures, why))
     }
 
     /// The t members that are most likely to sign.
-    fn signers(&self, next: &Next<'_>) -> Vec<String> {
-        let Next {
+    fn signers(&self, next: &Conditions<'_>) -> Vec<String> {
+        let Conditions {
             work, own, item, ..
         } = *next;
-        let silent = |it: &NodeId| self.silent.get(&(it.clone(), item.task == Task::Cancel));
-        let mut all = Vec::from_iter(work.rules.members().map(|it| &it.node_id));
-        all.sort_by_key(|it| (work.absent.contains(it), silent(it), *it != own));
+        let silent = |member: &NodeId| {
+            self.silent.get(&Signer {
+                member: member.clone(),
+                cancels: item.task == Task::Cancel,
+            })
+        };
+        let mut all = Vec::from_iter(work.rules.members().map(|member| &member.node_id));
+        // Every named member must sign, so those that are absent or were silent lately come last.
+        all.sort_by_key(|member| (work.absent.contains(member), silent(member), *member != own));
         all.truncate(work.rules.threshold());
         all.sort();
         all.into_iter().map(NodeId::to_string).collect()
     }
 }
 
+/// The highest fee that this node's ceilings allow.
+struct FeeLimit {
+    max_fee: u64,
+    /// The setting that it follows from, for a message.
+    setting: &'static str,
+}
+
 /// One waiting nonce.
 #[derive(Clone, Copy)]
-struct Next<'a> {
+struct Conditions<'a> {
     work: &'a Work,
     view: &'a View,
     own: &'a NodeId,
@@ -487,33 +559,49 @@ struct Next<'a> {
     now_ms: u64,
 }
 
-impl<'a> Next<'a> {
+impl<'a> Conditions<'a> {
     /// The priority fee at the current price.
     fn usual(&self) -> u64 {
         priority_at(self.view.price, units_of(self.item.task))
     }
 
-    /// The highest fee that this node's ceilings allow, and the setting that it follows from.
-    fn ceiling(&self) -> (u64, &'static str) {
-        let counted = self.work.daily_fees.get(&(self.nonce, None));
+    /// Cancellations and handovers are exempt from the daily ceiling, so that payments cannot use up
+    /// what is needed to stop them or to remove a member.
+    fn ceiling(&self) -> FeeLimit {
+        // Only the dearest rival of a nonce counts, so a new attempt does not add to this fee.
+        let counted = self.work.daily_fees.by_slot.get(&(self.nonce, None));
         let others = self.spent - counted.copied().unwrap_or(0);
         let left = self.ceilings.max_daily_fees.saturating_sub(others);
         match self.item.task == Task::Pay && left < self.ceilings.max_fee {
-            true => (left, "what is left of chain.max_daily_fees for 24 h"),
-            false => (self.ceilings.max_fee, "chain.max_fee"),
+            true => FeeLimit {
+                max_fee: left,
+                setting: "what is left of chain.max_daily_fees for 24 h",
+            },
+            false => FeeLimit {
+                max_fee: self.ceilings.max_fee,
+                setting: "chain.max_fee",
+            },
         }
     }
 
+    /// Whether a priority fee is less than half of the usual one, and so is unlikely to land.
     fn is_outbid(&self, priority_fee: u64) -> bool {
         priority_fee.saturating_mul(2) < self.usual()
     }
 
     /// Only its proposer can send an attempt, so a node that does not send has no use for its wallet.
-    fn wallet(&self) -> Option<(Pubkey, u64)> {
-        self.view.wallet.filter(|_| self.work.submits)
+    fn wallet(&self) -> Option<FeePayer> {
+        if self.work.submits {
+            self.view.wallet
+        } else {
+            None
+        }
     }
 
     fn own_rivals(&self) -> impl DoubleEndedIterator<Item = &'a Attempt> {
-        self.rivals.iter().copied().filter(|it| it.by == *self.own)
+        self.rivals
+            .iter()
+            .copied()
+            .filter(|rival| rival.by == *self.own)
     }
 }

@@ -18,6 +18,7 @@ use crate::address::{Pubkey, TOKEN};
 use crate::message::Message;
 use crate::payments::{Payment, Payments, SOL};
 use crate::steps::Steps;
+use crate::stored::Marker;
 
 /// The most tokens that one handover moves. Their accounts at the new multisig must exist.
 pub const MAX_TOKENS: usize = 12;
@@ -59,8 +60,13 @@ impl ChainRules for SolanaRules {
         if chain.chain_id.parse::<Pubkey>().is_err() {
             return wrong("chain.chain_id", "must be a genesis hash in Base58");
         }
-        let (payments, assets) = (Payments(chain.chain_id.clone()), &chain.handover_assets);
-        let is_mint = |it: &&String| payments.token(it).is_ok_and(|mint| mint.as_str() == *it);
+        let payments = Payments(chain.chain_id.clone());
+        let assets = &chain.handover_assets;
+        let is_mint = |asset: &&String| {
+            payments
+                .token(asset)
+                .is_ok_and(|mint| mint.as_str() == *asset)
+        };
         let mints = assets.iter().filter(is_mint).count();
         if !assets.is_empty()
             && (mints > MAX_TOKENS || mints + 1 != assets.len() || !assets.contains(&SOL.into()))
@@ -110,7 +116,8 @@ impl Multisig for Solana {
 
     /// The address is left out, because money that arrives before the multisig exists can be stolen.
     fn summary(&self, rules: &Rules) -> Vec<(&'static str, String)> {
-        let (t, n) = (rules.threshold(), rules.total());
+        let t = rules.threshold();
+        let n = rules.total();
         vec![
             (
                 "chain",
@@ -127,7 +134,7 @@ impl Multisig for Solana {
             ),
             (
                 "markers",
-                format!("the mint {}", Account::marker_mint(rules).1),
+                format!("the mint {}", Account::marker_mint_address(rules)),
             ),
         ]
     }
@@ -168,60 +175,53 @@ pub fn message_of(
         .signers(&parameters.signers)
         .ok_or("an attempt must name t members in order")?;
     // A chain key that signs as the payer would lose its own lamports.
-    let payer =
-        Pubkey::read(&parameters.payer).filter(|it| account.keys.iter().all(|key| key.1 != *it));
+    let payer = Pubkey::read(&parameters.payer).filter(|payer| account.member(*payer).is_none());
     let payer = payer.ok_or("the payer must be an address, and cannot be a chain key")?;
     let blockhash =
         Pubkey::read(&parameters.blockhash).ok_or("the blockhash must have 32 bytes")?;
-    let (tokens, cancels) = (&*parameters.tokens, item.task == Task::Cancel);
-    if parameters.cancels != cancels || tokens.iter().any(|it| it.decimals > 255) {
+    let tokens = &*parameters.tokens;
+    let cancels = item.task == Task::Cancel;
+    if parameters.cancels != cancels || tokens.iter().any(|token| token.decimals > 255) {
         return Err("an attempt must say whether it cancels, and name valid decimals".into());
     }
-    let (mut steps, mint) = (
-        Steps {
-            multisig: account.address,
-            signers,
-            payer,
-            all: Vec::new(),
-        },
-        Account::marker_mint(rules).1,
-    );
-    let amount = if cancels { 0 } else { nonce.saturating_add(1) };
+    let mut steps = Steps {
+        multisig: account.address,
+        signers,
+        payer,
+        all: Vec::new(),
+    };
+    let mint = Account::marker_mint_address(rules);
+    // A transaction is atomic, so nothing is paid if the marker is frozen already.
+    let marker = if cancels {
+        Marker::Cancelled
+    } else {
+        Marker::Paid(nonce)
+    };
     steps.mark(
         (mint, TOKEN),
         Account::marker_owner(rules, &item.payload),
-        amount,
+        marker.units(),
     );
     let wrong = "the tokens of an attempt must be those of its payment or its handover";
     match Order::read(&item.payload).ok_or("the payload cannot be read")? {
         _ if cancels => tokens.is_empty().then_some(()).ok_or(wrong)?,
-        Order::Pay { value, .. } => match (
-            Payments(rules.chain().chain_id.clone()).payment(&value)?,
-            tokens,
-        ) {
-            (
-                Payment {
-                    payee,
-                    mint: None,
-                    amount,
-                },
-                [],
-            ) => steps.pay_sol(payee, Some(amount)),
-            (
-                Payment {
-                    payee,
-                    mint: Some(mint),
-                    amount,
-                },
-                [it],
-            ) if it.mint == mint.0 && it.amount == amount => steps.pay_token(payee, it),
-            _ => return Err(wrong.into()),
-        },
+        Order::Pay { value, .. } => {
+            let payment = Payments(rules.chain().chain_id.clone()).payment(&value)?;
+            match (payment.mint, tokens) {
+                (None, []) => steps.pay_sol(payment.payee, Some(payment.amount)),
+                // The proposer supplies only the program and the decimals, which the chain checks.
+                (Some(mint), [token]) if token.mint == mint.0 && token.amount == payment.amount => {
+                    steps.pay_token(payment.payee, token);
+                }
+                _ => return Err(wrong.into()),
+            }
+        }
         Order::HandOver { to, assets } => {
-            let is_listed =
-                |mint: &[u8]| Pubkey::read(mint).is_some_and(|it| assets.contains(&it.to_string()));
+            let is_listed = |mint: &[u8]| {
+                Pubkey::read(mint).is_some_and(|mint| assets.contains(&mint.to_string()))
+            };
             if !tokens.is_sorted_by(|one, next| one.mint < next.mint)
-                || !tokens.iter().all(|it| is_listed(&it.mint))
+                || !tokens.iter().all(|token| is_listed(&token.mint))
             {
                 return Err(wrong.into());
             }
@@ -253,6 +253,7 @@ impl AttemptRules for Solana {
     fn build(&self, draft: &Draft, work: &Work) -> Result<Built, String> {
         let (item, parameters) = read_single::<SolanaAttempt>(draft, work)?;
         let Message(transaction) = message_of(&work.rules, draft.nonces.start, item, &parameters)?;
+        // The payer signs too.
         let signatures = SIGNATURE_FEE * (parameters.signers.len() as u64 + 1);
         Ok(Built {
             id: blake3::hash(&transaction).into(),
@@ -265,20 +266,17 @@ impl AttemptRules for Solana {
     }
 
     fn verifies(&self, attempt: &Attempt, by: &NodeId, signature: &[u8]) -> bool {
-        let key = Account::of(&attempt.rules).and_then(|it| it.key(by));
+        let key = Account::of(&attempt.rules).and_then(|account| account.key(by));
         key.is_some_and(|key| Message(attempt.built.transaction.clone()).verifies(key, signature))
     }
 
     /// The payer's signature is left blank for the proposer's client.
     fn assemble(&self, attempt: &Attempt) -> Option<Vec<u8>> {
-        let account = Account::of(&attempt.rules).filter(|_| attempt.is_complete())?;
-        let signature = |key| {
-            Some(
-                &attempt
-                    .signatures
-                    .get(&account.keys.iter().find(|it| it.1 == key)?.0)?[..],
-            )
-        };
+        if !attempt.is_complete() {
+            return None;
+        }
+        let account = Account::of(&attempt.rules)?;
+        let signature = |key| Some(attempt.signatures.get(account.member(key)?)?.as_slice());
         Some(Message(attempt.built.transaction.clone()).signed(signature))
     }
 }

@@ -31,6 +31,17 @@ const TRANSFER_WITH_FEE: [u8; 2] = [26, 1];
 const WITHDRAW_EXCESS: u8 = 38;
 const UNWRAP: u8 = 45;
 
+// The authorities of a mint.
+const MINT_TOKENS: u8 = 0;
+const FREEZE_ACCOUNT: u8 = 1;
+
+/// The associated token program's instruction that also succeeds if the account exists.
+const CREATE_IDEMPOTENT: u8 = 1;
+
+// The byte before an optional argument.
+const ABSENT: u8 = 0;
+const PRESENT: u8 = 1;
+
 // The system program's instructions.
 const TRANSFER: u32 = 2;
 const ADVANCE_NONCE: u32 = 4;
@@ -91,7 +102,7 @@ pub fn open(payer: Pubkey, owner: Pubkey, (mint, program): (Pubkey, Pubkey)) -> 
     let accounts = [pays(payer), writes(owner.token_account(mint, program))];
     call(
         ASSOCIATED,
-        &[&[1]],
+        &[&[CREATE_IDEMPOTENT]],
         accounts
             .into_iter()
             .chain([owner, mint, SYSTEM, program].map(reads)),
@@ -140,7 +151,7 @@ pub fn create_multisig(payer: Pubkey, rent: u64, account: &Account) -> Vec<Instr
     ));
     let accounts = [writes(account.address)]
         .into_iter()
-        .chain(account.keys.iter().map(|it| reads(it.1)));
+        .chain(account.keys.iter().map(|(_, key)| reads(*key)));
     all.push(call(
         TOKEN,
         &[&[INITIALIZE_MULTISIG, account.threshold]],
@@ -151,7 +162,13 @@ pub fn create_multisig(payer: Pubkey, rent: u64, account: &Account) -> Vec<Instr
 
 /// The data of the instruction that gives a new mint without decimals both of its authorities.
 pub fn mint_data(authority: Pubkey) -> Vec<u8> {
-    [&[INITIALIZE_MINT, 0][..], &authority.0, &[1], &authority.0].concat()
+    [
+        &[INITIALIZE_MINT, 0][..],
+        &authority.0,
+        &[PRESENT],
+        &authority.0,
+    ]
+    .concat()
 }
 
 /// Creates a mint. [`CREATOR`] must sign.
@@ -244,7 +261,9 @@ impl Steps {
             &[writes(self.multisig), wrapped],
         );
         self.all.push(call(TOKEN, &[&[SYNC_NATIVE]], [wrapped]));
-        let amount = lamports.map_or(vec![0], |it| [&[1][..], &it.to_le_bytes()].concat());
+        let amount = lamports.map_or(vec![ABSENT], |lamports| {
+            [&[PRESENT][..], &lamports.to_le_bytes()].concat()
+        });
         self.authorise(TOKEN, &[&[UNWRAP], &amount], &[wrapped, writes(payee)]);
     }
 
@@ -252,11 +271,9 @@ impl Steps {
     pub fn pay_token(&mut self, payee: Pubkey, token: &SolanaToken) {
         let (mint, program) = keys_of(token);
         let [source, target] =
-            [self.multisig, payee].map(|it| writes(it.token_account(mint, program)));
-        let (amount, accounts) = (
-            [&token.amount.to_le_bytes()[..], &[token.decimals as u8]].concat(),
-            [source, reads(mint), target],
-        );
+            [self.multisig, payee].map(|owner| writes(owner.token_account(mint, program)));
+        let amount = [&token.amount.to_le_bytes()[..], &[token.decimals as u8]].concat();
+        let accounts = [source, reads(mint), target];
         self.all.push(open(self.payer, payee, (mint, program)));
         if token.is_token_2022 {
             // A payee can require a memo. The fee of zero fails if the payee would get less.
@@ -281,11 +298,11 @@ impl Steps {
                 &[source, reads(next)],
             );
         }
-        // These are the authorities to mint and to freeze.
-        for role in [0, 1] {
+        // The next multisig keeps the same markers, so it cannot pay an earlier id again.
+        for role in [MINT_TOKENS, FREEZE_ACCOUNT] {
             self.authorise(
                 TOKEN,
-                &[&[SET_AUTHORITY, role, 1], &next.0],
+                &[&[SET_AUTHORITY, role, PRESENT], &next.0],
                 &[writes(marker_mint)],
             );
         }

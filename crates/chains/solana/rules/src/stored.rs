@@ -12,6 +12,35 @@ const FROZEN: u8 = 2;
 /// Where Token-2022 says what kind of account it has, and where its extensions begin.
 const KIND_AT: usize = TOKEN_ACCOUNT_BYTES as usize;
 
+// The kinds of account of Token-2022.
+const KIND_MINT: u8 = 1;
+const KIND_ACCOUNT: u8 = 2;
+
+// The offsets of a token account's fields.
+const OWNER_AT: usize = 32;
+const AMOUNT_AT: usize = 64;
+const STATE_AT: usize = 108;
+
+// The offsets of a mint's fields. Each authority has four bytes that say whether it is set, and then
+// its key. The mint authority comes first.
+const MINT_AUTHORITY_KEY_AT: usize = 4;
+const SUPPLY_AT: usize = 36;
+const DECIMALS_AT: usize = 44;
+const IS_INITIALIZED_AT: usize = 45;
+const FREEZE_AUTHORITY_AT: usize = 46;
+
+/// The offset of the time in the clock's account.
+const UNIX_TIMESTAMP_AT: usize = 32;
+
+// The values of Token-2022's `ExtensionType` that affect a payment.
+const TRANSFER_FEE_CONFIG: u16 = 1;
+const DEFAULT_ACCOUNT_STATE: u16 = 6;
+const NON_TRANSFERABLE: u16 = 9;
+const INTEREST_BEARING_CONFIG: u16 = 10;
+const TRANSFER_HOOK: u16 = 14;
+const SCALED_UI_AMOUNT: u16 = 25;
+const PAUSABLE: u16 = 26;
+
 /// An account on the chain. The default stands for an address that holds nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stored {
@@ -32,6 +61,30 @@ pub enum Marker {
     Paid(u64),
     /// The id can never be paid.
     Cancelled,
+}
+
+impl Marker {
+    /// The balance that stands for this marker on the chain. A cancellation mints nothing, so a
+    /// payment mints one more than its nonce, which can be 0.
+    pub(crate) fn units(self) -> u64 {
+        match self {
+            Self::Cancelled => 0,
+            Self::Paid(nonce) => nonce.saturating_add(1),
+        }
+    }
+
+    fn from_units(units: u64) -> Self {
+        units.checked_sub(1).map_or(Self::Cancelled, Self::Paid)
+    }
+}
+
+/// The state of the mint of the payment markers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MarkerMint {
+    /// How much was minted. It is 0 until the first payment or handover.
+    pub supply: u64,
+    /// Who can mint and freeze.
+    pub authority: Pubkey,
 }
 
 /// A mint whose tokens can be paid.
@@ -70,6 +123,11 @@ impl Stored {
         Some(u64::from_le_bytes(*self.data.get(at..)?.first_chunk()?))
     }
 
+    /// The time in the clock's account, in seconds since the Unix epoch, or 0 if it has none.
+    pub fn clock_seconds(&self) -> u64 {
+        self.number(UNIX_TIMESTAMP_AT).unwrap_or(0)
+    }
+
     /// The key at an offset.
     pub fn key(&self, at: usize) -> Option<Pubkey> {
         Pubkey::read(self.data.get(at..at + 32)?)
@@ -85,39 +143,51 @@ impl Stored {
 
     /// The balance of a token account.
     pub fn units(&self) -> Option<u64> {
-        self.number(64)
-            .filter(|_| self.is_token(TOKEN_ACCOUNT_BYTES, 2))
+        if !self.is_token(TOKEN_ACCOUNT_BYTES, KIND_ACCOUNT) {
+            return None;
+        }
+        self.number(AMOUNT_AT)
     }
 
     /// Whether it is a frozen token account.
     pub fn is_frozen(&self) -> bool {
-        self.units().is_some() && self.data[108] == FROZEN
+        self.units().is_some() && self.data[STATE_AT] == FROZEN
     }
 
     /// Reads a payment marker. Anybody can create one, so only a frozen marker counts.
     pub fn marker(&self) -> Option<Marker> {
-        let units = self
-            .units()
-            .filter(|_| self.owner == TOKEN && self.is_frozen())?;
-        Some(units.checked_sub(1).map_or(Marker::Cancelled, Marker::Paid))
+        if self.owner != TOKEN || !self.is_frozen() {
+            return None;
+        }
+        self.units().map(Marker::from_units)
     }
 
     /// Whether it is exactly this multisig. A key that was listed twice would count twice.
     pub fn is_multisig(&self, account: &Account) -> bool {
+        // The third byte says that the multisig is initialised.
         let mut data = vec![account.threshold, account.keys.len() as u8, 1];
-        data.extend(account.keys.iter().flat_map(|it| it.1.0));
+        data.extend(account.keys.iter().flat_map(|(_, key)| key.0));
         self.owner == TOKEN
             && self.data.len() as u64 == MULTISIG_BYTES
             && self.data.starts_with(&data)
     }
 
-    /// The supply of a marker mint, and its authority if the same key mints and freezes.
-    pub fn marker_mint(&self) -> Option<(u64, Pubkey)> {
-        let is_valid = self.owner == TOKEN
-            && self.data.len() as u64 == MINT_BYTES
-            && self.data[0] == 1
-            && self.data[..36] == self.data[46..];
-        Some((self.number(36).filter(|_| is_valid)?, self.key(4)?))
+    /// Reads a marker mint, if the same key mints and freezes. Anybody else who could freeze a
+    /// marker could cancel its payment.
+    pub fn marker_mint(&self) -> Option<MarkerMint> {
+        if self.owner != TOKEN || self.data.len() as u64 != MINT_BYTES {
+            return None;
+        }
+        let mint_authority = &self.data[..SUPPLY_AT];
+        let freeze_authority = &self.data[FREEZE_AUTHORITY_AT..];
+        let has_authority = mint_authority[0] == 1;
+        if !has_authority || mint_authority != freeze_authority {
+            return None;
+        }
+        Some(MarkerMint {
+            supply: self.number(SUPPLY_AT)?,
+            authority: self.key(MINT_AUTHORITY_KEY_AT)?,
+        })
     }
 
     /// Reads the mint at an address.
@@ -125,35 +195,41 @@ impl Stored {
     /// # Errors
     /// A human-readable reason why its token cannot be paid correctly.
     pub fn mint(&self, address: Pubkey) -> Result<Mint, String> {
-        if !self.is_token(MINT_BYTES, 1) || self.data[45] != 1 {
+        if !self.is_token(MINT_BYTES, KIND_MINT) || self.data[IS_INITIALIZED_AT] != 1 {
             return Err(format!("{address} is not a token's mint on this network"));
         }
         let mut mint = Mint {
             address,
             program: self.owner,
-            decimals: self.data[44],
+            decimals: self.data[DECIMALS_AT],
             starts_frozen: false,
         };
         let mut rest = self.data.get(KIND_AT + 1..).unwrap_or_default();
-        while let Some(([a, b, c, d], after)) = rest.split_first_chunk() {
-            let (data, next) =
-                after.split_at(usize::from(u16::from_le_bytes([*c, *d])).min(after.len()));
+        while let Some((header, after)) = rest.split_first_chunk::<4>() {
+            let extension = u16::from_le_bytes([header[0], header[1]]);
+            let length = u16::from_le_bytes([header[2], header[3]]);
+            let (data, next) = after.split_at(usize::from(length).min(after.len()));
+            // A field that is cut off counts as set, so that the token is refused.
             let is_set = |at: std::ops::Range<usize>| {
-                data.get(at).is_none_or(|it| it.iter().any(|it| *it > 0))
+                data.get(at)
+                    .is_none_or(|field| field.iter().any(|byte| *byte > 0))
             };
-            let why = match u16::from_le_bytes([*a, *b]) {
+            let why = match extension {
                 // The current and the next fee, in basis points.
-                1 if is_set(88..90) || is_set(106..108) => {
+                TRANSFER_FEE_CONFIG if is_set(88..90) || is_set(106..108) => {
                     "takes a transfer fee, so the payee would get less than trustees approve"
                 }
-                9 => "cannot be transferred",
-                10 | 25 => {
+                NON_TRANSFERABLE => "cannot be transferred",
+                INTEREST_BEARING_CONFIG | SCALED_UI_AMOUNT => {
                     "scales its amounts, so wallets would show another amount than trustees approve"
                 }
-                14 if is_set(32..64) => "has a transfer hook, which Quorate does not call",
-                26 if is_set(32..33) => "is paused by its issuer",
+                // The hook's program and the flag of a pause each follow an authority's key.
+                TRANSFER_HOOK if is_set(32..64) => {
+                    "has a transfer hook, which Quorate does not call"
+                }
+                PAUSABLE if is_set(32..33) => "is paused by its issuer",
                 kind => {
-                    mint.starts_frozen |= kind == 6 && data == [FROZEN];
+                    mint.starts_frozen |= kind == DEFAULT_ACCOUNT_STATE && data == [FROZEN];
                     rest = next;
                     continue;
                 }
@@ -172,9 +248,9 @@ impl Stored {
             () if self.is_program => Err(format!("{payee} is a program, and not a wallet")),
             () if self.units().is_some() => Err(format!(
                 "{payee} is a token account, whose owner would receive nothing: pay the owner's own address, {}",
-                self.key(32).unwrap_or_default()
+                self.key(OWNER_AT).unwrap_or_default()
             )),
-            () if self.is_token(MINT_BYTES, 1) => {
+            () if self.is_token(MINT_BYTES, KIND_MINT) => {
                 Err(format!("{payee} is a token's mint, and not a wallet"))
             }
             () => Ok(()),
@@ -193,7 +269,7 @@ impl Stored {
             Some(_) if self.is_frozen() => Err(format!(
                 "the issuer has frozen the token account of {payee}"
             )),
-            Some(_) if self.key(32) != Some(payee) => Err(format!(
+            Some(_) if self.key(OWNER_AT) != Some(payee) => Err(format!(
                 "the token account of {payee} now belongs to somebody else"
             )),
             _ => Ok(()),

@@ -7,7 +7,7 @@ use prost::Message as _;
 use quorate_crypto::member::make_ed25519_record;
 use quorate_crypto::{Ed25519Verifier, SigningKey};
 use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Draft, Item, Task, Work};
-use quorate_protocol::multisig::FIRST_START;
+use quorate_protocol::multisig::{FIRST_START, SimulationKey, Wait};
 use quorate_protocol::payment::{PaymentFormat as _, Transfer};
 use quorate_protocol::rules::name_account;
 use quorate_protocol::wire::{
@@ -36,7 +36,7 @@ fn work_of(rules: &Arc<Rules>, payloads: Vec<(Task, Vec<u8>)>) -> Work {
         waited_ms: 0,
     };
     Work {
-        next_nonce: payloads.len() as u64,
+        next_nonce: Some(payloads.len() as u64),
         items: (0..).zip(payloads.into_iter().map(item)).collect(),
         ..Work::unknown(rules.clone())
     }
@@ -174,8 +174,15 @@ fn handover(rules: &Arc<Rules>, count: u8) -> (Work, Vec<SolanaToken>) {
 fn view(tokens: Vec<SolanaToken>) -> View {
     View {
         price: 2_000,
-        wallet: Some((WALLET, 1 << 40)),
-        prospects: [((0, false), Ok(Prospect { tokens, rent: 9 }))].into(),
+        wallet: Some(FeePayer {
+            address: WALLET,
+            spendable: 1 << 40,
+        }),
+        prospects: [(
+            SimulationKey::new(0, Task::Pay),
+            Ok(Prospect { tokens, rent: 9 }),
+        )]
+        .into(),
         ..View::default()
     }
 }
@@ -186,7 +193,7 @@ fn proposal(
     view: &View,
     (member, now_ms): (usize, u64),
 ) -> Option<SolanaAttempt> {
-    let plan = planner.plan(work, view, (&id(member), CEILINGS), now_ms);
+    let plan = planner.plan(work, view, &id(member), CEILINGS, now_ms);
     plan.propose
         .first()
         .map(|it| SolanaAttempt::decode(&*it.parameters).unwrap())
@@ -293,7 +300,7 @@ fn an_empty_wallet_is_named_as_the_cause() {
         prospects: Default::default(),
         ..view(Vec::new())
     };
-    let plan = Planner::default().plan(&payment(), &view, (&id(0), CEILINGS), 0);
+    let plan = Planner::default().plan(&payment(), &view, &id(0), CEILINGS, 0);
     assert!(plan.waits[0].detail.contains("gas wallet"));
 }
 
@@ -338,7 +345,7 @@ fn a_handover_with_other_amounts_and_a_failing_payment_are_not_signed() {
         parameters.tokens[0].amount = amount;
         let attempt = add(&mut work, &parameters, 1).unwrap();
         Planner::default()
-            .plan(&work, view, (&id(1), CEILINGS), 0)
+            .plan(&work, view, &id(1), CEILINGS, 0)
             .sign
             == [attempt]
     };
@@ -346,8 +353,10 @@ fn a_handover_with_other_amounts_and_a_failing_payment_are_not_signed() {
         [99, 100, 101].map(|it| signs(it, &view)),
         [false, true, false]
     );
-    view.prospects
-        .insert((0, false), Err((Cause::Failure, String::new())));
+    view.prospects.insert(
+        SimulationKey::new(0, Task::Pay),
+        Err(Wait::new(Cause::Failure, String::new())),
+    );
     assert!(!signs(100, &view));
 }
 

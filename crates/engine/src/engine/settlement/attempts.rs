@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use quorate_protocol::TxId;
 use quorate_protocol::attempt::{
-    Attempt, AttemptId, Cause, Ceilings, Draft, Exclusion, Plan, Slot, Waiting,
+    Attempt, AttemptId, Cause, Ceilings, DailyFees, Draft, Exclusion, Plan, Waiting,
 };
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::{AttemptBody, AttemptSignatureBody};
@@ -20,8 +20,11 @@ use super::observer::ANSWER_MS;
 use crate::api::{ChainAnswer, ChainAsk, Delivery, Effect, Now};
 use crate::engine::{Engine, Pending, Timer};
 
-/// The time between two plans while ballots wait, and otherwise.
-const PLAN_MS: (u64, u64) = (500, 5_000);
+/// The time between two plans while ballots wait.
+const PLAN_MS: u64 = 500;
+
+/// The time between two plans while no ballot waits.
+const IDLE_PLAN_MS: u64 = 5_000;
 
 /// How long each member in turn gets to propose.
 const TURN_MS: u64 = 2_000;
@@ -46,15 +49,51 @@ pub(crate) enum Step {
     /// The proposal of an attempt that begins with this nonce.
     Propose(u64),
     Sign(AttemptId),
-    /// The delivery of an attempt while the latest block has this height.
-    Send(AttemptId, u64),
+    Send(AttemptId, Occasion),
+}
+
+/// The fields of a [`Plan`] that say when to send again. A mempool can lose a transaction, so each
+/// attempt is delivered once on every occasion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Occasion {
+    height: u64,
+    resend_round: Option<u64>,
+}
+
+impl Occasion {
+    fn of(plan: &Plan) -> Self {
+        Self {
+            height: plan.height,
+            resend_round: plan.resend_round,
+        }
+    }
+}
+
+/// What has become of a step that was taken.
+enum Progress {
+    /// The step is under way or has failed, and may be repeated at this time.
+    RetryAt(u64),
+    /// The chain's client has taken the delivery, so the step is not repeated.
+    Delivered,
+}
+
+/// A step that the chain's client could not carry out.
+struct FailedStep {
+    step: Step,
+    wait: Waiting,
+}
+
+/// Why this trustee would not sign an attempt.
+struct Objection {
+    cause: Cause,
+    detail: String,
 }
 
 /// What this process remembers between two plans. Times are on the monotonic clock.
 #[derive(Default)]
 pub(crate) struct Attempts {
     /// The steps that were taken, and when each may be repeated.
-    taken: BTreeMap<Step, u64>,
+    taken: BTreeMap<Step, Progress>,
     /// Since when each nonce has been ready for an attempt.
     ready: BTreeMap<u64, u64>,
     /// Since when this node has wanted an attempt that begins with a nonce.
@@ -70,15 +109,20 @@ pub(crate) struct Attempts {
     ceilings: Ceilings,
     waits: Vec<Waiting>,
     /// The last step that has failed, and why.
-    failure: Option<(Step, Waiting)>,
+    failure: Option<FailedStep>,
 }
 
 impl Attempts {
-    /// Returns false if the step is still under way.
+    /// Returns false if the step is still under way, or needs no repetition.
     fn begin(&mut self, now: Now, step: Step) -> bool {
-        let is_due = self.taken.get(&step).is_none_or(|at| *at <= now.mono_ms);
+        let is_due = match self.taken.get(&step) {
+            None => true,
+            Some(Progress::RetryAt(at_ms)) => *at_ms <= now.mono_ms,
+            Some(Progress::Delivered) => false,
+        };
         if is_due {
-            self.taken.insert(step, now.mono_ms + ANSWER_MS);
+            self.taken
+                .insert(step, Progress::RetryAt(now.mono_ms + ANSWER_MS));
         }
         is_due
     }
@@ -90,14 +134,14 @@ impl Engine {
         let Attempts { failure, waits, .. } = &self.attempts;
         // The plan explains a failed send better, unless the chain's client has never seen that send.
         let is_explained = |step| {
-            matches!(step, Step::Send(..)) && waits.iter().any(|it| it.cause == Cause::Unsent)
+            matches!(step, Step::Send(..)) && waits.iter().any(|wait| wait.cause == Cause::Unsent)
         };
         failure
             .iter()
-            .filter(|it| !is_explained(it.0))
-            .map(|it| &it.1)
+            .filter(|failed| !is_explained(failed.step))
+            .map(|failed| &failed.wait)
             .chain(waits)
-            .find(|it| it.nonces.contains(&nonce))
+            .find(|wait| wait.nonces.contains(&nonce))
     }
 
     /// Whether a decision must wait until the endpoint has shown the starting point. Under a mistyped
@@ -112,13 +156,13 @@ impl Engine {
     /// Plans again soon, because the log has grown or the node has started.
     pub(crate) fn plan_soon(&mut self, now: Now) {
         if self.is_live() && self.state.rules().settlement().attempts().is_some() {
-            self.timers
-                .wake_by(Timer::Attempts, now.mono_ms + PLAN_MS.0);
+            self.timers.wake_by(Timer::Attempts, now.mono_ms + PLAN_MS);
+            // Nobody signs a new attempt before t members are known to hold its segment.
             if self
                 .state
                 .attempts()
                 .last()
-                .is_some_and(|it| it.segment == self.position())
+                .is_some_and(|newest| newest.segment == self.position())
             {
                 self.tell_head_soon();
             }
@@ -128,9 +172,9 @@ impl Engine {
     pub(crate) fn ask_for_plan(&mut self, now: Now) {
         let mut work = self.state.work();
         let pause_ms = if work.items.is_empty() {
-            PLAN_MS.1
+            IDLE_PLAN_MS
         } else {
-            PLAN_MS.0
+            PLAN_MS
         };
         self.timers.wake_at(Timer::Attempts, now.mono_ms + pause_ms);
         self.attempts
@@ -138,17 +182,24 @@ impl Engine {
             .retain(|nonce, _| work.items.contains_key(nonce));
         let ready = &mut self.attempts.ready;
         ready.retain(|nonce, _| work.items.contains_key(nonce));
-        for (nonce, item) in work.items.iter_mut().filter(|(_, it)| it.is_ready) {
+        for (nonce, item) in work.items.iter_mut().filter(|(_, item)| item.is_ready) {
             item.waited_ms = now.mono_ms - *ready.entry(*nonce).or_insert(now.mono_ms);
         }
         if self.is_in_service() && self.attempts.begin(now, Step::Plan) {
-            let members = self.state.rules().members().map(|it| &it.node_id);
+            let members = self.state.rules().members().map(|member| &member.node_id);
             work.absent = self.absent(now);
-            work.absent
-                .extend(members.filter(|it| self.state.is_banned(it)).cloned());
+            work.absent.extend(
+                members
+                    .filter(|member| self.state.is_banned(member))
+                    .cloned(),
+            );
             work.submits = self.config.submits;
-            let allowed = work.items.keys().copied().filter(|it| self.lets_pay(*it));
-            work.pause = self.paused().map(|_| allowed.collect());
+            let allowed = work
+                .items
+                .keys()
+                .copied()
+                .filter(|nonce| self.lets_pay(*nonce));
+            work.pause = self.paused().is_some().then(|| allowed.collect());
             if !work.items.is_empty() {
                 work.daily_fees = self.daily_fees(now, None);
             }
@@ -162,7 +213,7 @@ impl Engine {
     }
 
     pub(crate) fn attempt_answered(&mut self, now: Now, step: Step, answer: ChainAnswer) {
-        self.attempts.failure.take_if(|(failed, _)| *failed == step);
+        self.attempts.failure.take_if(|failed| failed.step == step);
         match (step, answer) {
             (Step::Plan, ChainAnswer::Planned(plan)) => self.follow_plan(now, plan),
             // An operator may have paused while the key was signing.
@@ -177,19 +228,18 @@ impl Engine {
                 self.sign(now, |_| Pending::Attempt(step), &rules, &body);
             }
             (Step::Send(..), ChainAnswer::Delivered) => {
-                self.attempts.taken.insert(step, u64::MAX);
+                self.attempts.taken.insert(step, Progress::Delivered);
             }
             (_, ChainAnswer::Unavailable(detail)) => {
-                self.attempts.taken.insert(step, now.mono_ms + PLAN_MS.0);
-                let (nonces, cause) = (0..u64::MAX, Cause::Unavailable);
-                self.attempts.failure = Some((
-                    step,
-                    Waiting {
-                        nonces,
-                        cause,
-                        detail,
-                    },
-                ));
+                self.attempts
+                    .taken
+                    .insert(step, Progress::RetryAt(now.mono_ms + PLAN_MS));
+                let wait = Waiting {
+                    nonces: 0..u64::MAX,
+                    cause: Cause::Unavailable,
+                    detail,
+                };
+                self.attempts.failure = Some(FailedStep { step, wait });
             }
             _ => {}
         }
@@ -205,23 +255,36 @@ impl Engine {
     }
 
     fn follow_plan(&mut self, now: Now, plan: Plan) {
-        let is_wanted = |nonce: &u64| plan.propose.iter().any(|it| it.nonces.start == *nonce);
+        let occasion = Occasion::of(&plan);
+        let is_wanted = |nonce: &u64| {
+            plan.propose
+                .iter()
+                .any(|draft| draft.nonces.start == *nonce)
+        };
         let is_planned = |step: &Step| match step {
             Step::Plan => false,
             Step::Propose(nonce) => is_wanted(nonce),
             Step::Sign(id) => plan.sign.contains(id),
-            Step::Send(id, height) => plan.send.contains(id) && *height == plan.height,
+            Step::Send(id, sent_on) => plan.send.contains(id) && *sent_on == occasion,
         };
         let own = &mut self.attempts;
+        // A step that leaves the plan is forgotten, so it is due at once if a later plan has it again.
         own.taken.retain(|step, _| is_planned(step));
-        own.failure.take_if(|(step, _)| !is_planned(step));
+        own.failure.take_if(|failed| !is_planned(&failed.step));
         own.wanted.retain(|nonce, _| is_wanted(nonce));
-        let open = BTreeSet::from_iter(self.state.attempts().iter().map(|it| &it.built.id));
+        let open = BTreeSet::from_iter(
+            self.state
+                .attempts()
+                .iter()
+                .map(|attempt| &attempt.built.id),
+        );
         own.signed
             .retain(|id, at| now.mono_ms < *at + DAY_MS && open.contains(id));
-        (own.ceilings, own.waits) = (plan.ceilings, plan.waits);
+        own.ceilings = plan.ceilings;
+        own.waits = plan.waits;
         if plan.start.is_some() && plan.start != own.start {
             own.start = plan.start;
+            // Decisions may have waited for this starting point: see `awaits_start`.
             self.touched.extend(self.locals.keys().cloned());
         }
         let unverified = self.handover_wait(now);
@@ -240,7 +303,7 @@ impl Engine {
             self.propose_attempt(now, draft, &plan.sign, turn_ms);
         }
         for id in plan.send {
-            self.send_attempt(now, id, plan.height);
+            self.send_attempt(now, id, occasion);
         }
     }
 
@@ -255,16 +318,26 @@ impl Engine {
     }
 
     /// Why this trustee would not sign an attempt whose parameters are right.
-    fn objection(&self, now: Now, attempt: &Attempt) -> Option<(Cause, String)> {
+    fn objection(&self, now: Now, attempt: &Attempt) -> Option<Objection> {
         if self.paused().is_some() && !self.pause_allows(attempt) {
-            return Some((Cause::Pause, self.pause_advice(attempt)));
+            return Some(Objection {
+                cause: Cause::Pause,
+                detail: self.pause_advice(attempt),
+            });
         }
         if attempt.is_handover
             && let Some(wait) = self.handover_objection(now, attempt.draft.nonces.start)
         {
-            return Some((wait.cause, wait.detail));
+            return Some(Objection {
+                cause: wait.cause,
+                detail: wait.detail,
+            });
         }
-        Some((Cause::Fee, self.too_dear(now, attempt)?.into()))
+        let exceeded = self.too_dear(now, attempt)?;
+        Some(Objection {
+            cause: Cause::Fee,
+            detail: exceeded.into(),
+        })
     }
 
     /// Which of this trustee's ceilings an attempt would exceed.
@@ -273,14 +346,15 @@ impl Engine {
             max_fee,
             max_daily_fees,
         } = self.attempts.ceilings;
+        // A day's fees must not keep the trustees from stopping a payment or removing a key. A
+        // cancellation that adds a payment is not exempt, because that payment would evade the ceiling.
         let is_exempt =
-            attempt.is_handover || !attempt.cancelled.is_empty() && self.adds_no_payment(attempt);
-        let today = || self.daily_fees(now, Some(attempt)).into_values();
+            attempt.is_handover || (!attempt.cancelled.is_empty() && self.adds_no_payment(attempt));
         if !attempt.concerns(&self.config.node_id) {
             None
         } else if attempt.built.fee > max_fee {
             Some("the fee would exceed chain.max_fee: wait until fees fall, or raise that setting")
-        } else if !is_exempt && today().fold(0, u64::saturating_add) > max_daily_fees {
+        } else if !is_exempt && self.daily_fees(now, Some(attempt)).total() > max_daily_fees {
             Some(
                 "the fees of the last 24 h would exceed chain.max_daily_fees: wait, or raise that setting",
             )
@@ -289,94 +363,109 @@ impl Engine {
         }
     }
 
-    /// The dearest fee of each slot of the last day, perhaps with a further attempt. They follow from the
-    /// log, so a lost disk does not reset them. A parent counts even if the store has hidden its signatures.
-    fn daily_fees(&self, now: Now, next: Option<&Attempt>) -> BTreeMap<Slot, u64> {
+    /// The fees of the last day, perhaps with a further attempt. They follow from the replicated log,
+    /// so a lost disk does not reset them.
+    fn daily_fees(&self, now: Now, next: Option<&Attempt>) -> DailyFees {
         let skew_ms = self.state.rules().clock_skew_ms();
         let from_ms = now.wall_ms.saturating_sub(DAY_MS + skew_ms);
-        let mut dearest = BTreeMap::from_iter(next.map(|it| (it.slot(), it.built.fee)));
-        let mut parents = BTreeSet::from_iter(next.and_then(|it| it.built.parent));
+        let mut dearest =
+            BTreeMap::from_iter(next.map(|attempt| (attempt.slot(), attempt.built.fee)));
+        let mut parents = BTreeSet::from_iter(next.and_then(|attempt| attempt.built.parent));
         let own = &self.config.node_id;
-        for it in self
-            .state
-            .attempts()
-            .iter()
-            .rev()
-            .filter(|it| it.concerns(own))
-        {
-            let may_execute = it.is_complete()
-                || it.signatures.contains_key(&self.config.node_id)
-                || parents.contains(&it.built.id);
-            if may_execute && it.time_ms >= from_ms
-                || self.attempts.signed.contains_key(&it.built.id)
-            {
-                parents.extend(it.built.parent);
-                if !it.only_cancels() && !it.is_handover {
-                    let fee = dearest.entry(it.slot()).or_default();
-                    *fee = it.built.fee.max(*fee);
+        // A child comes after its parent, so this order finds whole lines of ancestors.
+        let newest_first = self.state.attempts().iter().rev();
+        for attempt in newest_first.filter(|attempt| attempt.concerns(own)) {
+            // Others can complete in secret what this node has signed. A parent counts even if the
+            // store has hidden its signatures, because its child cannot execute without it.
+            let may_execute = attempt.is_complete()
+                || attempt.signatures.contains_key(own)
+                || parents.contains(&attempt.built.id);
+            let is_recent = attempt.time_ms >= from_ms;
+            let was_signed_here = self.attempts.signed.contains_key(&attempt.built.id);
+            if (may_execute && is_recent) || was_signed_here {
+                parents.extend(attempt.built.parent);
+                if !attempt.only_cancels() && !attempt.is_handover {
+                    let fee = dearest.entry(attempt.slot()).or_default();
+                    *fee = attempt.built.fee.max(*fee);
                 }
             }
         }
-        dearest.insert((u64::MAX, None), self.state.spent_since(own, from_ms));
-        dearest
+        DailyFees {
+            by_slot: dearest,
+            dropped: self.state.spent_since(own, from_ms),
+        }
     }
 
-    fn propose_attempt(
-        &mut self,
-        now: Now,
-        draft: Draft,
-        acceptable: &[AttemptId],
-        turn_ms: u64,
-    ) -> Option<()> {
-        let (own, first) = (&self.config.node_id, draft.nonces.start);
+    /// Records why this node proposes nothing for the nonce `first`.
+    fn note_objection(&mut self, first: u64, objection: Objection) {
+        let Objection { cause, mut detail } = objection;
+        // Payments with markers are independent. On other chains, all later nonces wait too.
+        let is_alone = self.state.rules().exclusion() == Some(Exclusion::Marker);
+        let nonces = first..if is_alone { first + 1 } else { u64::MAX };
+        // The earliest nonce holds up the others, so its objection stays in front.
+        let waits = &mut self.attempts.waits;
+        let at = waits
+            .iter()
+            .take_while(|wait| wait.cause == cause && wait.nonces.start < first)
+            .count();
+        // The objection must not hide that an earlier transaction may still be executed.
+        if let Some(unsent) = waits
+            .iter()
+            .find(|wait| wait.cause == Cause::Unsent && wait.nonces.contains(&first))
+        {
+            detail = format!("{}; it is not replaced, because {detail}", unsent.detail);
+        }
+        waits.insert(
+            at,
+            Waiting {
+                nonces,
+                cause,
+                detail,
+            },
+        );
+    }
+
+    /// Proposes a draft once it is this node's turn, and acceptable rivals have had their time.
+    fn propose_attempt(&mut self, now: Now, draft: Draft, acceptable: &[AttemptId], turn_ms: u64) {
+        let own = &self.config.node_id;
+        let first = draft.nonces.start;
         // The log may have moved on since the plan was asked for.
-        let attempt = self.state.build_attempt(own, draft).ok()?;
-        if let Some((cause, mut detail)) = self.objection(now, &attempt) {
-            let is_alone = self.state.rules().exclusion() == Some(Exclusion::Marker);
-            let nonces = first..if is_alone { first + 1 } else { u64::MAX };
-            // The earliest nonce holds up the others, so its objection stays in front.
-            let waits = &mut self.attempts.waits;
-            let at = waits
-                .iter()
-                .take_while(|it| it.cause == cause && it.nonces.start < first)
-                .count();
-            if let Some(it) = waits
-                .iter()
-                .find(|it| it.cause == Cause::Unsent && it.nonces.contains(&first))
-            {
-                detail = format!("{}; it is not replaced, because {detail}", it.detail);
-            }
-            waits.insert(
-                at,
-                Waiting {
-                    nonces,
-                    cause,
-                    detail,
-                },
-            );
-            return None;
+        let Ok(attempt) = self.state.build_attempt(own, draft) else {
+            return;
+        };
+        if let Some(objection) = self.objection(now, &attempt) {
+            self.note_objection(first, objection);
+            return;
         }
         let rivals = self
             .state
             .attempts()
             .iter()
-            .filter(|it| it.slot() == attempt.slot());
+            .filter(|other| other.slot() == attempt.slot());
         let rivals: Vec<_> = rivals
-            .filter(|it| acceptable.contains(&it.built.id) && self.objection(now, it).is_none())
+            .filter(|rival| {
+                acceptable.contains(&rival.built.id) && self.objection(now, rival).is_none()
+            })
             .collect();
-        let patience = self.turn() * turn_ms
-            + if rivals.is_empty() {
-                0
-            } else {
-                RIVAL_MS + turn_ms - TURN_MS
-            };
+        let rival_ms = if rivals.is_empty() {
+            0
+        } else {
+            RIVAL_MS + turn_ms - TURN_MS
+        };
+        let patience = self.turn() * turn_ms + rival_ms;
         let since = *self.attempts.wanted.entry(first).or_insert(now.mono_ms);
-        let least = self.state.next_attempt(own, now.wall_ms)?;
+        // The log rations each member's attempts, and would ignore one more.
+        let Some(least) = self.state.next_attempt(own, now.wall_ms) else {
+            return;
+        };
+        let has_fresh_proposal = rivals
+            .iter()
+            .any(|rival| rival.by == *own && now.wall_ms < rival.time_ms + OWN_RIVAL_MS);
         let is_due = now.mono_ms >= since + patience
             && self.signing_stopped(now).is_none()
             && self.state.attempt(&attempt.built.id).is_none()
             && self.state.has_room_for(&attempt, now.wall_ms)
-            && rivals.iter().all(|it| it.by != *own || now.wall_ms >= it.time_ms + OWN_RIVAL_MS)
+            && !has_fresh_proposal
             // Proposals must not pile up while the store is unavailable.
             && self.unwritten_ms(now) < TURN_MS;
         if is_due && self.attempts.begin(now, Step::Propose(first)) {
@@ -392,11 +481,14 @@ impl Engine {
                 &body,
             );
         }
-        Some(())
     }
 
-    fn send_attempt(&mut self, now: Now, id: AttemptId, height: u64) -> Option<()> {
-        let (attempt, step) = (self.state.attempt(&id)?, Step::Send(id, height));
+    fn send_attempt(&mut self, now: Now, id: AttemptId, occasion: Occasion) {
+        let Some(attempt) = self.state.attempt(&id) else {
+            return;
+        };
+        let step = Step::Send(id, occasion);
+        // A handover moves all the money, so its destination is checked even if others have signed.
         let is_unverified = attempt.is_handover
             && self
                 .handover_objection(now, attempt.draft.nonces.start)
@@ -407,17 +499,54 @@ impl Engine {
             && self.state.still_wants(attempt);
         // The wallet signs when the attempt is sent, so its ceilings are checked then too.
         let is_too_dear = || attempt.is_paid_by_proposer() && self.too_dear(now, attempt).is_some();
-        (may_send && !is_too_dear() && self.attempts.begin(now, step)).then_some(())?;
+        if !may_send || is_too_dear() || !self.attempts.begin(now, step) {
+            return;
+        }
+        let chain_rules = attempt.rules.settlement().attempts();
+        let Some(call) = chain_rules.and_then(|rules| rules.assemble(attempt)) else {
+            return;
+        };
         let nonces = attempt.draft.nonces.clone();
         let delivery = Delivery {
             // The audit trail has the rows of all earlier nonces once it has that of the last.
             nonce: nonces.clone().next_back().unwrap_or(nonces.start),
-            call: attempt.rules.settlement().attempts()?.assemble(attempt)?,
+            call,
             gas: 0,
             changes_owners: attempt.is_handover,
             is_batch: false,
         };
         self.ask_chain(now, step, ChainAsk::Deliver(delivery));
-        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_delivery_is_repeated_only_for_a_new_block_or_a_new_round() {
+        let send = |height, resend_round| {
+            let plan = Plan {
+                height,
+                resend_round,
+                ..Plan::default()
+            };
+            Step::Send([1; 32], Occasion::of(&plan))
+        };
+        let now = Now {
+            wall_ms: DAY_MS,
+            mono_ms: DAY_MS,
+        };
+        let mut attempts = Attempts::default();
+        for step in [
+            send(7, None),
+            send(7, Some(0)),
+            send(7, Some(1)),
+            send(8, Some(1)),
+        ] {
+            assert!(attempts.begin(now, step), "{step:?}");
+            attempts.taken.insert(step, Progress::Delivered);
+            assert!(!attempts.begin(now, step), "{step:?}");
+        }
     }
 }

@@ -311,8 +311,13 @@ fn observation_of(ballot: &Ballot, seen: &Sighting) -> Option<ObservationBody> {
             // If another payment set the marker, its block says nothing about this nonce.
             let observed = ballot.observed.as_ref();
             let ours = observed.filter(|seen| !seen.tx_hash.is_empty())?;
-            // An endpoint that is behind has not come to it yet.
-            (*final_block >= ours.block_number).then(|| undone(ballot))?
+            let has_reached = match *final_block {
+                // An endpoint that is behind has not come to it yet.
+                Some(height) => height >= ours.block_number,
+                // Where results name no block, the chain's client has ruled out a lag itself.
+                None => ours.block_number == 0,
+            };
+            has_reached.then(|| undone(ballot))?
         }
         Sighting::Unused { .. } => None,
         Sighting::Nothing | Sighting::Pending { .. } if concluded => undone(ballot),

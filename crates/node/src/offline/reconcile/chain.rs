@@ -2,7 +2,7 @@
 //! nonces.
 
 use quorate_chain::{Chain, TroubleKind};
-use quorate_engine::{ChainAnswer, ChainAsk, LookHint, Sighting};
+use quorate_engine::{ChainAnswer, ChainAsk, Conclusion, LookHint, Sighting};
 use quorate_protocol::TxId;
 use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::state::LogState;
@@ -30,8 +30,8 @@ pub struct Reserved {
 /// Where the replicated log names no block, the marker and the nonce say enough. A search for
 /// events could take thousands of requests.
 const NO_SEARCH: LookHint = LookHint {
-    opened_ms: 0,
-    concluded: Some(0),
+    opened_ms: None,
+    concluded: Some(Conclusion::WithoutBlock),
 };
 
 /// What was reserved for a transaction, and its state.
@@ -89,9 +89,9 @@ pub(crate) async fn compare(
                 true,
             ),
             // Only a payment marker is read without its block.
-            Ok(Sighting::Unused { final_block: 0 })
-                if matches!(exclusion, Some(Exclusion::Anchor | Exclusion::Sequence)) =>
-            {
+            Ok(Sighting::Unused {
+                final_block: None | Some(0),
+            }) if matches!(exclusion, Some(Exclusion::Anchor | Exclusion::Sequence)) => {
                 skip("not compared, because no endpoint shows its block", true)
             }
             Ok(Sighting::Nothing | Sighting::Unused { .. }) => ("nothing".to_owned(), !done),

@@ -372,7 +372,11 @@ impl Model for Bitcoin {
             Outcome::Paid(id, mined) => (ChainOutcome::Confirmed, Some((id, mined))),
             Outcome::Cancelled(id, mined) => (ChainOutcome::Cancelled, Some((id, mined))),
             Outcome::Taken => (ChainOutcome::NonceTaken, None),
-            Outcome::Unused(final_block) => return Some(Sighting::Unused { final_block }),
+            Outcome::Unused(final_block) => {
+                return Some(Sighting::Unused {
+                    final_block: Some(final_block),
+                });
+            }
             Outcome::Unknown => return None,
         };
         let found = found.map(|(id, it)| (id.to_vec(), it.height, serialize(&it.hash)));

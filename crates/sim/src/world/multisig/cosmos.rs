@@ -265,10 +265,13 @@ impl Model for Cosmos {
         let Follower { planner, foreign } = self.followers.entry(asker.place).or_default();
         foreign.take_if(|it| *it < work.start_nonce);
         view.foreign = *foreign;
-        for (key, tx) in planner.to_simulate(work, &view) {
+        for simulation in planner.to_simulate(work, &view) {
+            let tx = simulation.transaction;
             let gas = (amount_of(&tx) + tx.fee <= balance).then_some(SIMULATED_GAS);
-            view.gas
-                .insert(key, gas.ok_or_else(|| "insufficient funds".into()));
+            view.gas.insert(
+                simulation.key,
+                gas.ok_or_else(|| "insufficient funds".into()),
+            );
         }
         planner.plan(work, &view, terms)
     }
@@ -288,7 +291,9 @@ impl Model for Cosmos {
         is_concluded: bool,
     ) -> Option<Sighting> {
         let (work, nonce) = (asker.work, reservation.nonce);
-        (nonce < work.next_nonce).then_some(())?;
+        work.next_nonce
+            .is_none_or(|next| nonce < next)
+            .then_some(())?;
         if asker.lie.is_some() {
             return Some(seen(ChainOutcome::Confirmed, b"made up", 1));
         }
@@ -308,7 +313,7 @@ impl Model for Cosmos {
         let sequence = sequence_of(work, nonce);
         let Some(used) = sequence.and_then(|it| all.get(it as usize)) else {
             return Some(Sighting::Unused {
-                final_block: sequence.map_or(0, |_| asker.height),
+                final_block: sequence.is_some().then_some(asker.height),
             });
         };
         let outcome = match used.tag {

@@ -9,10 +9,12 @@ use prost::Message as _;
 use quorate_engine::Sighting;
 use quorate_protocol::Rules;
 use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Draft, Plan, Task};
-use quorate_protocol::multisig::Order;
+use quorate_protocol::multisig::{Order, SimulationKey, Wait};
 use quorate_protocol::sends::Sent;
 use quorate_protocol::wire::{ChainOutcome, Reservation, SolanaAttempt};
-use quorate_solana_rules::{Account, Marker, Planner, Prospect, Pubkey, TOKEN, View, fee_at};
+use quorate_solana_rules::{
+    Account, FeePayer, Marker, Planner, Prospect, Pubkey, TOKEN, View, fee_at,
+};
 
 use super::model::{Asker, Candidate, Candidates, Content, Market, Model, seen, spoiled_fees};
 use crate::calls;
@@ -239,7 +241,10 @@ impl Model for Solana {
         let mut view = View {
             blockhash: blockhash(asker.height),
             price: asker.price,
-            wallet: work.submits.then_some((wallet, u64::MAX)),
+            wallet: work.submits.then_some(FeePayer {
+                address: wallet,
+                spendable: u64::MAX,
+            }),
             is_funded: work.submits,
             ..View::default()
         };
@@ -253,7 +258,7 @@ impl Model for Solana {
                     if item.task == Task::Pay
                         && calls::output(&value).is_some_and(|it| it.1 > balance) =>
                 {
-                    Err((Cause::Funds, "the account has too little".into()))
+                    Err(Wait::new(Cause::Funds, "the account has too little"))
                 }
                 _ => Ok(Prospect {
                     tokens: Vec::new(),
@@ -261,12 +266,13 @@ impl Model for Solana {
                 }),
             };
             view.prospects
-                .insert((nonce, item.task == Task::Cancel), prospect);
+                .insert(SimulationKey::new(nonce, item.task), prospect);
         }
         self.planners.entry(asker.place).or_default().plan(
             work,
             &view,
-            (asker.node_id, asker.ceilings),
+            asker.node_id,
+            asker.ceilings,
             asker.now_ms,
         )
     }
@@ -294,7 +300,7 @@ impl Model for Solana {
             }
             // The real client waits until a lagging endpoint must have the marker.
             None if is_concluded && find(u64::MAX).is_some() => return None,
-            _ => Sighting::Unused { final_block: 0 },
+            _ => Sighting::Unused { final_block: None },
         })
     }
 

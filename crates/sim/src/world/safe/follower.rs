@@ -73,7 +73,9 @@ impl SafeChain {
         let used = usize::try_from(reservation.nonce).ok();
         let used = used.and_then(|nonce| account.done.get(nonce));
         let Some(used) = used.filter(|used| used.block <= block) else {
-            return Sighting::Unused { final_block: block };
+            return Sighting::Unused {
+                final_block: Some(block),
+            };
         };
         let cancellation = || {
             let tx = account.safe.cancellation(reservation.nonce);
@@ -117,7 +119,11 @@ fn made_up(nonce: u64, block: u64) -> Sighting {
         0 => ChainOutcome::Confirmed,
         1 => ChainOutcome::Reverted,
         2 => return taken(),
-        _ => return Sighting::Unused { final_block: block },
+        _ => {
+            return Sighting::Unused {
+                final_block: Some(block),
+            };
+        }
     };
     Sighting::Final {
         outcome,

@@ -1,5 +1,7 @@
 //! Tests the settings, and endpoints that fail or serve unusual blocks.
 
+use std::time::Duration;
+
 use axum::http::{HeaderMap, StatusCode};
 use bitcoin::consensus::encode::serialize_hex;
 use bitcoin::constants::genesis_block;
@@ -8,8 +10,8 @@ use quorate_chain::{ChainError, NetworkProvider as _, TroubleKind};
 use quorate_testkit::{Cluster, coin};
 use serde_json::{Value, json};
 
-use super::rig::{ROOT, Rig, options, rules, settings, trouble, until};
-use crate::chain::Bitcoin;
+use super::rig::{ROOT, Rig, deliver, options, rules, settings, trouble, until};
+use crate::chain::{Bitcoin, RESEND_SECONDS};
 use crate::follower::scan_once;
 use crate::scan::{MOST_COINS, Named, Scan, script_of};
 use crate::settings::BitcoinSettings;
@@ -153,6 +155,29 @@ async fn a_node_outlasts_a_restart_of_its_endpoint_and_refuses_another_network()
     rig.work.rules = Cluster::with(1, 1, mainnet).rules().clone();
     let opened = Bitcoin::open(&rig.settings, rig.setup()).await;
     assert!(matches!(opened, Err(ChainError::OtherChain { found, .. }) if found == "regtest"));
+}
+
+#[tokio::test]
+#[ignore = "needs btcd"]
+async fn a_refused_transaction_is_sent_again_before_the_next_block() {
+    let mut rig = Rig::new();
+    let mut client = rig.open().await;
+    let attempt = rig.sign_payment(&client).await;
+    assert_eq!(rig.plan(&client).await.resend_round, None);
+
+    // A wrong signature makes the endpoint refuse the transaction, and leaves its id as it is.
+    let mut damaged = attempt.clone();
+    damaged.signatures.get_mut(&attempt.by).unwrap()[63] ^= 1;
+    deliver(&client, &damaged).await;
+    let refused = rig.plan(&client).await;
+    client.opened -= Duration::from_secs(RESEND_SECONDS);
+    let later = rig.plan(&client).await;
+    assert!(later.resend_round.unwrap() > refused.resend_round.unwrap());
+    assert_eq!(later.height, rig.chain.height());
+    assert_eq!(later.send, [attempt.built.id]);
+
+    deliver(&client, &attempt).await;
+    assert_eq!(rig.plan(&client).await.resend_round, None);
 }
 
 #[tokio::test]

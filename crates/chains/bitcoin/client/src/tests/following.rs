@@ -58,7 +58,9 @@ async fn a_payment_is_final_in_the_block_that_survives() {
     assert_eq!(client.report().next_nonce, 1);
     assert_eq!(
         look(&client, 0).await,
-        ChainAnswer::Seen(Sighting::Unused { final_block: 105 })
+        ChainAnswer::Seen(Sighting::Unused {
+            final_block: Some(105)
+        })
     );
     rig.chain.reorganise(1);
     assert_eq!(rig.plan(&client).await.send, [attempt.built.id]);

@@ -194,6 +194,13 @@ impl Rig {
 
     /// Proposes, signs and sends a payment of 5,000 satoshis with nonce 0.
     pub(super) async fn pay(&mut self, client: &Bitcoin) -> Attempt {
+        let attempt = self.sign_payment(client).await;
+        deliver(client, &attempt).await;
+        attempt
+    }
+
+    /// Proposes and signs that payment, but does not send it.
+    pub(super) async fn sign_payment(&mut self, client: &Bitcoin) -> Attempt {
         let rules = self.work.rules.clone();
         let payload = rules.payload(&tx("invoice"), &bitcoin_payment(7, 5_000));
         self.work.items.insert(
@@ -214,7 +221,6 @@ impl Rig {
         attempt.signatures.insert(attempt.by.clone(), signed);
         self.work.attempts.push(attempt.clone().into());
         assert_eq!(self.plan(client).await.send, [attempt.built.id]);
-        deliver(client, &attempt).await;
         attempt
     }
 }

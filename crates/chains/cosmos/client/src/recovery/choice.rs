@@ -1,7 +1,7 @@
 //! Chooses the denominations, the gas and the fee of a recovery.
 
 use quorate_chain::recovery::{Left, Plan, RecoveryError, Rest, Scope};
-use quorate_cosmos_rules::{MAX_DENOMS, Payments, fee_for};
+use quorate_cosmos_rules::{MAX_DENOMS, PADDED_BYTES, Payments, fee_for};
 use quorate_protocol::payment::Token;
 
 use crate::rpc::{Node, probe};
@@ -35,14 +35,17 @@ pub(super) async fn fill(
     scope: Scope<'_>,
     plan: &mut Plan,
 ) -> Result<Rest, RecoveryError> {
-    let (rules, known) = (scope.rules, scope.assets());
-    let (address, format) = (&rules.chain().account, Payments::of(rules.chain()));
-    let (mut rest, native) = (node.survey(scope).await?, format.native());
+    let rules = scope.rules;
+    let known = scope.assets();
+    let address = &rules.chain().account;
+    let format = Payments::of(rules.chain());
+    let mut rest = node.survey(scope).await?;
+    let native = format.native();
     let (height, Some(account)) = node.account(address).await? else {
         return Ok(rest);
     };
     let has = node.balance(address, format.denom(None), height).await?;
-    let price = settings.price(node, rules).await?.0;
+    let price = settings.price(node, rules).await?.price;
     // `fee_for` returns the largest number for a fee that needs more than 64 bits.
     let (ceiling, limit) = match settings.ceilings(rules)?.max_fee {
         u64::MAX => (u64::MAX - 1, "the most that Quorate can pay"),
@@ -63,7 +66,11 @@ pub(super) async fn fill(
         })
     };
     // Whoever sees the signatures can pad the transaction until it runs out of gas.
-    let padding = node.params().await?.byte_gas.saturating_mul(1 << 20);
+    let padding = node
+        .params()
+        .await?
+        .tx_size_cost_per_byte
+        .saturating_mul(PADDED_BYTES);
     let refill = format!("send {address} some {} for the fee", native.symbol);
     let later = |why: String| {
         format!(
@@ -72,10 +79,8 @@ pub(super) async fn fill(
         )
     };
 
-    let (own, mut gas) = (
-        Vec::from_iter(rest.left.extract_if(.., |it| it.is_at(rules))),
-        0_u64,
-    );
+    let own = Vec::from_iter(rest.left.extract_if(.., |left| left.is_at(rules)));
+    let mut gas = 0_u64;
     for (tried, held) in own.into_iter().enumerate() {
         // A stranger's denomination must not cost the plan its padding.
         let reserve = if known.contains(&held.token) {
@@ -84,7 +89,15 @@ pub(super) async fn fill(
             padding
         };
         let is_first = gas == 0 && reserve == 0;
-        let excess = |gas: u64| too_dear(gas.saturating_add(reserve)).filter(|_| !is_first);
+        // The first known denomination is planned even above the ceiling. Building the plan's
+        // transaction then refuses the fee, and names the setting to raise.
+        let excess = |gas: u64| {
+            if is_first {
+                None
+            } else {
+                too_dear(gas.saturating_add(reserve))
+            }
+        };
         if has == 0 {
             rest.add(held.because(format!("nothing pays for its transfer: {refill}")));
             continue;
@@ -108,7 +121,7 @@ pub(super) async fn fill(
             .await?;
         match gas_for(node, plan, &held.token)
             .await?
-            .map(|it| it.saturating_add(gas))
+            .map(|more| more.saturating_add(gas))
         {
             Err(why) => rest.add(held.because(why)),
             Ok(all) if is_first && cost(all) > has => {
@@ -123,7 +136,7 @@ pub(super) async fn fill(
                 }
                 gas = all;
                 plan.amounts.insert(held.token.clone(), units);
-                let units = held.units.map(|it| it.saturating_sub(units));
+                let units = held.units.map(|total| total.saturating_sub(units));
                 let why = "it cannot be spent now. If it is vesting, write another plan later";
                 rest.add(Left { units, ..held }.because(why));
             }
@@ -143,22 +156,24 @@ pub(super) async fn fill(
     let stays = rest
         .left
         .iter_mut()
-        .find(|it| it.is_at(rules) && it.token.is_none());
+        .find(|left| left.is_at(rules) && left.token.is_none());
     let payer = plan
         .amounts
         .get_mut(&None)
-        .or(stays.and_then(|it| it.units.as_mut()));
-    if let Some(units) = payer.filter(|_| gas > 0) {
+        .or(stays.and_then(|left| left.units.as_mut()));
+    if let Some(units) = payer
+        && gas > 0
+    {
         *units = units.saturating_sub(fee.into());
     }
     plan.amounts.retain(|_, units| *units > 0);
     let numbers = [
-        ("account_number", account.number),
+        ("account_number", account.account_number),
         ("sequence", account.sequence),
         ("gas", gas),
         ("fee", fee),
     ];
     plan.parameters
-        .extend(numbers.map(|(name, it)| (name.to_owned(), it.to_string())));
+        .extend(numbers.map(|(name, number)| (name.to_owned(), number.to_string())));
     Ok(rest)
 }

@@ -13,6 +13,17 @@ const PATIENCE_BLOCKS: u64 = 20;
 /// A price that was refused is avoided for so many blocks.
 const MEMORY_BLOCKS: u64 = 100;
 
+/// A refusal is forgotten when the chain's price falls below this percentage of what it was then.
+const FALLEN_PERCENT: u64 = 90;
+
+/// The smallest step of a replacement's price, and the step when the right price is unknown.
+const STEP_PERCENT: u64 = 125;
+const DOUBLE_PERCENT: u64 = 200;
+
+/// The highest price that is sent while there is a cheaper rival, in percent of [`Demand::base`]. It
+/// is slightly above what this node signs, because fees are rounded up.
+const MOST_SENT_PERCENT: u64 = 260;
+
 pub(super) fn parameters(attempt: &Attempt) -> CosmosAttempt {
     CosmosAttempt::decode(&*attempt.draft.parameters).unwrap_or_default()
 }
@@ -37,6 +48,20 @@ struct Refusal {
     height: u64,
 }
 
+/// The nonce that the chain executes next.
+#[derive(Clone, Copy, Debug)]
+struct NextNonce {
+    nonce: u64,
+    since_height: u64,
+}
+
+/// An attempt that is being sent.
+#[derive(Clone, Copy, Debug)]
+struct Offer {
+    nonce: u64,
+    price: u64,
+}
+
 /// What this node has seen. After a restart, sending the complete rivals from the cheapest upwards
 /// restores it.
 #[derive(Clone, Debug, Default)]
@@ -44,10 +69,8 @@ pub(super) struct Evidence {
     pub(super) sends: Sends,
     /// The current price.
     price: u64,
-    /// The nonce that the chain executes next, and since which block.
-    next: Option<(u64, u64)>,
-    /// The attempts that are being sent, with their nonces and prices.
-    sending: BTreeMap<AttemptId, (u64, u64)>,
+    next: Option<NextNonce>,
+    sending: BTreeMap<AttemptId, Offer>,
     /// The highest refused price for each nonce.
     refused: BTreeMap<u64, Refusal>,
 }
@@ -68,7 +91,7 @@ pub(super) struct Demand<'a> {
 impl Demand<'_> {
     /// Whether a complete rival will do.
     pub(super) fn is_met(&self) -> bool {
-        self.best.is_some_and(|it| price_of(it) >= self.needed)
+        self.best.is_some_and(|best| price_of(best) >= self.needed)
     }
 }
 
@@ -76,23 +99,24 @@ impl Evidence {
     pub(super) fn sent(&mut self, id: AttemptId, answer: Sent, height: u64) {
         match (self.sending.get(&id).copied(), &answer) {
             // A refusal below the known price says nothing new, so a cheap attempt raises no limit.
-            (Some((nonce, price)), Sent::TooCheap(_)) if price >= self.price => {
+            (Some(Offer { nonce, price }), Sent::TooCheap(_)) if price >= self.price => {
                 let new = Refusal {
                     price,
                     known_price: self.price,
                     height,
                 };
                 // The transactions that are queued after this one would get the same answer.
-                for (later, _) in self.sending.values().filter(|it| it.0 >= nonce) {
-                    if self.refused.get(later).is_none_or(|it| it.price <= price) {
-                        self.refused.insert(*later, new);
+                for later in self.sending.values().filter(|offer| offer.nonce >= nonce) {
+                    let known = self.refused.get(&later.nonce);
+                    if known.is_none_or(|refusal| refusal.price <= price) {
+                        self.refused.insert(later.nonce, new);
                     }
                 }
             }
             // A mempool that still has a transaction says nothing about its price for new ones.
-            (Some((nonce, price)), Sent::Held) if !self.is_held(&id) => {
+            (Some(Offer { nonce, price }), Sent::Held) if !self.is_held(&id) => {
                 self.refused
-                    .retain(|at, it| *at < nonce || it.price < price);
+                    .retain(|at, refusal| *at < nonce || refusal.price < price);
             }
             _ => {}
         }
@@ -102,14 +126,19 @@ impl Evidence {
     /// Follows the chain, and forgets the refusals that a change of its price has outdated.
     pub(super) fn follow(&mut self, next: Option<u64>, height: u64, price: u64) {
         self.price = price;
-        self.next = self
-            .next
-            .filter(|it| Some(it.0) == next)
-            .or(next.map(|it| (it, height)));
-        self.refused.retain(|nonce, it| {
-            Some(*nonce) >= next
-                && height <= it.height.saturating_add(MEMORY_BLOCKS)
-                && (percent(it.known_price, 90)..=it.price).contains(&price)
+        if self.next.map(|known| known.nonce) != next {
+            self.next = next.map(|nonce| NextNonce {
+                nonce,
+                since_height: height,
+            });
+        }
+        self.refused.retain(|nonce, refusal| {
+            let is_waiting = next.is_none_or(|next| *nonce >= next);
+            let is_recent = height <= refusal.height.saturating_add(MEMORY_BLOCKS);
+            // After a fall, the mempool may ask for less. After a rise beyond the refused price,
+            // the chain's price is the better evidence.
+            let lowest = percent(refusal.known_price, FALLEN_PERCENT);
+            is_waiting && is_recent && (lowest..=refusal.price).contains(&price)
         });
     }
 
@@ -117,9 +146,15 @@ impl Evidence {
     pub(super) fn set_sending(&mut self, work: &Work, all: &[&Attempt]) {
         self.sending = all
             .iter()
-            .map(|it| (it.built.id, (it.draft.nonces.start, price_of(it))))
+            .map(|attempt| {
+                let offer = Offer {
+                    nonce: attempt.draft.nonces.start,
+                    price: price_of(attempt),
+                };
+                (attempt.built.id, offer)
+            })
             .collect();
-        let known = work.attempts.iter().map(|it| it.built.id);
+        let known = work.attempts.iter().map(|attempt| attempt.built.id);
         let kept = BTreeSet::from_iter(
             known.filter(|id| self.sending.contains_key(id) || self.is_held(id)),
         );
@@ -128,46 +163,59 @@ impl Evidence {
 
     /// Whether the last send has found the attempt or a rival in a mempool.
     pub(super) fn is_held(&self, id: &AttemptId) -> bool {
-        matches!(self.sends.last(id), Some(Sent::Held | Sent::RivalHeld(_)))
+        self.sends.last(id).is_some_and(Sent::is_in_mempool)
     }
 
     /// Whether blocks have passed an attempt over. Waiting for an earlier sequence does not count.
     pub(super) fn is_overdue(&self, attempt: &Attempt, height: u64) -> bool {
-        self.next.is_some_and(|(nonce, since)| {
+        self.next.is_some_and(|next| {
             let waited = self
                 .sends
                 .held_for(&attempt.built.id)
-                .min(height.saturating_sub(since));
-            nonce == attempt.draft.nonces.start && waited >= PATIENCE_BLOCKS
+                .min(height.saturating_sub(next.since_height));
+            next.nonce == attempt.draft.nonces.start && waited >= PATIENCE_BLOCKS
         })
     }
 
     pub(super) fn demand<'a>(&self, nonce: u64, rivals: &[&'a Attempt], height: u64) -> Demand<'a> {
-        let complete = || rivals.iter().copied().filter(|it| it.is_complete());
-        let (mut base, mut needed, mut target) = (self.price, self.price, self.price);
+        let complete = || rivals.iter().copied().filter(|rival| rival.is_complete());
+        let mut base = self.price;
+        let mut needed = self.price;
+        let mut target = self.price;
         if complete().next().is_some() {
             // The price may go on rising, and released nodes sign no smaller step.
-            target = percent(self.price, 125);
+            target = percent(self.price, STEP_PERCENT);
         }
-        let overdue = complete().filter(|it| self.is_overdue(it, height));
-        if let Some(price) = overdue.map(price_of).max().filter(|it| *it >= self.price) {
-            target = percent(self.price, 200);
-            needed = percent(price, 125).min(target);
+        // Blocks have passed over a transaction that pays the current price. The endpoint may just
+        // not relay it, so the target follows the current price and does not double again.
+        let overdue = complete().filter(|rival| self.is_overdue(rival, height));
+        if let Some(price) = overdue
+            .map(price_of)
+            .max()
+            .filter(|price| *price >= self.price)
+        {
+            target = percent(self.price, DOUBLE_PERCENT);
+            needed = percent(price, STEP_PERCENT).min(target);
         }
-        if let Some(it) = self.refused.get(&nonce) {
-            (base, target) = (it.price, percent(it.price, 200));
-            needed = needed.max(it.price.saturating_add(1));
+        // A mempool can demand more than its endpoint reports, so only a refusal raises the base.
+        if let Some(refusal) = self.refused.get(&nonce) {
+            base = refusal.price;
+            target = percent(refusal.price, DOUBLE_PERCENT);
+            needed = needed.max(refusal.price.saturating_add(1));
         }
-        // A rival from a time of higher prices costs more than a new attempt. The limit is slightly
-        // above what this node signs, because fees are rounded up.
-        let most = percent(base, 260).max(complete().map(price_of).min().unwrap_or(0));
-        let complete =
-            || complete().filter(|it| price_of(it) <= most || self.is_held(&it.built.id));
-        let cheapest = complete()
-            .filter(|it| price_of(it) >= needed)
-            .min_by_key(|it| it.built.fee);
-        let is_pending = |it: &Attempt| self.is_held(&it.built.id) && !self.is_overdue(it, height);
-        let best = cheapest.or_else(|| complete().max_by_key(|it| (is_pending(it), price_of(it))));
+        // A rival from a time of higher prices costs more than a new attempt.
+        let lowest_price = complete().map(price_of).min().unwrap_or(0);
+        let most = percent(base, MOST_SENT_PERCENT).max(lowest_price);
+        let sendable =
+            || complete().filter(|rival| price_of(rival) <= most || self.is_held(&rival.built.id));
+        let cheapest = sendable()
+            .filter(|rival| price_of(rival) >= needed)
+            .min_by_key(|rival| rival.built.fee);
+        // A mempool replaces nothing, so a rival that it holds has a better chance than a dearer one.
+        let is_pending =
+            |rival: &Attempt| self.is_held(&rival.built.id) && !self.is_overdue(rival, height);
+        let best = cheapest
+            .or_else(|| sendable().max_by_key(|rival| (is_pending(rival), price_of(rival))));
         Demand {
             base,
             needed,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::attempt::{Cause, Item, Task, Work};
-use quorate_protocol::multisig::Order;
+use quorate_protocol::multisig::{Order, Wait};
 
 use crate::payments::Payments;
 
@@ -14,10 +14,14 @@ fn units(all: &Amounts, denom: &str) -> u128 {
     all.get(denom).copied().unwrap_or(0)
 }
 
-fn add(all: &mut Amounts, more: [(&str, u128); 2]) {
-    for (denom, more) in more {
-        all.insert(denom.into(), units(all, denom).saturating_add(more));
-    }
+fn add(all: &mut Amounts, denom: &str, more: u128) {
+    all.insert(denom.into(), units(all, denom).saturating_add(more));
+}
+
+/// An asset of which the account has too little. The amounts are written for a message.
+struct Shortfall {
+    needs: String,
+    has: String,
 }
 
 /// The balances, and what earlier nonces take from them.
@@ -43,23 +47,34 @@ impl<'a> Funds<'a> {
         }
     }
 
-    /// A cancellation sends one unit, and a handover at least one.
-    fn amount(&self, item: &Item, pays: bool) -> (String, u128) {
+    /// Adds an item's fee to `before`, and its amount too if the transaction `pays`.
+    fn with(&self, before: &Amounts, item: &Item, pays: bool, fee: u64) -> Amounts {
         let transfer = match Order::read(&item.payload) {
             Some(Order::Pay { value, .. }) if pays => self.format.transfer(&value).ok(),
             _ => None,
         };
-        let (token, units) = transfer.map_or((None, 1), |it| (it.token, it.units));
-        (self.format.denom(token.as_ref()).into(), units)
+        let native = self.format.denom(None);
+        let mut all = before.clone();
+        match transfer {
+            Some(transfer) => {
+                let denom = self.format.denom(transfer.token.as_ref());
+                add(&mut all, denom, transfer.units);
+            }
+            // A cancellation sends one unit, and a handover at least one.
+            None => add(&mut all, native, 1),
+        }
+        add(&mut all, native, fee.into());
+        all
     }
 
-    fn with(&self, before: &Amounts, item: &Item, pays: bool, fee: u64) -> Amounts {
-        let (mut all, (denom, units)) = (before.clone(), self.amount(item, pays));
-        add(
-            &mut all,
-            [(&denom, units), (self.format.denom(None), fee.into())],
-        );
-        all
+    fn shortfall(&self, required: &Amounts) -> Option<Shortfall> {
+        required.iter().find_map(|(denom, &needs)| {
+            let has = units(self.balances, denom);
+            (has < needs).then(|| Shortfall {
+                needs: self.format.amount(denom, needs),
+                has: self.format.amount(denom, has),
+            })
+        })
     }
 
     /// What the account must have before this node signs for an item.
@@ -79,20 +94,11 @@ impl<'a> Funds<'a> {
     }
 
     /// Sets money aside for the next item, or says what that item waits for.
-    pub(super) fn take(
-        &mut self,
-        nonce: u64,
-        item: &Item,
-        fee: u64,
-    ) -> Result<(), (Cause, String)> {
-        let short = |all: &Amounts| {
-            let (denom, needs) = all.iter().find(|it| units(self.balances, it.0) < *it.1)?;
-            Some([*needs, units(self.balances, denom)].map(|it| self.format.amount(denom, it)))
-        };
+    pub(super) fn take(&mut self, nonce: u64, item: &Item, fee: u64) -> Result<(), Wait> {
         let pays = item.task != Task::Cancel;
         let planned = self.with(&self.planned, item, pays, fee);
-        if let Some([needs, has]) = short(&planned) {
-            return Err((
+        if let Some(Shortfall { needs, has }) = self.shortfall(&planned) {
+            return Err(Wait::new(
                 Cause::Funds,
                 match pays {
                     true => format!(
@@ -107,20 +113,22 @@ impl<'a> Funds<'a> {
                 },
             ));
         }
-        if short(&self.required(item, fee)).is_some() {
+        if self.shortfall(&self.required(item, fee)).is_some() {
             let why = "it waits for the account's earlier transactions, because a signed rival of \
                        those could still spend its money";
-            return Err((Cause::Turn, why.into()));
+            return Err(Wait::new(Cause::Turn, why));
         }
         // Liars could complete any attempt that has a signature.
         let all = self.work.attempts.iter();
-        let signed = all.filter(|it| it.draft.nonces.start == nonce && !it.signatures.is_empty());
-        let may_pay = pays || signed.clone().any(|it| it.pays(nonce));
+        let signed = all.filter(|attempt| {
+            attempt.draft.nonces.start == nonce && !attempt.signatures.is_empty()
+        });
+        let may_pay = pays || signed.clone().any(|attempt| attempt.pays(nonce));
         let dearest = signed
-            .filter(|it| it.is_complete())
-            .fold(fee, |most, it| most.max(it.built.fee));
-        (self.planned, self.at_worst) =
-            (planned, self.with(&self.at_worst, item, may_pay, dearest));
+            .filter(|attempt| attempt.is_complete())
+            .fold(fee, |most, attempt| most.max(attempt.built.fee));
+        self.planned = planned;
+        self.at_worst = self.with(&self.at_worst, item, may_pay, dearest);
         Ok(())
     }
 }

@@ -43,7 +43,10 @@ impl Node {
 
     fn plan(&mut self) -> Plan {
         let wanted = self.planner.to_simulate(&self.work, &self.view);
-        self.view.gas = wanted.iter().map(|it| (it.0, Ok(100_000))).collect();
+        self.view.gas = wanted
+            .iter()
+            .map(|simulation| (simulation.key, Ok(100_000)))
+            .collect();
         self.planner.plan(&self.work, &self.view, self.terms)
     }
 
@@ -164,7 +167,7 @@ fn refusals_raise_the_fees_of_signed_payments_and_a_restart_adds_nothing() {
 fn margins_give_way_to_the_ceilings_and_to_the_balance() {
     let limits: [fn(&mut Node, u64); 3] = [
         |it, most| it.terms.ceilings.max_fee = most,
-        |it, most| it.work.daily_fees = [((7, None), u64::MAX - most)].into(),
+        |it, most| it.work.daily_fees.by_slot = [((7, None), u64::MAX - most)].into(),
         |it, most| it.view.balances = [("uatom".into(), 1_000_000 + u128::from(most))].into(),
     ];
     for (limit, most) in limits.iter().flat_map(|it| [(it, 7_500), (it, 6_750)]) {

@@ -22,8 +22,15 @@ pub(super) struct Books {
     /// Those below are accounted for.
     known: Option<u64>,
     doubts: Vec<Doubt>,
-    /// The last nonce that somebody else took, and the head when that was seen.
-    unexpected: Option<(u64, u64)>,
+    unexpected: Option<ForeignSend>,
+}
+
+/// The last transaction that somebody else has sent from the wallet.
+#[derive(Clone, Copy)]
+struct ForeignSend {
+    nonce: u64,
+    /// The step at which this node noticed it.
+    since: u64,
 }
 
 /// One of these is in a block, unless an unexpected one is.
@@ -51,7 +58,10 @@ impl Books {
         };
         let own = done.as_ref().map(|done| done.nonce);
         if let Some(nonce) = (known..next).rev().find(|nonce| Some(*nonce) != own) {
-            self.unexpected = Some((nonce, head.step));
+            self.unexpected = Some(ForeignSend {
+                nonce,
+                since: head.step,
+            });
         }
         self.known = Some(known.max(next));
         self.doubts.extend(done.map(|done| Doubt {
@@ -80,7 +90,10 @@ impl Books {
                 Ok(Some(receipt)) => was_vain |= !receipt.moved(account),
                 Ok(None) if head.step.saturating_sub(doubt.since) >= DOUBT => {
                     if doubt.is_new {
-                        self.unexpected = Some((doubt.nonce, head.step));
+                        self.unexpected = Some(ForeignSend {
+                            nonce: doubt.nonce,
+                            since: head.step,
+                        });
                     }
                 }
                 // Without receipts nobody can tell whose transaction it was.
@@ -93,7 +106,7 @@ impl Books {
 
     /// The last nonce that somebody else took, if that was lately.
     pub(super) fn unexpected(&self, head: &Head) -> Option<u64> {
-        let (nonce, since) = self.unexpected?;
+        let ForeignSend { nonce, since } = self.unexpected?;
         (head.step.saturating_sub(since) < NEWS).then_some(nonce)
     }
 }

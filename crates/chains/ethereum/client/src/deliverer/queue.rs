@@ -18,6 +18,7 @@
 //! has waited for 5, 10, 15 … steps, by their places among the members.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use quorate_engine::Delivery;
 use quorate_ethereum_rules::Word;
@@ -50,9 +51,16 @@ pub(super) struct Queue {
     nonce: Option<u64>,
     /// This node's wallet moved it there.
     was_last: bool,
-    /// What is missing, and since which step others wait for it.
-    gap: Option<(u64, u64)>,
+    gap: Option<Gap>,
     futile: Option<Futile>,
+}
+
+/// A nonce without an approval. The Safe executes in order, so later approvals wait for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Gap {
+    pub(super) nonce: u64,
+    /// The step since which they wait.
+    pub(super) since: u64,
 }
 
 /// Transactions of this node that were executed and did not move the account's nonce.
@@ -100,8 +108,8 @@ struct Waiting {
 pub(super) struct UnderWay {
     /// The wallet's nonce.
     pub(super) nonce: u64,
-    /// The account's nonces of the first approval in it, and behind the last.
-    pub(super) carries: (u64, u64),
+    /// The account's nonces of the approvals in it.
+    pub(super) carries: Range<u64>,
     pub(super) fees: Fees,
     /// The gas that each approval gets beside its floor.
     extra: u64,
@@ -126,8 +134,9 @@ pub(super) struct UnderWay {
 impl UnderWay {
     pub(super) fn new(
         nonce: u64,
-        carries: (u64, u64),
-        (fees, extra): (Fees, u64),
+        carries: Range<u64>,
+        fees: Fees,
+        extra: u64,
         signed: Signed,
         step: u64,
     ) -> Self {
@@ -150,9 +159,11 @@ impl UnderWay {
 
     /// Records that the same bytes were sent again, and the error if no endpoint took them.
     pub(super) fn repeated(&mut self, step: u64, error: Option<&RpcError>) {
-        (self.is_repeated, self.since) = (true, step);
-        let error = error.filter(|it| !is_known(it));
-        self.refused = error.map(|it| Refused::after(self.refused.as_ref(), it));
+        self.is_repeated = true;
+        self.since = step;
+        // An endpoint that already has these bytes has not refused them.
+        let error = error.filter(|error| !is_known(error));
+        self.refused = error.map(|error| Refused::after(self.refused.as_ref(), error));
     }
 
     /// Any of them may be in a block.
@@ -199,9 +210,10 @@ impl Queue {
         let free_since = before.and_then(|before| before.free_since);
         let replaces = before.is_some_and(|before| before.delivery.call != delivery.call);
         if replaces {
+            // A cancellation must not wait because the payment that it replaces had too little gas.
             self.futile.take_if(|futile| futile.nonce == delivery.nonce);
             if let Some(sent) = &mut self.under_way {
-                sent.is_outdated |= (sent.carries.0..sent.carries.1).contains(&delivery.nonce);
+                sent.is_outdated |= sent.carries.contains(&delivery.nonce);
             }
         }
         let waiting = Waiting {
@@ -223,16 +235,21 @@ impl Queue {
             done.free_since = None;
         }
         let at_once = self.approvals.range_mut(head.nonce..).take(AT_ONCE);
-        let at_once = at_once.zip(head.nonce..);
-        for ((_, waiting), _) in at_once.take_while(|((nonce, _), next)| *nonce == next) {
+        for ((nonce, waiting), expected) in at_once.zip(head.nonce..) {
+            if *nonce != expected {
+                break;
+            }
             waiting.free_since.get_or_insert(head.step);
         }
         let behind = self.approvals.range(head.nonce..).next_back();
         let missing = (head.nonce..).find(|nonce| !self.approvals.contains_key(nonce));
         self.gap = match (behind, missing) {
             (Some((last, _)), Some(missing)) if *last > missing => {
-                let since = self.gap.filter(|(nonce, _)| *nonce == missing);
-                Some(since.unwrap_or((missing, head.step)))
+                let known = self.gap.filter(|gap| gap.nonce == missing);
+                Some(Gap {
+                    nonce: missing,
+                    since: known.map_or(head.step, |gap| gap.since),
+                })
             }
             _ => None,
         };
@@ -243,12 +260,15 @@ impl Queue {
     /// [`Queue::moved_nothing`].
     pub(super) fn settle(&mut self, head: &Head, wallet_nonce: u64) -> Option<UnderWay> {
         let done = self.under_way.take_if(|sent| sent.nonce != wallet_nonce)?;
-        let (from, until) = done.carries;
+        let from = done.carries.start;
+        let until = done.carries.end;
+        // A lower nonce of the wallet means that a reorganisation has undone an earlier transaction.
         let is_in_a_block = done.nonce < wallet_nonce;
         if is_in_a_block && from < head.nonce && head.nonce <= until {
             self.was_last = true;
         }
         if is_in_a_block && head.nonce == from {
+            // Each such transaction costs gas, so the pause doubles.
             let times = self.futile(head).map_or(0, |futile| futile.times) + 1;
             self.futile = Some(Futile {
                 nonce: from,
@@ -269,12 +289,13 @@ impl Queue {
             sent.taken = before.as_ref().and_then(|before| before.taken);
             sent.is_urgent = before
                 .as_ref()
-                .is_some_and(|it| it.is_outdated || it.is_urgent);
-        } else if let Some(it) = &before
-            && it.refused.is_none()
-            && it.carries.0 == sent.carries.0
+                .is_some_and(|replaced| replaced.is_outdated || replaced.is_urgent);
+        } else if let Some(replaced) = &before
+            && replaced.refused.is_none()
+            && replaced.carries.start == sent.carries.start
         {
-            sent.accepted = it.accepted;
+            // The same payment still waits, so a replacement must not put off the warning.
+            sent.accepted = replaced.accepted;
         }
         sent.before = before.map(|before| before.hashes()).unwrap_or_default();
         sent.before.retain(|hash| *hash != sent.signed.hash);
@@ -295,14 +316,19 @@ impl Queue {
 
     /// The fees of the transaction under way, if it was accepted long ago.
     pub(super) fn lingering(&self, head: &Head) -> Option<Fees> {
-        let sent = self.under_way.as_ref().filter(|it| it.refused.is_none())?;
+        let sent = self
+            .under_way
+            .as_ref()
+            .filter(|sent| sent.refused.is_none())?;
         (head.step.saturating_sub(sent.accepted) >= LINGERS).then_some(sent.fees)
     }
 
     /// An endpoint shows the transaction under way, whatever it has answered to the send.
     pub(super) fn found(&mut self) {
         if let Some(sent) = &mut self.under_way {
-            (sent.refused, sent.taken, sent.is_urgent) = (None, Some(sent.fees), false);
+            sent.refused = None;
+            sent.taken = Some(sent.fees);
+            sent.is_urgent = false;
         }
     }
 
@@ -327,7 +353,7 @@ impl Queue {
     pub(super) fn bundle(&self, head: &Head) -> impl Iterator<Item = &Delivery> {
         let change = self
             .free(head)
-            .position(|it| it.changes_owners || it.is_batch);
+            .position(|delivery| delivery.changes_owners || delivery.is_batch);
         let most = match &self.under_way {
             // More cancellations may follow, and each would raise the fee of a bundle with its nonce.
             Some(sent) if sent.is_outdated && !sent.before.is_empty() => 1,
@@ -346,11 +372,14 @@ impl Queue {
         let Some(since) = first.and_then(|first| first.free_since) else {
             return false;
         };
-        let patience = match () {
-            () if self.was_last => 0,
+        // Nodes take turns, because every wallet that sends the same approval pays for gas.
+        let patience = if self.was_last {
+            0
+        } else if head.nonce == 0 {
             // Nobody has delivered anything yet.
-            () if head.nonce == 0 => PATIENCE * self.place,
-            () => PATIENCE * (self.place + 1),
+            PATIENCE * self.place
+        } else {
+            PATIENCE * (self.place + 1)
         };
         let rests = self
             .futile(head)
@@ -362,6 +391,7 @@ impl Queue {
     pub(super) fn late(&self, head: &Head) -> Option<&UnderWay> {
         let sent = self.under_way.as_ref()?;
         let patience = match sent {
+            // The next block could make the payment that was given up.
             sent if sent.is_outdated => 0,
             sent if sent.refused.is_some() => 1,
             _ => LATE,
@@ -380,7 +410,8 @@ impl Queue {
         let Some(first) = self.free(head).next() else {
             return if is_lost { Next::Forget } else { Next::Wait };
         };
-        let (bid, is_too_dear) = (wallet.bidding(ceiling), wallet.price() > ceiling);
+        let bid = wallet.bidding(ceiling);
+        let is_too_dear = wallet.price() > ceiling;
         let afresh = match is_too_dear {
             true => Next::TooDear,
             false => Next::Send(bid.first()),
@@ -390,23 +421,29 @@ impl Queue {
             None if self.under_way.is_none() && self.is_our_turn(head) => return afresh,
             None => return Next::Wait,
         };
-        let refusal = sent.refused.as_ref().map(|it| it.kind);
+        let refusal = sent.refused.as_ref().map(|refused| refused.kind);
         let is_fair = |fees: &Fees| fees.tip <= bid.most_tip();
         let is_short = bid.exceeds(sent.fees);
+        // The same bytes will do only if they are still wanted, and a block could still include them.
         let repeats = is_lost
-            && sent.carries.0 == first.nonce
+            && sent.carries.start == first.nonce
             && !sent.is_outdated
             && sent.fees.max >= wallet.base_fee;
         let raised = match refusal {
+            // The pool holds an earlier transaction of this wallet, for example after a restart.
+            // That justifies no more than a fair tip.
             Some(Refusal::Rival) if !sent.is_urgent => bid
                 .after(sent.fees, refusal)
                 .or_else(|| bid.tip_only(sent.fees, bid.most_tip())),
+            // The rival makes a given-up payment, so it is outbid even above a fair tip.
             Some(Refusal::Rival) => bid
                 .over(sent.fees)
                 .or_else(|| bid.tip_only(sent.fees, bid.most_tip())),
+            // The pool demands more than the reported price, so only the ceiling limits the fee.
             Some(Refusal::Underpriced) => bid
                 .over(sent.fees)
                 .or_else(|| bid.tip_only(sent.fees, ceiling)),
+            // These failures say nothing about the fee, so they must not raise it.
             Some(Refusal::Unanswered | Refusal::Forbidden | Refusal::Other)
                 if repeats && sent.is_repeated && !is_short && is_fair(&sent.fees) =>
             {
@@ -415,12 +452,16 @@ impl Queue {
             // This one is in no pool, so only the one before it has to be outbid.
             Some(_) => sent
                 .taken
-                .and_then(|it| bid.over(it))
-                .filter(|it| sent.is_urgent || is_fair(it)),
-            None if sent.is_outdated => bid.over(sent.fees).filter(|it| !is_lost || is_fair(it)),
+                .and_then(|taken| bid.over(taken))
+                .filter(|fees| sent.is_urgent || is_fair(fees)),
+            // A cancellation must displace the payment. If no pool shows that, a fair tip is the limit.
+            None if sent.is_outdated => {
+                bid.over(sent.fees).filter(|fees| !is_lost || is_fair(fees))
+            }
+            // One loss is no evidence that the fee was too low.
             None if repeats && !sent.is_repeated => return Next::Repeat,
             // Another wallet has delivered, which says nothing about this one's fee.
-            None if is_lost && sent.carries.0 != first.nonce => None,
+            None if is_lost && sent.carries.start != first.nonce => None,
             None => bid.after(sent.fees, None),
         };
         match raised {
@@ -441,7 +482,7 @@ impl Queue {
 
     /// The nonce for which approvals are missing while others wait behind it, and since
     /// which step.
-    pub(super) fn gap(&self) -> Option<(u64, u64)> {
+    pub(super) fn gap(&self) -> Option<Gap> {
         self.gap
     }
 

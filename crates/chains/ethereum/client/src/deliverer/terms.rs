@@ -17,9 +17,21 @@ use quorate_chain::{Trouble, TroubleKind, Wallet};
 /// A wallet that is enough for fewer payments than this is low.
 pub(super) const FEW: u64 = 50;
 
-/// About what the Safe's own work takes, and what each signature adds. These figures only
-/// forecast how long a wallet lasts. No transaction's gas depends on them.
-const SAFE_GAS: [u64; 2] = [40_000, 7_100];
+/// About what the Safe's own work takes. This figure and the next only forecast how long a wallet
+/// lasts. No transaction's gas depends on them.
+const SAFE_GAS: u64 = 40_000;
+
+/// About what each signature adds.
+const SIGNATURE_GAS: u64 = 7_100;
+
+/// What a single payment to a new address was measured to cost.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct PaymentCost {
+    /// Its gas, without the Safe's own work.
+    pub(crate) plain: u64,
+    /// What a Layer 2 network charges for its data, in wei.
+    pub(crate) l1_fee: u128,
+}
 
 /// The settings of a deliverer.
 pub(crate) struct Terms {
@@ -58,9 +70,9 @@ impl Terms {
     }
 
     /// The wallet's balance, and for how many single payments to new addresses it is enough.
-    /// `plain` is the measured gas of such a payment without the Safe.
-    pub(crate) fn describe(&self, wallet: &Standing, (plain, l1_fee): (u64, u128)) -> Wallet {
-        let gas = plain.saturating_add(SAFE_GAS[0] + SAFE_GAS[1] * self.threshold());
+    pub(crate) fn describe(&self, wallet: &Standing, measured: PaymentCost) -> Wallet {
+        let PaymentCost { plain, l1_fee } = measured;
+        let gas = plain.saturating_add(SAFE_GAS + SIGNATURE_GAS * self.threshold());
         let cost = wallet
             .price()
             .saturating_mul(gas.into())

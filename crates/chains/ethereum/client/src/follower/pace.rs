@@ -19,8 +19,11 @@ const WANTED: Duration = Duration::from_secs(20);
 /// The shortest pause, whatever the allowance is.
 const SHORTEST: Duration = Duration::from_millis(200);
 
-/// The bounds of the pause while a payment is moving.
-pub(crate) const QUICK: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(6));
+/// The shortest pause while a payment is moving.
+const SHORTEST_QUICK: Duration = Duration::from_millis(500);
+
+/// The longest pause while a payment is moving.
+pub(crate) const LONGEST_QUICK: Duration = Duration::from_secs(6);
 
 /// The longest pause while a payment is open.
 pub(crate) const SLOW: Duration = Duration::from_secs(30);
@@ -82,8 +85,8 @@ impl Demand {
         let Some(moved) = self.state.lock().moved(now) else {
             return idle;
         };
-        let half = Duration::try_from_secs_f64(block_seconds / 2.0).unwrap_or(QUICK.1);
-        let quick = half.clamp(QUICK.0, QUICK.1);
+        let half = Duration::try_from_secs_f64(block_seconds / 2.0).unwrap_or(LONGEST_QUICK);
+        let quick = half.clamp(SHORTEST_QUICK, LONGEST_QUICK);
         let waited = now.saturating_duration_since(moved);
         (waited / 16).clamp(quick, SLOW).min(idle)
     }
@@ -122,8 +125,8 @@ mod tests {
         assert_eq!(demand.pause(Instant::now(), 0.25, MINUTE), MINUTE);
         demand.want(Some(7));
         let now = Instant::now();
-        assert_eq!(demand.pause(now, 0.25, MINUTE), QUICK.0);
-        assert_eq!(demand.pause(now, 12.0, MINUTE), QUICK.1);
+        assert_eq!(demand.pause(now, 0.25, MINUTE), SHORTEST_QUICK);
+        assert_eq!(demand.pause(now, 12.0, MINUTE), LONGEST_QUICK);
         assert_eq!(demand.pause(now + WANTED, 0.25, MINUTE), MINUTE);
         // The engine still asks, and the payment has not moved for a long time.
         for (waited, pause) in [(160, 10), (3_600, 30)] {

@@ -43,6 +43,13 @@ impl Reading {
     }
 }
 
+/// The blocks in which a nonce can have been used. An end is `None` if no reading bounds it.
+#[derive(Clone, Copy)]
+pub(crate) struct BlockBounds {
+    pub(crate) first: Option<u64>,
+    pub(crate) last: Option<u64>,
+}
+
 /// The first and the last reading of each nonce, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trail(VecDeque<Reading>);
@@ -64,6 +71,10 @@ impl Trail {
         }
     }
 
+    pub(crate) fn newest(&self) -> Option<Reading> {
+        self.0.back().copied()
+    }
+
     /// The newest reading at or below a height.
     pub(crate) fn at_most(&self, height: u64) -> Option<Reading> {
         self.0.iter().rfind(|old| old.number <= height).copied()
@@ -75,13 +86,13 @@ impl Trail {
     }
 
     /// The first and the last block in which a nonce can have been used, as far as known.
-    pub(crate) fn around(&self, nonce: u64) -> (Option<u64>, Option<u64>) {
+    pub(crate) fn around(&self, nonce: u64) -> BlockBounds {
         let used = self.0.partition_point(|old| old.nonce <= nonce);
         let before = used.checked_sub(1).and_then(|at| self.0.get(at));
         let after = self.0.get(used);
-        (
-            before.map(|old| old.number + 1),
-            after.map(|old| old.number),
-        )
+        BlockBounds {
+            first: before.map(|old| old.number + 1),
+            last: after.map(|old| old.number),
+        }
     }
 }

@@ -417,7 +417,12 @@ async fn finality_that_stands_still_is_told_and_payments_go_on() {
     let view = until(&ethereum, |view| view.looked.is_some()).await;
     assert!(view.account.is_some() && view.unsure.is_none(), "{view:?}");
     let seen = look(&ethereum, &place.reservation("tx", 0)).await;
-    assert_eq!(seen, Ok(Sighting::Unused { final_block: 68 }));
+    assert_eq!(
+        seen,
+        Ok(Sighting::Unused {
+            final_block: Some(68)
+        })
+    );
 }
 
 #[tokio::test]

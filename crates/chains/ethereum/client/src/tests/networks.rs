@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use quorate_engine::{ChainAnswer, ChainAsk, LookHint, Sighting};
+use quorate_engine::{ChainAnswer, ChainAsk, Conclusion, LookHint, Sighting};
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::contracts::{FACTORY, SAFE_L2};
 use quorate_ethereum_rules::{ChainAddress, abi};
@@ -251,8 +251,8 @@ async fn failures_during_an_outage_are_found_with_logs_of_five_blocks_on_a_prune
     drop(ethereum);
     let ethereum = net.open().await;
     let hint = LookHint {
-        opened_ms: 0,
-        concluded: Some(blocks[0]),
+        opened_ms: None,
+        concluded: Some(Conclusion::InBlock(blocks[0])),
     };
     let reservation = all[0].clone();
     let seen = ethereum.ask(ChainAsk::Look { reservation, hint }).await;

@@ -32,7 +32,7 @@ impl Node {
 
     fn plan(&mut self) -> Plan {
         self.planner
-            .plan(&self.work, &self.view, (&id(0), self.ceilings), self.now_ms)
+            .plan(&self.work, &self.view, &id(0), self.ceilings, self.now_ms)
     }
 
     /// Lets time pass with one answer to all sends. Returns the priority fees of new attempts.
@@ -135,7 +135,13 @@ fn a_ceiling_or_a_wallet_lowers_the_priority_fee() {
         (1 << 40, FIXED + 400, &[400, 400], "send it SOL"),
     ] {
         let mut node = Node::new();
-        (node.ceilings.max_fee, node.view.wallet) = (max_fee, Some((WALLET, wallet)));
+        (node.ceilings.max_fee, node.view.wallet) = (
+            max_fee,
+            Some(FeePayer {
+                address: WALLET,
+                spendable: wallet,
+            }),
+        );
         assert_eq!(node.accept(60), fees);
         assert!(node.plan().waits[0].detail.contains(words));
     }
@@ -152,8 +158,14 @@ fn a_cancellation_needs_only_its_own_fee_even_during_a_pause() {
         node.work.items.insert(1, item);
         node.view
             .prospects
-            .insert((1, true), Ok(Prospect::default()));
-        (node.work.pause, node.view.wallet) = (pause, Some((WALLET, wallet)));
+            .insert(SimulationKey::new(1, Task::Cancel), Ok(Prospect::default()));
+        (node.work.pause, node.view.wallet) = (
+            pause,
+            Some(FeePayer {
+                address: WALLET,
+                spendable: wallet,
+            }),
+        );
         assert_eq!(
             Vec::from_iter(node.plan().propose.iter().map(|it| it.nonces.start)),
             [1]
@@ -167,12 +179,13 @@ fn a_cancellation_needs_only_its_own_fee_even_during_a_pause() {
 fn the_daily_ceiling_lowers_only_the_fee_of_a_payment() {
     let mut node = Node::new();
     node.ceilings.max_daily_fees = 9_000 + FIXED + 400;
-    node.work.daily_fees = [((0, None), FIXED), ((7, None), 9_000)].into();
+    node.work.daily_fees.by_slot = [((0, None), FIXED), ((7, None), 5_000)].into();
+    node.work.daily_fees.dropped = 4_000;
     assert_eq!(node.accept(60), [400, 400]);
     assert!(node.plan().waits[0].detail.contains("chain.max_daily_fees"));
     node.work.items.get_mut(&0).unwrap().task = Task::Cancel;
     node.view
         .prospects
-        .insert((0, true), Ok(Prospect::default()));
+        .insert(SimulationKey::new(0, Task::Cancel), Ok(Prospect::default()));
     assert_eq!(node.accept(5), [USUAL]);
 }

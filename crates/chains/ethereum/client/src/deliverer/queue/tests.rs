@@ -73,8 +73,9 @@ impl Node {
             Next::Send(fees) => {
                 let until = head.nonce + self.0.bundle(head).count() as u64;
                 let (raw, hash) = (Vec::new(), [head.number as u8; 32]);
-                let (carries, signed) = ((head.nonce, until), Signed { raw, hash });
-                let sent = UnderWay::new(wallet.nonce, carries, (fees, 1), signed, head.step);
+                let signed = Signed { raw, hash };
+                let carries = head.nonce..until;
+                let sent = UnderWay::new(wallet.nonce, carries, fees, 1, signed, head.step);
                 self.0.sent(sent, self.1.as_ref());
             }
             Next::Repeat => {
@@ -88,7 +89,10 @@ impl Node {
     }
 
     fn carries(&mut self) -> Option<(u64, u64)> {
-        self.0.under_way().as_ref().map(|sent| sent.carries)
+        self.0
+            .under_way()
+            .as_ref()
+            .map(|sent| (sent.carries.start, sent.carries.end))
     }
 }
 
@@ -118,7 +122,7 @@ fn what_came_during_one_block_is_the_next_bundle() {
     assert_eq!(node.carries(), Some((1, 3)));
     let next = node.at(&head(11, 3), wallet(6, 10 * GWEI), false);
     assert_eq!((next, node.carries()), (Next::Wait, None));
-    assert_eq!(node.0.gap(), Some((3, 9)));
+    assert_eq!(node.0.gap(), Some(Gap { nonce: 3, since: 9 }));
     node.0.take(approval(3, b"pay"));
     let next = node.at(&head(11, 3), wallet(6, 10 * GWEI), false);
     assert_eq!((next, node.carries()), (Next::Send(first), Some((3, 5))));
@@ -445,7 +449,11 @@ impl Net {
                 continue;
             }
             let sent = self.nodes[i].0.under_way().as_mut().unwrap();
-            let offer = (sent.nonce, sent.carries, sent.fees);
+            let offer = (
+                sent.nonce,
+                (sent.carries.start, sent.carries.end),
+                sent.fees,
+            );
             assert_eq!(
                 sent.nonce, wallet.nonce,
                 "one transaction, at the next nonce"

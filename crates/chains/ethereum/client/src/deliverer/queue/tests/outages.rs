@@ -61,8 +61,9 @@ impl Scene {
                 let hash = quorate_ethereum_rules::keccak(&[&head.number.to_le_bytes()]);
                 UnderWay::new(
                     0,
-                    (head.nonce, head.nonce + 1),
-                    (fees, 1),
+                    head.nonce..head.nonce + 1,
+                    fees,
+                    1,
                     Signed { raw, hash },
                     head.step,
                 )
