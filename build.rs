@@ -30,6 +30,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             .fold(builder, |builder, it| {
                 builder.bytes(format!(".quorate.v1.{}", it.name()))
             })
+            // prost does not derive these for a message with a list of messages, but clients use them.
+            .message_attribute(".quorate.v1.Warning", "#[derive(Eq, Hash)]")
+            .message_attribute(".quorate.v1.ItemError", "#[derive(Eq, Hash)]")
+            .message_attribute(".quorate.v1.PolicyRuling", "#[derive(Eq, Hash)]")
             .build_client(false)
             .build_server(false)
             .compile_fds(descriptors)?;

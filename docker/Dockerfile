@@ -11,9 +11,8 @@ COPY crates crates
 COPY tools/protoc tools/protoc
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    CARGO_PROFILE_RELEASE_LTO=thin \
-    cargo build --locked --release -p quorate-cli --no-default-features --features jemalloc \
-    && install -D target/release/quorate /out/quorate-node \
+    cargo build --locked --profile dist -p quorate-cli --no-default-features --features jemalloc \
+    && install -D target/dist/quorate /out/quorate-node \
     && ln -s quorate-node /out/quorate
 
 FROM debian:bookworm-slim

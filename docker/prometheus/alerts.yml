@@ -139,7 +139,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair`."
+          summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
           runbook: docs/alerts.md#quoratesubmissionstuck
       - alert: QuorateOrphanSubmission
         expr: 'max by (job) (increase(quorate_alerts_total{alert="orphan_submission"}[10m])) > 0'

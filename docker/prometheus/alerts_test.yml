@@ -313,7 +313,7 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair`."
+              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
               runbook: docs/alerts.md#quoratesubmissionstuck
   # With a finality time of 100 s, the limit is 200 s higher.
   - interval: 5s
@@ -333,7 +333,7 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair`."
+              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
               runbook: docs/alerts.md#quoratesubmissionstuck
   # On a chain with attempts, the age does not count, and the node says when a payment is stuck.
   - interval: 5s
@@ -355,7 +355,7 @@ tests:
               severity: critical
               job: "quorate"
             exp_annotations:
-              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair`."
+              summary: "A decided ballot is taking too long to be confirmed. It will still be paid, so do not vote for it under another tx_id. If the chain has undone final blocks, run `quorate chain repair --config FILE` with that node's configuration."
               runbook: docs/alerts.md#quoratesubmissionstuck
   # Node 1 raised the alert.
   - interval: 5s

@@ -197,6 +197,27 @@ def check_accounts(server):
     server.must("test -s /etc/quorate/accounts/deeds/$NAME-vote.key -a -s /var/lib/quorate-accounts/claims.db")
 
 
+def check_starting_over(server: machines.Machine) -> None:
+    """Replaces the cluster of a founder by the page's steps from the rehearsal to production."""
+    heading = "From the rehearsal to production"
+    section = (ROOT / "docs/operate/deploy.md").read_text().split(f"## {heading}\n")[1].split("\n## ")[0]
+    remove, rename, change_directory = re.findall(r"```sh\n(.*?)```", section, flags=re.DOTALL)
+    invite = "quorate setup invite --cluster real --trustees $NAME --threshold 1 --on votes=none"
+    join = "quorate setup join real.invitation --name $NAME --address $NAME.example.org:9000"
+    assert heading in server.must(f"mkdir early; cd early; {invite}; ! {join}")
+    old_key = server.must("sha256sum </etc/quorate/$NAME-vote.key")
+    # The package stops its services only under the real systemd.
+    server.must("systemctl stop quorate.target")
+    server.must(f"{remove}{rename}dpkg -i quorate_*.deb")
+    server.must(f"{change_directory}{invite}; {join}")
+    finished = json.loads(server.must("cd production; quorate setup finish *.enrolment --json 2>/dev/null"))
+    server.must(f"cd production; quorate setup accept real.cluster --fingerprint {finished['fingerprint']}")
+    server.must("systemctl enable --now quorate.target")
+    assert finished["cluster_id"] in server.must("quorate rules show")
+    assert server.must("sha256sum </etc/quorate.rehearsal/$NAME-vote.key") == old_key
+    assert server.must("sha256sum </etc/quorate/$NAME-vote.key") != old_key
+
+
 def check_usb_override() -> None:
     """Asks systemd what the unit allows with the override for USB tokens from docs/operate/keys.md."""
     blocks = re.findall(r"```ini\n(.*?)```", (ROOT / "docs/operate/keys.md").read_text(), flags=re.DOTALL)
@@ -235,6 +256,7 @@ def main():
         assert int(reader.rpc("eth_getBalance", PAYEE, "latest"), 16) == 3 * 10**15, "each payment arrives once"
         if isolated:
             check_accounts(servers["heidi"])
+            check_starting_over(servers["grace"])
             check_restore(servers["carol"])
             check_installation(servers["bob"])
     print(f"docs/operate/deploy.md works, with a {'network namespace' if isolated else 'directory'} for each trustee")

@@ -2,7 +2,7 @@
 //! between chains is in each chain's [`Profile`].
 
 use std::fmt::{self, Display};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
@@ -11,10 +11,11 @@ use quorate_chains::CHAINS;
 use quorate_chains::genesis::GenesisParams;
 use quorate_http::Endpoint;
 use quorate_node::config::ChainSection;
+use quorate_protocol::advice::Command;
 use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::chain_key::Curve;
 use quorate_protocol::wire::{ChainKind, ChainTarget};
-use quorate_protocol::{ChainRules, Rules};
+use quorate_protocol::{ChainRules, Rules, command};
 use serde::{Deserialize, Serialize};
 
 use crate::failure::{Exit, Failure, Outcome};
@@ -377,14 +378,15 @@ pub(crate) fn needs_verified_creation(rules: &Rules) -> bool {
 }
 
 /// The step that creates the account of a genesis, if it needs one.
-pub(crate) fn creation_step(rules: &Rules, config: &dyn Display) -> Option<String> {
+pub(crate) fn creation_step(rules: &Rules, config: &Path) -> Option<Command> {
     let command = match profile(rules.chain().kind())?.creation {
         Creation::Needless => return None,
-        Creation::Command(command) => command,
-        Creation::Verified => "chain create",
+        // Only a Safe has a command of its own.
+        Creation::Safe => command!("quorate safe create --config {}", config),
+        Creation::Verified => command!("quorate chain create --config {}", config),
     };
     let is_new = rules.epoch() == 1 && !rules.chain().adopted;
-    is_new.then(|| format!("quorate {command} --config {config}"))
+    is_new.then_some(command)
 }
 
 /// Where deposits go.

@@ -22,7 +22,11 @@ Examples:
   quorate vote --tx-id tx_001 --value 42 --node node1,node2,node3,node4
   quorate status tx_001
   quorate certificate tx_001 -o tx_001.proof
-  quorate verify tx_001.proof --cluster-id <64 hex digits>";
+  quorate verify tx_001.proof --cluster-id HEX";
+
+const ACCOUNTS: &str = "\
+If a trustee runs several accounts, commands that only read cover all of them, unless you name one.
+Commands that change something on an account need --account.";
 
 const LAB_EXAMPLES: &str = match cfg!(feature = "lab") {
     false => "",
@@ -38,7 +42,7 @@ const LAB_EXAMPLES: &str = match cfg!(feature = "lab") {
 /// them agree, and proves which trustees lied.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, propagate_version = false)]
-#[command(after_help = format!("{EXAMPLES}{LAB_EXAMPLES}\n\n{EXIT_CODES}"))]
+#[command(after_help = format!("{EXAMPLES}{LAB_EXAMPLES}\n\n{ACCOUNTS}\n\n{EXIT_CODES}"))]
 #[command(arg_required_else_help = true, max_term_width = 100)]
 pub(crate) struct Cli {
     /// Print JSON instead of text. Errors go to standard error, also as JSON
@@ -46,11 +50,11 @@ pub(crate) struct Cli {
     pub(crate) json: bool,
 
     #[command(subcommand)]
-    command: Command,
+    pub(crate) command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+pub(crate) enum Command {
     #[cfg(feature = "lab")]
     #[command(flatten)]
     Lab(quorate_lab::Command),

@@ -1,18 +1,23 @@
 //! Shows the segment of the replicated log that began an epoch. Nobody signs that segment into the
 //! rules, so trustees have to compare it.
 
-use quorate_protocol::Rules;
+use quorate_protocol::{Rules, command};
 use serde_json::{Value, json};
 
 use crate::output::Out;
 
 /// What a trustee does with the segment in a file that it has received.
-pub(crate) const COMPARE: &str = "Before you start your node, compare the line `began at` with \
-    what `quorate rules show` prints for the other trustees. The cluster id does not prove it.";
+pub(crate) fn comparison(account: Option<&str>) -> String {
+    format!(
+        "Before you start your node, compare the line `began at` with what {} prints for the \
+         other trustees. The cluster id does not prove it.",
+        command!(on account, "quorate rules show")
+    )
+}
 
 /// What to do about rules that lack their segment.
-pub(crate) const ADVICE: &str = "get a rules file from `quorate rules export` on an upgraded node \
-    that has caught up, and compare its line `began at` with the other trustees";
+pub(crate) const ADVICE: &str = "get a rules file from `quorate rules export -o FILE` on an \
+    upgraded node that has caught up, and compare its line `began at` with the other trustees";
 
 /// The segment's number and its whole digest.
 pub(crate) fn text(rules: &Rules) -> Option<String> {

@@ -99,28 +99,6 @@ mod tests {
     }
 
     #[test]
-    fn advice_adds_the_account_only_to_commands_that_accept_it() {
-        let root = built();
-        let (mut left, mut refusing) = (vec![("quorate".to_owned(), &root)], Vec::new());
-        while let Some((line, command)) = left.pop() {
-            let below = command
-                .get_subcommands()
-                .filter(|it| it.get_name() != "help" && !it.is_hide_set());
-            left.extend(below.map(|it| (format!("{line} {}", it.get_name()), it)));
-            let accepts = command
-                .get_arguments()
-                .any(|it| it.get_long() == Some("account"));
-            if !accepts
-                && !command.has_subcommands()
-                && crate::output::on_account(&line, Some("a")) != line
-            {
-                refusing.push(line);
-            }
-        }
-        assert_eq!(refusing, [""; 0]);
-    }
-
-    #[test]
     fn a_build_without_the_lab_shows_all_everyday_commands_and_no_empty_group() {
         let (heading, lab) = groups().next_back().unwrap();
         let root = crate::cli::Cli::command();

@@ -6,6 +6,8 @@
 // The doc comments of arguments are the help text that clap prints, so <FILE> is not HTML there.
 #![allow(rustdoc::invalid_html_tags, rustdoc::broken_intra_doc_links)]
 
+#[cfg(all(test, feature = "lab"))]
+mod advice_tests;
 mod archive;
 mod chains;
 mod cli;
@@ -13,6 +15,7 @@ mod commands;
 mod doctor;
 mod handover;
 mod help;
+mod scope;
 mod screen;
 mod setup_dirs;
 mod setup_files;
@@ -24,7 +27,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, Parser};
 use quorate_console::{
     accounts, args, client, config_file, contexts, failure, files, keys, operator, output, prompt,
-    remote, repeats, rounds, signals, waiting,
+    reasons, remote, repeats, rounds, signals, waiting,
 };
 
 use crate::failure::{Exit, Failure};
@@ -42,6 +45,7 @@ fn main() -> ExitCode {
         explained.unwrap_or(error).exit()
     });
     let out = output::Out::new(cli.json);
+    let scope = cli.scope();
     let done = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -50,7 +54,7 @@ fn main() -> ExitCode {
             let done = runtime.block_on(cli.run(out));
             // A task that is blocked on a terminal or on a DNS lookup must not delay the exit.
             runtime.shutdown_background();
-            done
+            done.map_err(|failure| scope.explain(failure))
         });
     let code = match done.and_then(|()| output::all_written()) {
         Ok(()) => ExitCode::SUCCESS,

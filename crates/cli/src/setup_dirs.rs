@@ -235,6 +235,11 @@ impl Home {
         self.first().dir == Path::new(SYSTEM_DIR)
     }
 
+    /// The value of `--dir` in an advised command, unless it is the default.
+    pub(crate) fn dir_flag(&self) -> Option<PathBuf> {
+        (!self.is_system()).then(|| self.first().dir)
+    }
+
     pub(crate) fn default_data_dir(&self) -> PathBuf {
         match (self.is_system(), &self.added) {
             (true, None) => SYSTEM_DATA_DIR.into(),

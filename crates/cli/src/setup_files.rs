@@ -41,13 +41,11 @@ pub(crate) trait SetupFile: Serialize + DeserializeOwned {
 
     fn parse(text: &str, path: &Path) -> Outcome<Self> {
         toml::from_str(text).map_err(|error| {
-            let is_for = |step: &&str| {
-                text.lines()
-                    .next()
-                    .is_some_and(|it| it.contains(&format!("is for `quorate setup {step}`")))
-            };
-            let why = match ["join", "finish", "accept"].into_iter().find(is_for) {
-                Some(step) if step != Self::STEPS[1] => format!("it is for `quorate setup {step}`"),
+            let reader = step_that_reads::<Invitation>(text)
+                .or_else(|| step_that_reads::<Enrolment>(text))
+                .or_else(|| step_that_reads::<ClusterFile>(text));
+            let why = match reader {
+                Some(step) if step != Self::STEPS[1] => format!("it is for `setup {step}`"),
                 _ => error.message().to_owned(),
             };
             // The line is not shown, because the user may have named a secret file by mistake.
@@ -57,7 +55,7 @@ pub(crate) trait SetupFile: Serialize + DeserializeOwned {
                 Self::KIND
             ))
             .hint(format!(
-                "give the unchanged file that `quorate setup {}` wrote",
+                "give the unchanged file that `setup {}` wrote",
                 Self::STEPS[0]
             ))
         })
@@ -66,10 +64,17 @@ pub(crate) trait SetupFile: Serialize + DeserializeOwned {
     fn write(&self, path: &Path) -> Outcome {
         let body = toml::to_string(self).map_err(Failure::failed)?;
         let (kind, next) = (Self::KIND, Self::STEPS[1]);
-        let text =
-            format!("# This {kind} is for `quorate setup {next}`. It contains no secrets.\n{body}");
+        let text = format!(
+            "# This {kind} is for Quorate's `setup {next}`. It contains no secrets.\n{body}"
+        );
         files::write_atomically(path, text.as_bytes())
     }
+}
+
+/// The step that reads files of the kind `T`, if this text is such a file.
+fn step_that_reads<T: SetupFile>(text: &str) -> Option<&'static str> {
+    let is_valid = toml::from_str::<T>(text).is_ok() || toml::from_str::<Envelope<T>>(text).is_ok();
+    is_valid.then_some(T::STEPS[1])
 }
 
 fn read_lines(path: &Path) -> Outcome<String> {
@@ -550,5 +555,25 @@ mod base64_lines {
     pub(super) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Vec<u8>, D::Error> {
         let text: String = String::deserialize(from)?.split_whitespace().collect();
         STANDARD.decode(text).map_err(D::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_for_another_step_is_recognised_without_its_comment() {
+        let envelope = Envelope::new(Some("main".into()), vec![Invitation::default()]);
+        for text in [
+            toml::to_string(&envelope),
+            toml::to_string(&Invitation::default()),
+        ] {
+            let failure = ClusterFile::parse(&text.unwrap(), Path::new("file")).unwrap_err();
+            assert_eq!(
+                failure.message(),
+                "file is not a valid cluster file: it is for `setup join`"
+            );
+        }
     }
 }

@@ -2,26 +2,22 @@
 
 use std::path::Path;
 
+use quorate_protocol::advice::shell_word;
+use quorate_protocol::command;
+
 use crate::output::clock_ms;
 use crate::setup_dirs::founder_dir;
 
-/// Quotes a value for a shell, if necessary.
-pub(crate) fn word(text: impl AsRef<Path>) -> String {
-    let text = text.as_ref().display().to_string();
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/=".contains(c);
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
-}
-
 /// Starts the nodes of these configurations, with systemd if they are where the package keeps them.
 pub(crate) fn start<'a>(configs: impl Iterator<Item = &'a Path>) -> String {
-    let command = |it: &Path| match it == Path::new("/etc/quorate/config.toml")
-        || it.starts_with("/etc/quorate/accounts")
-    {
-        true => "`systemctl enable --now quorate.target`".to_owned(),
-        false => format!("`quorate run --config {}`", word(it)),
+    let command = |config: &Path| {
+        if config == Path::new("/etc/quorate/config.toml")
+            || config.starts_with("/etc/quorate/accounts")
+        {
+            "`systemctl enable --now quorate.target`".to_owned()
+        } else {
+            command!("quorate run --config {}", config).to_string()
+        }
     };
     let mut all = Vec::from_iter(configs.map(command));
     all.dedup();
@@ -32,19 +28,60 @@ pub(crate) fn start<'a>(configs: impl Iterator<Item = &'a Path>) -> String {
 pub(crate) fn backup(config: &Path) -> String {
     // The manual's daily backup reads this file too.
     let public = config.with_file_name("backup.pub");
-    let key = word(&public);
+    let key = shell_word(&public.to_string_lossy());
     let derive = format!("age-keygen -y backup.key > {key} && ");
     let first = match public.metadata().is_ok_and(|it| it.len() > 0) {
         true => String::new(),
         false if Path::new("backup.key").exists() => derive,
         false => format!("age-keygen -o backup.key && {derive}"),
     };
-    let founder = founder_dir(config).map(|it| format!(" --include {}", word(it)));
     let time = quorate_date::Style::Iso.format(clock_ms());
+    let file = format!("backup-{}.age", time.unwrap_or_default().replace(':', ""));
+    let backup = command!("quorate backup {} --config {}", file, config);
+    // The key may not exist before this line runs, so the shell has to read it, which a template
+    // cannot express. `--include` is valid only together with that key.
+    let founder =
+        founder_dir(config).map(|dir| format!(" --include {}", shell_word(&dir.to_string_lossy())));
     format!(
-        "{first}quorate backup --config {}{} --encrypt-to \"$(cat {key})\" backup-{}.age",
-        word(config),
-        founder.unwrap_or_default(),
-        time.unwrap_or_default().replace(':', "")
+        "{first}{}{} --encrypt-to \"$(cat {key})\"",
+        backup.line(),
+        founder.unwrap_or_default()
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use clap::Parser as _;
+
+    use crate::cli::Cli;
+
+    #[test]
+    fn the_advised_backup_runs_in_a_directory_that_needs_quotes() {
+        let dir = tempfile::TempDir::with_prefix("Bob's $files ").unwrap();
+        let config = dir.path().join("config.toml");
+        std::fs::write(dir.path().join("backup.pub"), "age1key\n").unwrap();
+        // The function replaces `cat`, so that the test needs no program but the shell.
+        let script = format!(
+            r#"cat() {{ read -r key <"$1"; echo "$key"; }}; printf '%s\n' {}"#,
+            super::backup(&config)
+        );
+        let output = Command::new("/bin/sh")
+            .args(["-c", &script])
+            .output()
+            .unwrap();
+        let printed = String::from_utf8(output.stdout).unwrap();
+        let words = Vec::from_iter(printed.lines());
+        assert_eq!(
+            words[3..],
+            [
+                "--config",
+                config.to_str().unwrap(),
+                "--encrypt-to",
+                "age1key"
+            ]
+        );
+        Cli::try_parse_from(words).unwrap();
+    }
 }

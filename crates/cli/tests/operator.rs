@@ -72,6 +72,7 @@ fn everything_an_operator_sees_is_there_right_after_dev() {
             "queues",
             "warnings",
             "lacks_revocation_list",
+            "facts",
         ],
     );
     fields(

@@ -339,8 +339,10 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
     assert!(resumed.stderr.contains("theft"), "{}", resumed.stderr);
 }
 
-/// Runs the `resume` that a restore has printed.
+/// Runs the check of the payees and the `resume` that a restore has printed.
 fn confirm(trustee: &Trustee, printed: &str) -> String {
+    let (_, check) = printed.split_once("Check `quorate ").unwrap();
+    trustee.run(check.split('`').next().unwrap());
     let (_, line) = printed.split_once("Confirm: quorate ").unwrap();
     trustee.run(line).to_string()
 }
@@ -494,7 +496,7 @@ fn one_backup_restores_all_accounts_or_one() {
 
     drop((first, added));
     shell(me, "rm -r own");
-    // The release e47e296 left out the directory of the claims.
+    // The release 0.1.0-p9 left out the directory of the claims.
     me.write(
         "keyless/backup.json",
         &me.read("keyless/backup.json")

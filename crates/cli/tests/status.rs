@@ -33,17 +33,19 @@ fn follow(at: &Trustee, flags: &str, words: &str) -> Value {
             .filter(|it| text(&it["next"]["command"]).contains(words))
     });
     println!("{}", at.try_run(&format!("{STATUS} {flags}")).stdout);
-    let line = format!(
-        r#"quorate() {{ "$0" "$@"; }}; {}"#,
-        text(&status["next"]["command"])
-    );
+    run_in_shell(at, text(&status["next"]["command"]));
+    status["accounts"][0].clone()
+}
+
+#[track_caller]
+fn run_in_shell(at: &Trustee, command: &str) {
+    let line = format!(r#"quorate() {{ "$0" "$@"; }}; {command}"#);
     let ended = at
         .home
         .command_of("sh")
         .args(["-c", &line, env!("CARGO_BIN_EXE_quorate")])
         .output();
     Run::of(ended.expect("a shell")).expect(0);
-    status["accounts"][0].clone()
 }
 
 #[test]
@@ -180,6 +182,19 @@ fn each_next_step_works_and_each_cause_is_one_finding() {
         until_problems(alice, flags, &["no policy"]);
     }
     assert!(carol.run(STATUS)["accounts"][0]["unread"]["address"].is_string());
+
+    for holder in ["client", "operator"] {
+        alice.run(&format!(
+            "certs renew own/clients/{holder}.crt --dir own --days 9"
+        ));
+        follow(alice, "", "doctor");
+        let said = until_problems(alice, "", &["no policy", "expires at"]).stdout;
+        let renewal = said
+            .split('`')
+            .find(|quoted| quoted.contains("certs renew"));
+        run_in_shell(alice, renewal.expect("a command"));
+        until_problems(alice, "", &["no policy"]);
+    }
 
     alice.run("certs crl --renew --node-id alice --dir own --days 9");
     has(

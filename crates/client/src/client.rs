@@ -182,7 +182,8 @@ macro_rules! methods {
             $(
                 $(#[$doc])*
                 pub async fn $name(&self, request: wire::$request) -> Result<wire::$answer, Error> {
-                    self.answer(stub!($service, self).$name(self.request(request))).await
+                    let answer = self.answer(stub!($service, self).$name(self.request(request))).await;
+                    answer.map(crate::older_nodes::completed)
                 }
             )*
         }

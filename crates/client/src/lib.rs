@@ -28,6 +28,7 @@ mod accounts;
 mod client;
 mod connect;
 mod error;
+pub mod older_nodes;
 mod statement;
 
 pub use accounts::missed_accounts;

@@ -1,9 +1,14 @@
 //! Lets a command cover all of a trustee's accounts.
 
+mod reading;
+
 use clap::Args;
 use quorate_client::missed_accounts;
 use serde_json::{Value, json};
 
+pub use self::reading::{
+    in_sections, own_dir, own_file, proof_file, read_each, read_each_as_operator,
+};
 use crate::client::{Client, open};
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
@@ -12,7 +17,7 @@ use crate::remote::{RemoteArgs, Target};
 /// The flags of a command that asks one node, or the trustee's node of every account.
 #[derive(Clone, Debug, Args)]
 pub struct AccountsArgs {
-    /// Cover all of the trustee's accounts, and fail if one of them cannot be reached
+    /// Cover all of the trustee's accounts, even if QUORATE_ACCOUNT names one
     #[arg(long, conflicts_with_all = ["account", "cluster_id"])]
     pub all_accounts: bool,
 
@@ -21,13 +26,28 @@ pub struct AccountsArgs {
     pub remote: RemoteArgs,
 }
 
+impl From<RemoteArgs> for AccountsArgs {
+    fn from(remote: RemoteArgs) -> Self {
+        Self {
+            all_accounts: false,
+            remote,
+        }
+    }
+}
+
 impl AccountsArgs {
-    /// The nodes to ask. Warns if --all-accounts cannot cover all accounts.
+    /// Whether --all-accounts is given, or the trustee has several accounts and none is named.
+    pub fn covers_all(&self) -> bool {
+        let trustees = self.remote.named().unwrap_or_default();
+        self.all_accounts || !self.remote.accounts_to_cover(&trustees).is_empty()
+    }
+
+    /// The nodes to ask. Warns if they should cover all accounts, and the context lacks some.
     ///
     /// # Errors
     /// As [`RemoteArgs::target`].
     pub async fn targets(&self, out: Out) -> Outcome<Vec<Target>> {
-        if !self.all_accounts {
+        if !self.covers_all() {
             return Ok(vec![self.remote.target()?]);
         }
         let trustee = self.remote.trustee()?;
@@ -52,7 +72,7 @@ impl AccountsArgs {
             .map(Client::connect)
             .collect::<Outcome<Vec<_>>>()?;
         let answers = futures_util::future::join_all(clients.iter().map(|it| ask(it))).await;
-        let mut results = Results::new(self.all_accounts);
+        let mut results = Results::new(self.covers_all());
         for (client, answer) in clients.iter().zip(answers) {
             let shown = async {
                 let answer = answer?;
@@ -135,6 +155,14 @@ impl Results {
             true => out.json_pretty(&json!({ "accounts": self.json })),
             false => self.json.iter().for_each(|it| out.json_pretty(it)),
         }
+        self.outcome()
+    }
+
+    /// Ends a command that has already printed its JSON as a stream.
+    ///
+    /// # Errors
+    /// As [`Self::end`].
+    pub fn outcome(self) -> Outcome {
         let all = Vec::from_iter(self.failures.iter().map(Failure::message)).join("\n");
         self.failures
             .into_iter()

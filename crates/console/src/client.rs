@@ -20,7 +20,8 @@ use tonic::{Code, Status, Streaming};
 
 use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::{Out, on_account};
+use crate::output::{Out, Section};
+use crate::reasons;
 use crate::remote::Target;
 
 /// A client of one node. The calls of `OperatorService` need an operator certificate.
@@ -44,10 +45,7 @@ impl Client {
         Ok(Self {
             endpoint: context.endpoint.clone(),
             inner: open(context, target.timeout)?,
-            account: context
-                .account
-                .clone()
-                .filter(|_| !context.accounts.is_empty()),
+            account: target.account().map(str::to_owned),
             others: context.accounts.keys().map(other).collect::<Outcome<_>>()?,
         })
     }
@@ -86,7 +84,7 @@ impl Client {
     /// Submits a vote, and repeats it until the timeout while the cluster is overloaded.
     pub async fn submit(&self, request: v1::SubmitRequest) -> Outcome<v1::SubmitResponse> {
         let once = |left| self.submit_once(request.clone(), left);
-        crate::busy::repeat(&["OVERLOADED"], self.timeout(), once).await
+        crate::busy::repeat(&[reasons::OVERLOADED], self.timeout(), once).await
     }
 
     /// Submits a vote in one call, which may take as long as `timeout`.
@@ -193,21 +191,33 @@ impl Client {
 
     /// Turns the error of a call into a failure with advice.
     pub fn explained<A>(&self, answer: Result<A, Error>) -> Outcome<A> {
-        explained(&self.endpoint, answer).map_err(|it| self.with_other_accounts(self.advised(it)))
+        explained_on(&self.endpoint, self.account(), answer)
+            .map_err(|failure| self.with_other_accounts(failure))
     }
 
-    /// Adds the account to the commands that a failure quotes.
-    pub fn advised(&self, mut failure: Failure) -> Failure {
-        if let Some(advice) = failure.advice().map(|it| on_account(it, self.account())) {
-            failure = failure.hint(advice);
-        }
-        let message = on_account(failure.message(), self.account());
-        failure.reworded(message)
+    /// Whether every other account of the trustee answers that it has no ballot with this id.
+    pub(crate) async fn is_unknown_elsewhere(&self, tx_id: &str) -> bool {
+        let request = StatusRequest {
+            tx_id: tx_id.to_owned(),
+        };
+        let calls = self
+            .others
+            .iter()
+            .map(|(_, other)| other.status(request.clone()));
+        let answers = futures_util::future::join_all(calls).await;
+        answers.iter().all(|answer| match answer {
+            Err(Error::Status(status)) => status.code() == Code::NotFound,
+            _ => false,
+        })
     }
 
     /// Says where else to look for something that was not found.
     fn with_other_accounts(&self, failure: Failure) -> Failure {
-        let Some(own) = self.account().filter(|_| failure.exit() == Exit::NotFound) else {
+        // A command that prints in sections searches the other accounts too.
+        if failure.exit() != Exit::NotFound || Section::is_open() {
+            return failure;
+        }
+        let Some(own) = self.account() else {
             return failure;
         };
         let others = Vec::from_iter(self.others.iter().map(|it| &*it.0)).join(" or --account ");
@@ -222,7 +232,7 @@ impl Client {
     /// node itself would advise repeating the vote.
     pub fn if_unknown(&self, failure: Failure, message: &str) -> Failure {
         match failure.reason() {
-            Some("UNKNOWN_TRANSACTION") => {
+            Some(reasons::UNKNOWN_TRANSACTION) => {
                 self.with_other_accounts(failure.reworded(message.into()))
             }
             _ => failure,
@@ -337,9 +347,13 @@ fn explain_old_node(failure: Failure) -> Failure {
 
 /// Turns the error of a call to `endpoint` into a failure with advice.
 pub fn explained<A>(endpoint: &str, answer: Result<A, Error>) -> Outcome<A> {
+    explained_on(endpoint, None, answer)
+}
+
+fn explained_on<A>(endpoint: &str, account: Option<&str>, answer: Result<A, Error>) -> Outcome<A> {
     match answer {
         Ok(answer) => Ok(answer),
-        Err(Error::Status(status)) => Err(Failure::from_status(&status, endpoint)),
+        Err(Error::Status(status)) => Err(Failure::from_status_on(&status, endpoint, account)),
         Err(Error::NoAnswer(timeout)) => Err(Failure::new(
             Exit::Unavailable,
             format!("{endpoint} did not answer within {} s", timeout.as_secs()),

@@ -7,6 +7,7 @@ use clap::Args;
 use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
+use crate::reasons;
 use crate::{config_file, files};
 
 /// The file in an account's `data_dir` that holds the time of its last backup, in RFC 3339.
@@ -42,6 +43,45 @@ impl ConfigFlags {
     /// As [`select`].
     pub fn only(&self, out: Out) -> Outcome<PathBuf> {
         self.path().inspect(|it| name_the_rest(it, out))
+    }
+}
+
+/// The flags of a command that only reads the files of one account, or of all accounts.
+#[derive(Clone, Debug, Args)]
+pub struct ReadingFlags {
+    /// The node's configuration file [default: those of all accounts that were set up on this
+    /// machine]
+    #[arg(short, long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+
+    /// Use the configuration of this account, if the trustee runs several
+    #[arg(long, value_name = "NAME")]
+    pub account: Option<String>,
+}
+
+impl ReadingFlags {
+    /// The accounts to cover. The list is empty if a flag names one, or if there is only one.
+    ///
+    /// # Errors
+    /// As [`first`].
+    pub fn accounts_to_cover(&self) -> Outcome<Vec<String>> {
+        if self.config.is_some() || self.account.is_some() {
+            return Ok(Vec::new());
+        }
+        let accounts = all(&first()?);
+        if accounts.len() == 1 {
+            return Ok(Vec::new());
+        }
+        Ok(accounts.into_iter().filter_map(|(name, _)| name).collect())
+    }
+
+    /// As [`ConfigFlags::only`].
+    ///
+    /// # Errors
+    /// As [`select`].
+    pub fn only(self, out: Out) -> Outcome<PathBuf> {
+        let Self { config, account } = self;
+        ConfigFlags { config, account }.only(out)
     }
 }
 
@@ -144,7 +184,9 @@ pub fn select(config: Option<&Path>, account: Option<&str>) -> Outcome<PathBuf> 
     let Some(name) = account.map(str::to_lowercase) else {
         if config.is_none() && all.len() > 1 {
             let why = format!("this trustee has several accounts: {names}");
-            return Err(Failure::named("ACCOUNT_REQUIRED", why).hint("name one with --account"));
+            return Err(
+                Failure::named(reasons::ACCOUNT_REQUIRED, why).hint("name one with --account")
+            );
         }
         return Ok(given);
     };

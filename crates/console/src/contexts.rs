@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use quorate_protocol::command;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::{Exit, Failure, Outcome};
@@ -79,6 +80,14 @@ impl Context {
         let first = self.first.as_ref().or(self.account.as_ref());
         all.sort_by_key(|it| (Some(it) != first, it.clone()));
         all
+    }
+
+    /// The name of the account, if the trustee runs several.
+    pub(crate) fn account_among_several(&self) -> Option<&str> {
+        if self.accounts.is_empty() {
+            return None;
+        }
+        self.account.as_deref()
     }
 
     /// The name of the account, unless it is the trustee's first.
@@ -235,7 +244,7 @@ impl Contexts {
             ))
             .hint(
                 "fix the file, or delete it and create the contexts again with `quorate \
-                     config set-context` or `quorate dev`",
+                     config set-context NAME` or `quorate dev`",
             )
         })
     }
@@ -263,7 +272,8 @@ impl Contexts {
                 "the context {name:?} has several accounts, but no name for its first"
             ))
             .hint(format!(
-                "run `quorate config set-context {name} --account NAME`"
+                "run {}",
+                command!("quorate config set-context {} --account NAME", name)
             )));
         }
         self.contexts.get(name).ok_or_else(|| {

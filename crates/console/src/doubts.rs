@@ -14,7 +14,7 @@ use tonic::Code;
 
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::{Out, on_account};
+use crate::output::Out;
 use crate::remote::Target;
 
 /// Scripts read the reason of the first warning that holds a vote, so these come first. Only the
@@ -67,7 +67,7 @@ impl Intended<'_> {
         // An older node does not compare the vote with the others.
         warnings.retain(|it| it.reason != Finding::Dissent);
         warnings.extend(
-            dissent(rules, &ballot, self.value)
+            dissent(rules, &ballot, self.value, client.account())
                 .into_iter()
                 .chain(self.doubt),
         );
@@ -76,9 +76,6 @@ impl Intended<'_> {
         if let Some(own) = ballot.submission.map(|_| None).or(self.simulated) {
             warnings.retain(|it| SIMULATED.iter().all(|kind| it.reason != *kind));
             warnings.extend(own);
-        }
-        for it in &mut warnings {
-            it.message = on_account(&it.message, client.account());
         }
         let holds = |it: &Warning| {
             Finding::of(&it.reason).is_some_and(|it| {
@@ -118,7 +115,8 @@ impl Intended<'_> {
         let is_unknown = |it: &Failure| it.code() == Some(Code::Unimplemented);
         let mut answer = match client.review(request).await {
             Err(failure)
-                if is_unknown(&failure) || failure.reason() == Some("BAD_ADDRESS_BOOK") =>
+                if is_unknown(&failure)
+                    || failure.reason() == Some(Finding::BadAddressBook.reason()) =>
             {
                 out.note("warning: the node is too old to look for duplicates, so upgrade it");
                 let warning = match client.simulate(Subject::Value(self.value.into())).await {

@@ -5,8 +5,12 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
 
+use quorate_protocol::command;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
+
+use crate::connection::Trouble;
+use crate::reasons;
 
 /// The exit codes, as `quorate --help` documents them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,10 +45,10 @@ Exit codes:
   6  verify: the proof is self-consistent, but no --cluster-id was given";
 
 /// Why a command failed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Failure(Box<Inner>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Inner {
     exit: Exit,
     message: String,
@@ -53,6 +57,8 @@ struct Inner {
     reason: Option<String>,
     metadata: BTreeMap<String, String>,
     retry_after: Option<std::time::Duration>,
+    trouble: Option<Trouble>,
+    is_for_another_account: bool,
 }
 
 /// What a command returns.
@@ -69,6 +75,8 @@ impl Failure {
             reason: None,
             metadata: BTreeMap::new(),
             retry_after: None,
+            trouble: None,
+            is_for_another_account: false,
         }))
     }
 
@@ -117,6 +125,22 @@ impl Failure {
         self
     }
 
+    /// Marks that this account lacks what the command asks about, and that another may have it.
+    pub fn for_another_account(mut self) -> Self {
+        self.0.is_for_another_account = true;
+        self
+    }
+
+    /// Whether the account has answered that it lacks what the command asks about.
+    pub fn is_absence(&self) -> bool {
+        self.0.exit == Exit::NotFound || self.0.is_for_another_account
+    }
+
+    /// Whether nothing listens at the node's address.
+    pub fn is_connection_refused(&self) -> bool {
+        self.0.trouble == Some(Trouble::NothingListens)
+    }
+
     /// Adds what to try next.
     pub fn hint(mut self, hint: impl fmt::Display) -> Self {
         self.0.hint = Some(hint.to_string());
@@ -131,12 +155,17 @@ impl Failure {
         let mut failure = Self::new(Exit::Deadline, message);
         failure.0.code = Some(Code::DeadlineExceeded);
         failure.0.reason = Some("DEADLINE_EXCEEDED".into());
-        failure.0.hint = hint_of(Code::DeadlineExceeded, failure.reason());
+        failure.0.hint = hint_of(Code::DeadlineExceeded, failure.reason(), None);
         failure
     }
 
     /// Converts a gRPC status, using its error details for the reason and the advice.
     pub fn from_status(status: &Status, endpoint: &str) -> Self {
+        Self::from_status_on(status, endpoint, None)
+    }
+
+    /// The same for the node of an account, which the advice then names.
+    pub fn from_status_on(status: &Status, endpoint: &str, account: Option<&str>) -> Self {
         if has_timed_out_here(status) {
             return Self::deadline();
         }
@@ -156,7 +185,9 @@ impl Failure {
             let cause = root_cause(status);
             failure.0.exit = Exit::Unavailable;
             failure.0.message = format!("cannot communicate with {endpoint}: {cause}");
-            failure.0.hint = Some(connection_hint(&cause, endpoint));
+            let trouble = Trouble::of(causes(status));
+            failure.0.trouble = Some(trouble);
+            failure.0.hint = Some(trouble.hint(endpoint));
             return failure;
         }
         failure.0.retry_after = details.retry_info().and_then(|retry| retry.retry_delay);
@@ -168,9 +199,13 @@ impl Failure {
             )
         });
         // Waiting alone neither ends a ban nor repairs the replicated log.
-        let retry = retry
-            .filter(|_| !matches!(failure.reason(), Some("TOO_FEW_TRUSTEES" | "NOT_RECORDED")));
-        failure.0.hint = retry.or_else(|| hint_of(status.code(), failure.reason()));
+        let retry = retry.filter(|_| {
+            !matches!(
+                failure.reason(),
+                Some(reasons::TOO_FEW_TRUSTEES | reasons::NOT_RECORDED)
+            )
+        });
+        failure.0.hint = retry.or_else(|| hint_of(status.code(), failure.reason(), account));
         failure
     }
 
@@ -293,70 +328,48 @@ fn root_cause(status: &Status) -> String {
     root.map_or_else(|| status.message().to_owned(), ToString::to_string)
 }
 
-fn connection_hint(cause: &str, endpoint: &str) -> String {
-    let cause = cause.to_lowercase();
-    if cause.contains("refused") && cause.contains("os error") {
-        return format!(
-            "check that a node is running at {endpoint}. `quorate config get-contexts` shows the \
-             configured addresses, and `quorate dev` starts a local cluster"
-        );
-    }
-    if cause.contains("expired") {
-        return "find the TLS certificate that has expired with `quorate certs show FILE`, and \
-             renew it with `quorate certs renew`"
-            .into();
-    }
-    if ["certificate", "certified", "alert", "unknownissuer"]
-        .iter()
-        .any(|word| cause.contains(word))
-    {
-        return "check --cacert, --cert and --key with `quorate certs show FILE`. The client \
-             certificate must be issued by the CA of this node's own trustee, and --cacert must \
-             be the cluster CA"
-            .into();
-    }
-    format!("check that a node of the cluster is listening at {endpoint}, and repeat the command")
-}
-
-fn hint_of(code: Code, reason: Option<&str>) -> Option<String> {
-    let hint = match (code, reason) {
-        (Code::FailedPrecondition, Some("SECOND_CHOICE")) => {
-            "see the first vote with `quorate status`. A vote cannot be changed. `quorate \
-             test-byzantine` shows what happens to a trustee that signs two different votes"
+fn hint_of(code: Code, reason: Option<&str>, account: Option<&str>) -> Option<String> {
+    let hint: &str = match (code, reason) {
+        (Code::FailedPrecondition, Some(reasons::SECOND_CHOICE)) => {
+            "see the first vote with `quorate status ID`. A vote cannot be changed. The command \
+             `test-byzantine` shows what happens to a trustee that signs two different votes"
         }
-        (Code::FailedPrecondition, Some("BALLOT_CLOSED")) => {
-            "check the ballot with `quorate status`. If it is SUBMITTED or CONFIRMED, the \
+        (Code::FailedPrecondition, Some(reasons::BALLOT_CLOSED)) => {
+            "check the ballot with `quorate status ID`. If it is SUBMITTED or CONFIRMED, the \
              payment has been made or may still be made, so never vote for it again. Otherwise \
              that command says how the payment may be repeated"
         }
-        (Code::FailedPrecondition, Some("WRONG_CLUSTER")) => {
+        (Code::FailedPrecondition, Some(reasons::WRONG_CLUSTER)) => {
             "see the context's ports with `quorate config get-contexts`, and compare the cluster ids \
              with the other trustees before you change one"
         }
-        (_, Some("OTHER_ACCOUNT")) => {
+        (_, Some(reasons::OTHER_ACCOUNT)) => &format!(
             "check on which account the invoice is to be paid. If other trustees have voted on it \
-             here, abstain with `quorate vote ID --abstain`, so that you are not marked silent"
-        }
-        (_, Some("TOO_FEW_TRUSTEES")) => {
+             here, abstain with {}, so that you are not marked silent",
+            command!(on account, "quorate vote ID --abstain")
+        ),
+        (_, Some(reasons::TOO_FEW_TRUSTEES)) => {
             "see who is banned with `quorate reputation`. After a ban has been lifted, repeat \
              this vote with the same tx_id"
         }
-        (_, Some("NOT_RECORDED")) => {
+        (_, Some(reasons::NOT_RECORDED)) => {
             "run `quorate doctor` and fix what it names. Then check with `quorate status`, or \
              repeat the command"
         }
         (Code::NotFound, _) => "list the known transactions with `quorate list`",
-        (_, Some("BANNED")) => {
+        (_, Some(reasons::BANNED)) => &format!(
             "see the reason for the ban with `quorate violations`. To lift it, t trustees must \
-             run `quorate unban NODE_ID`"
-        }
-        (_, Some("NOT_A_MEMBER")) => {
+             run {}",
+            command!(on account, "quorate unban NODE_ID")
+        ),
+        (_, Some(reasons::NOT_A_MEMBER)) => {
             "see how the trustees have changed with `quorate rules show --history`"
         }
-        (_, Some("WRONG_ROLE")) => {
+        (_, Some(reasons::WRONG_ROLE)) => {
             "use a certificate with the role that the message names. Create an operator \
-             certificate with `quorate certs issue --role operator`, and add it to a context \
-             with `quorate config set-context NAME --operator-cert FILE --operator-key FILE`"
+             certificate with `quorate certs issue --role operator --node-id ID --name NAME --dir \
+             DIR`, and add it to a context with `quorate config set-context NAME \
+             --operator-cert FILE --operator-key FILE`"
         }
         (Code::PermissionDenied | Code::Unauthenticated, _) => {
             "use a client certificate from this node's own trustee. `quorate certs show FILE` \
@@ -405,7 +418,7 @@ mod tests {
     /// A trustee that votes late on a decided ballot must not be advised to pay it again.
     #[test]
     fn nobody_is_told_to_pay_again_what_is_paid() {
-        let hint = hint_of(Code::FailedPrecondition, Some("BALLOT_CLOSED")).unwrap();
+        let hint = hint_of(Code::FailedPrecondition, Some("BALLOT_CLOSED"), None).unwrap();
         assert!(hint.contains("CONFIRMED") && hint.contains("never vote"));
     }
 
@@ -435,9 +448,11 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_ca_is_not_a_wrong_address() {
-        let cause = "the TLS identity check for node:1 failed: it is certified by another CA";
-        assert!(connection_hint(cause, "node:1").contains("--cacert"));
+    fn advice_that_changes_something_names_the_account() {
+        for reason in [reasons::BANNED, reasons::OTHER_ACCOUNT] {
+            let hint = hint_of(Code::FailedPrecondition, Some(reason), Some("sol")).unwrap();
+            assert!(hint.contains(" --account sol`"), "{hint}");
+        }
     }
 
     #[test]

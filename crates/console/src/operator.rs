@@ -73,6 +73,7 @@ fn every_operator(contexts: &Contexts, timeout: Duration) -> Outcome<Vec<Target>
         .into_iter()
         .map(|(name, context)| Target {
             name: name.clone(),
+            trustee_name: None,
             context: context.clone(),
             timeout,
         })
@@ -87,8 +88,9 @@ fn every_operator(contexts: &Contexts, timeout: Duration) -> Outcome<Vec<Target>
 
 fn no_certificate(message: &str) -> Failure {
     Failure::usage(message).hint(
-        "create one with `quorate certs issue --role operator` on the machine that has the \
-         trustee's own CA, and add it with `quorate config set-context NAME --operator-cert FILE \
+        "create one with `quorate certs issue --role operator --node-id ID --name NAME --dir DIR`, \
+         where DIR has the trustee's own CA, and add it with \
+         `quorate config set-context NAME --operator-cert FILE \
          --operator-key FILE` (`quorate dev` does both). Or give --endpoint, --cacert, --cert and \
          --key",
     )

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use prost::Message;
+use quorate_protocol::command;
 use quorate_wire::v1::proof::Kind;
 use quorate_wire::v1::{GetCertificateResponse, Proof};
 
@@ -10,11 +11,16 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::files::write_atomically;
 
 /// Returns the proof of how a ballot ended, or fails if there is none yet.
-pub fn proof_of<'a>(tx_id: &str, answer: &'a GetCertificateResponse) -> Outcome<&'a Proof> {
+pub fn proof_of<'a>(
+    tx_id: &str,
+    answer: &'a GetCertificateResponse,
+    account: Option<&str>,
+) -> Outcome<&'a Proof> {
     answer.proof.as_ref().ok_or_else(|| {
         let message = format!("{tx_id} has no certificate and no abort proof yet");
         Failure::new(Exit::Failed, message).hint(format!(
-            "t trustees must sign one first. `quorate status {tx_id}` says what the ballot waits for"
+            "t trustees must sign one first. {} says what the ballot waits for",
+            command!(on account, "quorate status {}", tx_id)
         ))
     })
 }
@@ -27,8 +33,9 @@ pub fn save_proof(
     tx_id: &str,
     answer: &GetCertificateResponse,
     file: &Path,
+    account: Option<&str>,
 ) -> Outcome<&'static str> {
-    let proof = proof_of(tx_id, answer)?;
+    let proof = proof_of(tx_id, answer, account)?;
     write_atomically(file, &proof.encode_to_vec())?;
     Ok(word(proof))
 }

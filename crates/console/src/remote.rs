@@ -12,6 +12,7 @@ use crate::configs;
 use crate::contexts::{Context, Contexts};
 use crate::failure::{Failure, Outcome};
 use crate::files::absolute;
+use crate::reasons;
 
 /// The flags of every command that talks to a node.
 #[derive(Clone, Debug, Args)]
@@ -31,7 +32,8 @@ pub struct RemoteArgs {
     #[arg(long, value_name = "NAME", env = "QUORATE_CONTEXT")]
     pub context: Option<String>,
 
-    /// The account to use, if the trustee runs several [env: QUORATE_ACCOUNT]
+    /// The account to use, if the trustee runs several. Without it, a command that only reads
+    /// covers all accounts [env: QUORATE_ACCOUNT]
     #[arg(long, value_name = "NAME")]
     pub account: Option<String>,
 
@@ -111,8 +113,10 @@ fn node_option(known: &Command, arg: &OsStr) -> Option<bool> {
 /// A node to talk to.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// The context's name, or the endpoint.
+    /// The context's name, or the endpoint. It includes the account if one of several is chosen.
     pub name: String,
+    /// The name without the account, once an account is chosen.
+    pub trustee_name: Option<String>,
     /// The node's address and the certificates to use.
     pub context: Context,
     /// How long to wait for an answer.
@@ -120,6 +124,11 @@ pub struct Target {
 }
 
 impl Target {
+    /// The name of the node's account, if the trustee runs several.
+    pub fn account(&self) -> Option<&str> {
+        self.context.account_among_several()
+    }
+
     /// The same trustee's node of another account.
     ///
     /// # Errors
@@ -138,19 +147,14 @@ impl Target {
     }
 
     fn with(&self, context: Context) -> Self {
-        let name = match context
-            .account
-            .as_ref()
-            .filter(|_| !context.accounts.is_empty())
-        {
-            Some(account) => format!(
-                "{} ({account})",
-                self.name.split(" (").next().unwrap_or_default()
-            ),
-            None => self.name.clone(),
+        let trustee_name = self.trustee_name.as_ref().unwrap_or(&self.name);
+        let name = match context.account_among_several() {
+            Some(account) => format!("{trustee_name} ({account})"),
+            None => trustee_name.clone(),
         };
         Self {
             name,
+            trustee_name: Some(trustee_name.clone()),
             context,
             timeout: self.timeout,
         }
@@ -205,8 +209,11 @@ impl RemoteArgs {
             None if trustee.context.accounts.is_empty() => trustee,
             None => {
                 let (name, all) = (&trustee.name, trustee.context.account_names().join(", "));
-                return Err(Failure::named("ACCOUNT_REQUIRED", format!("{name} has several accounts: {all}"))
-                    .hint("name one with --account or QUORATE_ACCOUNT. Some commands, such as `inbox` and `resume`, also take --all-accounts"));
+                return Err(Failure::named(
+                    reasons::ACCOUNT_REQUIRED,
+                    format!("{name} has several accounts: {all}"),
+                )
+                .hint("name one with --account or QUORATE_ACCOUNT"));
             }
         };
         target.context.cluster_id = self
@@ -269,6 +276,7 @@ impl RemoteArgs {
     fn target_at(&self, name: String, context: Context) -> Target {
         Target {
             name,
+            trustee_name: None,
             context,
             timeout: Duration::from_secs(self.timeout),
         }
@@ -298,6 +306,25 @@ impl RemoteArgs {
             contexts.current = Some(name.clone());
         }
         Ok(contexts)
+    }
+
+    /// The accounts that a command which only reads covers. The list is empty if an account is
+    /// named in any way, or if these trustees have only one.
+    pub(crate) fn accounts_to_cover(&self, trustees: &[Target]) -> Vec<String> {
+        let mut names = Vec::new();
+        if self.names_an_account() || self.paired.is_some() || variable("QUORATE_ACCOUNT").is_some()
+        {
+            return names;
+        }
+        let with_several = trustees
+            .iter()
+            .filter(|trustee| trustee.account().is_some());
+        for name in with_several.flat_map(|trustee| trustee.context.account_names()) {
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        names
     }
 
     /// Whether a flag limits the command to one account.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use quorate_invoice::Status;
-use quorate_protocol::{Rules, TxId, Value};
+use quorate_protocol::{Rules, TxId, Value, command, reasons};
 use quorate_review::is_open;
 
 use quorate_wire::v1::request_item::What;
@@ -12,7 +12,6 @@ use quorate_wire::v1::{BallotState, Payment, RequestItem};
 
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::on_account;
 
 /// A payment that has failed.
 pub struct Failed {
@@ -93,21 +92,28 @@ impl Failed {
         Ok((id, None))
     }
 
-    /// If another attempt is open or decided, whether it is paid, and a sentence that names it.
-    pub async fn sequel(&self, client: &Client) -> Outcome<Option<(bool, String)>> {
+    /// The other attempt that is open or decided, if there is one.
+    pub async fn sequel(&self, client: &Client) -> Outcome<Option<Sequel>> {
         let (next, status) = self.next(client).await?;
-        Ok(status.map(|status| {
-            (
-                Status::named(&status) == Status::Confirmed,
-                format!("see `quorate status {next}`, which is the same payment and is {status}"),
-            )
+        let look = command!(on client.account(), "quorate status {}", next);
+        Ok(status.map(|status| Sequel {
+            status: Status::named(&status),
+            advice: format!("see {look}, which is the same payment and is {status}"),
         }))
     }
 }
 
+/// An attempt under another id that repeats a failed payment.
+pub struct Sequel {
+    /// Where it stands.
+    pub status: Status,
+    /// A sentence that names it.
+    pub advice: String,
+}
+
 /// Completes the item that repeats a failed payment. Its id and its memo are kept if it has them.
 pub async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem) -> Outcome {
-    let command = |id: &str| on_account(&format!("`quorate status {id}`"), client.account());
+    let command = |id: &str| command!(on client.account(), "quorate status {}", id);
     let own = command(tx_id.as_str());
     let Some(rules) = with_markers(client).await? else {
         let message = "--again needs a cluster that votes on Ethereum calls. In this cluster two \
@@ -123,7 +129,7 @@ pub async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem) -> Ou
     });
     let failed = found?.ok_or_else(|| {
         Failure::named(
-            "NOT_FAILED",
+            reasons::NOT_FAILED,
             format!("{tx_id} is not a payment that has FAILED"),
         )
         .hint(format!(
@@ -136,7 +142,9 @@ pub async fn repeat(client: &Client, tx_id: &TxId, item: &mut RequestItem) -> Ou
         && (next == failed.first.as_str() || !item.tx_id.is_empty() && item.tx_id != next)
     {
         let message = format!("the same payment is {status} as {next}");
-        return Err(Failure::named("NOT_FAILED", message).hint(format!("see {}", command(&next))));
+        return Err(
+            Failure::named(reasons::NOT_FAILED, message).hint(format!("see {}", command(&next)))
+        );
     }
     if item.tx_id.is_empty() {
         item.tx_id = next;

@@ -223,7 +223,7 @@ fn every_hold_of_a_batch_must_be_met() {
     say(&mut world, 2, "maker", RequestAct::Request).unwrap();
     say(&mut world, 2, "maker", RequestAct::Approve).unwrap();
     let held = |answer| match answer {
-        Ok(Accepted::Held(why)) => why,
+        Ok(Accepted::Held(hold)) => hold.message,
         other => panic!("{other:?}"),
     };
     let both = held(say(&mut world, 0, "eve", RequestAct::Approve));

@@ -224,7 +224,11 @@ fn a_decline_stays_until_enough_people_that_count_have_approved() {
     say(&mut world, (0, "cleo"), Decline, 7).unwrap();
     for client in ["dan", "ann"] {
         let refusal = say(&mut world, (0, client), Approve, 7);
-        assert!(matches!(refusal, Ok(Accepted::Held(why)) if why.contains("does not count")));
+        let Ok(Accepted::Held(hold)) = refusal else {
+            panic!("{refusal:?}")
+        };
+        assert!(hold.message.contains("does not count"));
+        assert!(!hold.uncounted_people.is_empty());
     }
     // Nothing of those approvals remains that a looser policy could count.
     for policy in [only(Verdict::Allow), held] {
@@ -340,7 +344,10 @@ fn a_refused_direct_vote_becomes_an_abstention_unless_the_policy_only_reports() 
         );
         world.run(100);
         let refusal = world.answer(call).clone().unwrap_err();
-        assert!(refusal.to_string().contains("quorate request"), "{refusal}");
+        assert!(
+            refusal.to_string().contains("must be paid with a request"),
+            "{refusal}"
+        );
     }
     for i in [1, 2] {
         world.submit(i, &id, number(5), Wait::Recorded);
@@ -442,7 +449,7 @@ fn only_a_person_approves_a_replacement() {
         world.run(2_500);
         match world.seen().operated[&call].clone() {
             Ok(Accepted::Done) => String::new(),
-            Ok(Accepted::Held(why)) => why,
+            Ok(Accepted::Held(hold)) => hold.message,
             Err(it) => it.to_string(),
         }
     };

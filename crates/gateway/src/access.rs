@@ -14,6 +14,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use blake3::{Hash, hash};
 use parking_lot::Mutex;
 use quorate_protocol::ids::check_cluster_name;
+use quorate_protocol::reasons;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
@@ -22,8 +23,7 @@ use crate::node::Caller;
 use crate::sessions::{OF_PERSON, Sessions};
 
 /// The message for a request that has no credentials. A person who has yet to sign in is not shown it.
-pub(crate) const ANONYMOUS: &str =
-    "the request has no token or TLS certificate that this gateway knows";
+const ANONYMOUS: &str = "the request has no token or TLS certificate that this gateway knows";
 
 /// The minimum length of a token. It is long because nothing limits how often one can guess.
 pub const LEAST_TOKEN_LEN: usize = 32;
@@ -123,7 +123,7 @@ pub(crate) fn unknown(message: &str) -> Problem {
 
 pub(crate) fn unknown_account(name: &str) -> Problem {
     let message = format!("this caller has no account named {name:?}");
-    Problem::new(StatusCode::NOT_FOUND, "UNKNOWN_ACCOUNT", message)
+    Problem::new(StatusCode::NOT_FOUND, reasons::UNKNOWN_ACCOUNT, message)
 }
 
 pub(crate) fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
@@ -148,7 +148,7 @@ pub(crate) fn check_origin(site: &Site, headers: &HeaderMap) -> Result<(), Probl
     match text(headers, header::ORIGIN) {
         Some(origin) if origin != own => Err(Problem::new(
             StatusCode::FORBIDDEN,
-            "CROSS_ORIGIN",
+            reasons::CROSS_ORIGIN,
             format!(
                 "the request comes from a page of {origin}, and this gateway was reached as {own}. \
                  If a reverse proxy is in between, let it pass the Host header on unchanged"
@@ -174,6 +174,7 @@ pub(crate) async fn caller(site: &Site, request: &mut Parts) -> Result<Arc<Calle
     }
     check_origin(site, headers)?;
     let mut problem = unknown(ANONYMOUS);
+    problem.is_anonymous = true;
     for cookie in site.sessions.cookies(headers) {
         let found = match cookie.strip_prefix(OF_PERSON).zip(access.people.as_ref()) {
             Some((session, people)) => people.in_session(session).await,

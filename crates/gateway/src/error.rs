@@ -1,5 +1,7 @@
 //! Turns every error into an HTTP status, a stable reason, and advice on what to do.
 
+use quorate_protocol::reasons;
+
 use std::collections::BTreeMap;
 use std::error::Error;
 
@@ -16,6 +18,8 @@ pub(crate) struct Problem {
     pub(crate) status: StatusCode,
     pub(crate) reason: String,
     pub(crate) message: String,
+    /// The caller has yet to sign in, which a page does not show as an error.
+    pub(crate) is_anonymous: bool,
     metadata: BTreeMap<String, String>,
     retry_secs: Option<u64>,
 }
@@ -26,6 +30,7 @@ impl Problem {
             status,
             reason: reason.to_owned(),
             message: message.to_string(),
+            is_anonymous: false,
             metadata: BTreeMap::new(),
             retry_secs: None,
         }
@@ -43,7 +48,7 @@ impl Problem {
     /// as if the caller had the wrong role.
     pub(crate) fn of_reading(self) -> Self {
         match &*self.reason {
-            "WRONG_ROLE" => Status::unimplemented("").into(),
+            reasons::WRONG_ROLE => Status::unimplemented("").into(),
             _ => self,
         }
     }
@@ -51,24 +56,24 @@ impl Problem {
     /// What to do next.
     pub(crate) fn advice(&self) -> &'static str {
         match (&*self.reason, self.status.as_u16()) {
-            ("SECOND_CHOICE", _) => {
+            (reasons::SECOND_CHOICE, _) => {
                 "a vote cannot be changed. If the ballot fails or is aborted, its `advice` says how to repeat the payment"
             }
-            ("BAD_INVITATION" | "BAD_PASSKEY", _) => {
+            (reasons::BAD_INVITATION | reasons::BAD_PASSKEY, _) => {
                 "if you have registered a passkey, sign in with it, which shows its code until it is activated. Otherwise ask your operator for a new invitation"
             }
-            ("STALE_CHALLENGE" | "PASSKEY_REQUIRED", _) => {
+            (reasons::STALE_CHALLENGE | reasons::PASSKEY_REQUIRED, _) => {
                 "open the request again to see whether your approval counts, and approve it if it does not"
             }
-            ("BANNED", _) => "the operators of t trustees can lift the ban",
-            ("NOT_A_MEMBER", _) => "/v1/rules says who the trustees are",
-            ("NODE_UNREACHABLE", _) => {
+            (reasons::BANNED, _) => "the operators of t trustees can lift the ban",
+            (reasons::NOT_A_MEMBER, _) => "/v1/rules says who the trustees are",
+            (reasons::NODE_UNREACHABLE, _) => {
                 "check that the node is running. `quorate doctor` says what is wrong"
             }
-            ("CROSS_ORIGIN", _) => {
+            (reasons::CROSS_ORIGIN, _) => {
                 "use the pages of this address, or send a token in the Authorization header"
             }
-            ("NO_SUCH_ROUTE", _) | (_, 405) => {
+            (reasons::NO_SUCH_ROUTE, _) | (_, 405) => {
                 "/v1/openapi.json lists all routes and their methods"
             }
             (_, 401) => {
@@ -100,7 +105,7 @@ impl From<quorate_client::Error> for Problem {
         match error {
             quorate_client::Error::Status(status) => status.into(),
             quorate_client::Error::NoAnswer(_) => {
-                Self::new(StatusCode::BAD_GATEWAY, "NODE_UNREACHABLE", error)
+                Self::new(StatusCode::BAD_GATEWAY, reasons::NODE_UNREACHABLE, error)
             }
         }
     }
@@ -110,7 +115,7 @@ impl From<Status> for Problem {
     fn from(status: Status) -> Self {
         if status.code() == Code::Unimplemented {
             let message = "the node's version does not support this: upgrade the node";
-            return Self::new(StatusCode::NOT_IMPLEMENTED, "NODE_TOO_OLD", message);
+            return Self::new(StatusCode::NOT_IMPLEMENTED, reasons::NODE_TOO_OLD, message);
         }
         let details = status.get_error_details();
         // A node names a reason for all that it refuses.
@@ -119,13 +124,15 @@ impl From<Status> for Problem {
             let cause = cause.map_or_else(|| status.message().to_owned(), ToString::to_string);
             return Self::new(
                 StatusCode::BAD_GATEWAY,
-                "NODE_UNREACHABLE",
+                reasons::NODE_UNREACHABLE,
                 format!("the node does not answer: {cause}"),
             );
         };
         let code = match status.code() {
             Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
-            Code::Unauthenticated if info.reason == "SESSION_ENDED" => StatusCode::UNAUTHORIZED,
+            Code::Unauthenticated if info.reason == reasons::SESSION_ENDED => {
+                StatusCode::UNAUTHORIZED
+            }
             Code::Unauthenticated | Code::PermissionDenied => StatusCode::FORBIDDEN,
             Code::NotFound => StatusCode::NOT_FOUND,
             Code::AlreadyExists | Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_client::{Client, Error};
+use quorate_client::{Client, Error, older_nodes};
 use quorate_protocol::wire::GetCallerResponse;
 use quorate_review::Session;
 use tokio::sync::{OnceCell, Semaphore};
@@ -168,7 +168,7 @@ impl Node {
 
     /// A call for a page, and how old its answer is: unless it must be `fresh`, another page's
     /// may do.
-    pub(crate) async fn look<A: Message + Default>(
+    pub(crate) async fn look<A: Message + Default + 'static>(
         &self,
         method: &'static str,
         request: impl Message,
@@ -178,10 +178,8 @@ impl Node {
         let shared = self.share((method, request.clone()), fresh, Instant::now());
         let call = || within(PATIENCE, self.call(method, request));
         let answer = shared.answer.get_or_init(call).await.clone()?;
-        Ok((
-            A::decode(answer).map_err(Problem::internal)?,
-            shared.asked.elapsed(),
-        ))
+        let answer = A::decode(answer).map_err(Problem::internal)?;
+        Ok((older_nodes::completed(answer), shared.asked.elapsed()))
     }
 
     fn share(&self, question: Question, fresh: bool, now: Instant) -> Shared {

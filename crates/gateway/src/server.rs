@@ -13,6 +13,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Router};
+use futures_util::future::BoxFuture;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use rustls::pki_types::pem::PemObject as _;
@@ -27,6 +28,8 @@ use tokio_rustls::TlsAcceptor;
 use tower::Layer as _;
 
 use self::stall::Impatient;
+use quorate_protocol::reasons;
+
 use crate::access::{self, Access, Named, Shown, Site};
 use crate::error::Problem;
 use crate::node::Caller;
@@ -129,7 +132,12 @@ pub struct Gateway {
 
 impl Gateway {
     /// Serves until it is dropped.
-    pub async fn serve(self, listener: TcpListener) -> Infallible {
+    pub fn serve(self, listener: TcpListener) -> BoxFuture<'static, Infallible> {
+        // An `async fn` would be compiled in each crate that awaits it, with that crate's optimisation.
+        Box::pin(self.accept_connections(listener))
+    }
+
+    async fn accept_connections(self, listener: TcpListener) -> Infallible {
         let site = Arc::new(Site {
             access: self.access,
             is_tls: self.tls.is_some(),
@@ -144,7 +152,7 @@ impl Gateway {
             .fallback(async || {
                 Problem::new(
                     StatusCode::NOT_FOUND,
-                    "NO_SUCH_ROUTE",
+                    reasons::NO_SUCH_ROUTE,
                     "there is nothing at this path",
                 )
             })

@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 336] = messages![
+const MESSAGES: [(&str, Again); 340] = messages![
     Person,
     InvitePersonRequest,
     InvitePersonResponse,
@@ -169,6 +169,8 @@ const MESSAGES: [(&str, Again); 336] = messages![
     FiringAlert,
     Frame,
     GasWallet,
+    HealthFacts,
+    FailingKey,
     GetCertificateRequest,
     GetCertificateResponse,
     GetRulesRequest,
@@ -352,6 +354,8 @@ const MESSAGES: [(&str, Again); 336] = messages![
     ReviewResponse,
     Total,
     Warning,
+    Mention,
+    PaymentLookup,
     PolicyRuling,
     Paused,
     LimitUse,

@@ -4,6 +4,7 @@ mod list;
 
 use std::fmt;
 
+use quorate_protocol::message::Message;
 use quorate_protocol::wire::{ItemError, Warning};
 
 pub use list::Finding;
@@ -96,13 +97,12 @@ impl Finding {
     }
 
     /// The finding as a warning.
-    pub fn warning(self, message: impl ToString) -> Warning {
-        let (reason, message) = (self.reason().to_owned(), message.to_string());
-        Warning { reason, message }
+    pub fn warning(self, message: impl Into<Message>) -> Warning {
+        crate::warning::warning(self.reason(), message)
     }
 
     /// The finding as the refusal of an item.
-    pub fn refusal(self, message: impl ToString) -> ItemError {
+    pub fn refusal(self, message: impl Into<Message>) -> ItemError {
         let field = match self {
             Self::BadAddress | Self::UnpayablePayee => "payee",
             Self::UnpayableToken | Self::WrongDecimals => "asset",
@@ -112,12 +112,7 @@ impl Finding {
             }
             _ => "value",
         };
-        let Warning { reason, message } = self.warning(message);
-        ItemError {
-            field: field.to_owned(),
-            reason,
-            message,
-        }
+        crate::warning::item_error(field, self.reason(), message)
     }
 }
 

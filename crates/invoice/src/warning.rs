@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
+use quorate_protocol::message::Message;
 use quorate_protocol::wire::{Ballot, ItemError, Payment, Warning};
-use quorate_protocol::{Rules, Value};
+use quorate_protocol::{Rules, Value, command};
 
 pub use crate::finding::Rank;
 use crate::{Finding, id, listed};
@@ -26,7 +27,12 @@ pub fn decisive(payment: &Payment) -> impl Iterator<Item = &Warning> {
 }
 
 /// Warns if a ballot has votes for another value than this one.
-pub fn dissent(rules: &Rules, ballot: &Ballot, value: &Value) -> Option<Warning> {
+pub fn dissent(
+    rules: &Rules,
+    ballot: &Ballot,
+    value: &Value,
+    account: Option<&str>,
+) -> Option<Warning> {
     let own = Some(value.into());
     let other = &ballot.tally.iter().find(|it| it.value != own)?.value;
     let voters = ballot.trustees.iter().filter(|it| it.choice == *other);
@@ -37,21 +43,44 @@ pub fn dissent(rules: &Rules, ballot: &Ballot, value: &Value) -> Option<Warning>
         rules.words(&Value::try_from(other.as_ref()?).ok()?)
     );
     if rules.settlement().shares_markers() {
+        let again = command!(on account, "quorate vote --again {}", tx_id);
         message += &format!(
             ". If that vote is the wrong one, do not vote in this ballot. Instead, have all trustees \
-             run `quorate vote --again {tx_id}` with the right --call and --amount. Only one of the \
-             two ballots can then be paid"
+             run {again} with the right --call and --amount. Only one of the two ballots can then \
+             be paid"
         );
     }
     Some(Finding::Dissent.warning(message))
 }
 
+/// A warning with any reason. [`Finding::warning`] is for the reasons that this version declares.
+pub fn warning(reason: &str, message: impl Into<Message>) -> Warning {
+    let Message { text, mentions } = message.into();
+    Warning {
+        reason: reason.to_owned(),
+        message: text,
+        mentions,
+    }
+}
+
+/// The message of a warning with its facts.
+pub fn message_of(warning: &Warning) -> Message {
+    Message::new(&warning.message, &warning.mentions)
+}
+
+/// The same warning as one about a call of a batch.
+pub fn of_call(number: u32, found: &Warning) -> Warning {
+    warning(&found.reason, Message::of_call(number, message_of(found)))
+}
+
 /// The refusal of one item.
-pub fn item_error(field: &str, reason: &str, message: impl ToString) -> ItemError {
+pub fn item_error(field: &str, reason: &str, message: impl Into<Message>) -> ItemError {
+    let Message { text, mentions } = message.into();
     ItemError {
         field: field.to_owned(),
         reason: reason.to_owned(),
-        message: message.to_string(),
+        message: text,
+        mentions,
     }
 }
 
@@ -109,7 +138,8 @@ fn warn_of_equal<K: Eq + Hash>(
         }
     }
     // A batch that repeats one of its own calls can also repeat another request.
-    let is_repeated = |it: &Warning| it.reason == finding && !it.message.starts_with("call ");
+    let is_repeated =
+        |known: &Warning| known.reason == finding && message_of(known).call().is_none();
     for group in groups.values() {
         for &at in group {
             let others = group.iter().map(|other| &payments[*other].tx_id);

@@ -17,9 +17,8 @@ mod simulator;
 mod waiting;
 
 use clap::Subcommand;
-use quorate_console::{
-    args, client, contexts, failure, files, output, proofs, remote, signals, ui,
-};
+use quorate_console::{args, client, contexts, failure, files, output, proofs, remote, signals};
+use quorate_ui as ui;
 
 use self::commands::{dev, sim, test_byzantine};
 pub use self::network_line::hurt_from_line;

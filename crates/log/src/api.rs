@@ -24,8 +24,7 @@ pub enum StoreError {
     #[error("the store is read-only: {0}")]
     ReadOnly(String),
     /// It cannot be reached at the moment.
-    // A store that wraps another passes that store's error on as text.
-    #[error("the store is unavailable: {}", .0.trim_start_matches("the store is unavailable: "))]
+    #[error("the store is unavailable: {0}")]
     Unavailable(String),
     /// It belongs to another cluster.
     #[error("the store belongs to cluster {found}, not to {expected}: use another data directory")]

@@ -61,7 +61,7 @@ async fn not_ready(node: &NodeHandle, cause: Cause) {
     let found = causes.iter().find(|found| found["cause"] == cause.word());
     let found = found.unwrap_or_else(|| panic!("no {} in {body}", cause.word()));
     assert!(!found["detail"].as_str().unwrap().is_empty());
-    assert_eq!(found["do"], cause.advice());
+    assert_eq!(found["do"], cause.advice(None));
     // Not ready, and alive.
     let (status, body) = get(node.health_addr().unwrap(), "/health").await;
     assert_eq!(status, 200, "{body}");

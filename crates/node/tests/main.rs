@@ -1,6 +1,7 @@
 //! Combines all integration tests of this crate into one program, so that it is linked once
 //! and tests that wait can run in parallel.
 
+mod advice;
 mod alerts;
 mod bad_input;
 mod certificates;

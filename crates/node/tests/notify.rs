@@ -74,13 +74,16 @@ impl Receiver {
         change: impl FnOnce(&mut Parts),
     ) -> NodeHandle {
         let path = |name: &str| self.dir.path().join(name).display().to_string();
-        cluster.settings = vec![
+        cluster
+            .settings
+            .retain(|(key, _)| key.starts_with("accounts."));
+        cluster.settings.extend([
             ("notify.url_path".into(), path("url")),
             ("notify.secret_path".into(), path("secret")),
             ("notify.ca_path".into(), path("ca.crt")),
             ("notify.format".into(), format.into()),
             ("node.pages_url".into(), "https://Pay.example.org/q".into()),
-        ];
+        ]);
         let node = cluster.start_with(0, change).await;
         cluster.settings.clear();
         let cursor = cluster.home(0).join("data/notify.cursor");

@@ -17,7 +17,7 @@
 //! - [`proof`] verifies proofs offline.
 //! - [`settlement`], [`attempt`] and [`payment`] define what each chain must supply.
 //! - [`batch`] handles the batches that peers exchange, and [`words`] formats names for messages.
-//! - [`advice`] builds the commands that messages quote.
+//! - [`advice`] builds the commands that messages quote, and [`message`] keeps their facts.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::panic, clippy::expect_used)
@@ -33,8 +33,10 @@ pub mod detector;
 pub mod fsm;
 pub mod ids;
 pub mod log;
+pub mod message;
 pub mod payment;
 pub mod proof;
+pub mod reasons;
 pub mod request;
 pub mod rules;
 pub mod segment;

@@ -7,8 +7,10 @@ use litemap::LiteMap;
 
 use crate::choice::Value;
 use crate::ids::{NodeId, TxId};
+use crate::message::Message;
 use crate::rules::settlement::UnusableValue;
 use crate::wire::{Attachment, RequestAct};
+use crate::{command, compose, reasons};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
@@ -132,13 +134,13 @@ pub enum RequestError {
     /// The cluster does not use protocol 5 yet.
     #[error(
         "requests need protocol version 5, which starts when every trustee has started a node \
-         that supports it: `quorate info` says which trustees have not"
+         that supports it"
     )]
     NotUpgraded,
     /// The cluster does not use protocol 9 yet.
     #[error(
         "batches of calls need protocol version 9, which starts when every trustee has started a \
-         node that supports it: `quorate info` says which trustees have not"
+         node that supports it"
     )]
     NoBatches,
     /// The cluster does not use protocol 9 yet.
@@ -153,9 +155,7 @@ pub enum RequestError {
     /// The request has been released, so nodes may have voted for it.
     #[error(
         "{0} has had enough approvals, so it can no longer be cancelled and may be paid. While it \
-         still waits, its approvers can withdraw their approvals. If it is SUBMITTED, run \
-         `quorate give-up {0}` at once. Neither is certain to stop it, so see \
-         `quorate status {0}`"
+         still waits, its approvers can withdraw their approvals"
     )]
     Released(TxId),
     /// This very request was cancelled.
@@ -186,7 +186,7 @@ pub enum RequestError {
     #[error("a request must expire in the future, and within 90 days")]
     Expiry,
     /// A ballot with this id has been decided.
-    #[error("the id {0} is used up, because its ballot was decided: see `quorate status {0}`")]
+    #[error("the id {0} is used up, because its ballot was decided")]
     IdUsed(TxId),
     /// The member has too many open requests.
     #[error(
@@ -195,7 +195,7 @@ pub enum RequestError {
     )]
     TooMany,
     /// There is no such open request.
-    #[error("{0} has no such open request. It may have ended: see `quorate status {0}`")]
+    #[error("{0} has no such open request. It may have ended")]
     Unknown(TxId),
     /// The trustee already approves another request for this id.
     #[error("this trustee approves another request for {0}: withdraw that approval first")]
@@ -206,22 +206,67 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    /// The error with what to do about it. The log's state cannot word that advice, because each
+    /// trustee's configuration has the name of the account.
+    pub fn with_advice(&self, account: Option<&str>) -> String {
+        self.message(account).text
+    }
+
+    /// The same with its facts, for the error of an item.
+    pub fn message(&self, account: Option<&str>) -> Message {
+        match self {
+            Self::Released(tx_id) => compose!(
+                self,
+                ". If it is ",
+                Message::status("SUBMITTED"),
+                ", ",
+                Message::run(&command!(on account, "quorate give-up {}", tx_id)),
+                " at once. Neither is certain to stop it, so see ",
+                Message::lookup(tx_id, account)
+            ),
+            Self::IdUsed(tx_id) | Self::Unknown(tx_id) => {
+                compose!(self, ": see ", Message::lookup(tx_id, account))
+            }
+            Self::NotUpgraded | Self::NoBatches => compose!(
+                self,
+                ": ",
+                Message::diagnosis(&command!(on account, "quorate info")),
+                " says which trustees have not"
+            ),
+            _ => self.into(),
+        }
+    }
+
     /// A stable, upper-case reason for machines.
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::NotUpgraded | Self::NoBatches | Self::NoCancellations => "UPGRADE_PENDING",
+            Self::NotUpgraded | Self::NoBatches | Self::NoCancellations => reasons::UPGRADE_PENDING,
             Self::NotOwn(_) => "NOT_OWN_REQUEST",
-            Self::Released(_) => "TOO_LATE",
+            Self::Released(_) => reasons::TOO_LATE,
             Self::Cancelled(_) => "CANCELLED",
             Self::Functions => "BAD_FUNCTION",
             Self::Value(_) => "NO_PAYLOAD",
             Self::TooLarge => "CALL_TOO_LARGE",
             Self::Expiry => "BAD_EXPIRY",
-            Self::IdUsed(_) => "ID_USED",
+            Self::IdUsed(_) => reasons::ID_USED,
             Self::TooMany | Self::TooManyCalls => "TOO_MANY_REQUESTS",
-            Self::Unknown(_) => "UNKNOWN_REQUEST",
+            Self::Unknown(_) => reasons::UNKNOWN_REQUEST,
             Self::OtherApproval(_) => "OTHER_APPROVAL",
-            Self::Banned(_) => "BANNED",
+            Self::Banned(_) => reasons::BANNED,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_for_a_refusal_names_the_account() {
+        let tx_id = TxId::new("rent").unwrap();
+        let late = RequestError::Released(tx_id.clone()).with_advice(Some("sol"));
+        assert!(late.contains("`quorate give-up rent --account sol`"));
+        let used = RequestError::IdUsed(tx_id).with_advice(None);
+        assert!(used.ends_with("was decided: see `quorate status rent`"));
     }
 }

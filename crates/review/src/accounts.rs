@@ -9,10 +9,11 @@ use prost::Message as _;
 use quorate_client::Error;
 use quorate_invoice::id::{folded, invoice_number};
 use quorate_invoice::{Finding, Status};
-use quorate_protocol::TxId;
+use quorate_protocol::message::Message;
 use quorate_protocol::wire::{
     GetAddressBookRequest, GetRulesRequest, Payment, RequestItem, RulesDocument,
 };
+use quorate_protocol::{TxId, command, compose};
 use quorate_sheet::Payer;
 
 use crate::notices::Notice;
@@ -66,10 +67,8 @@ pub(crate) async fn compare(session: Session<'_>, mut payments: Vec<&mut Payment
         let client = &client.within(PATIENCE);
         let other = Session { client, ..session };
         let Ok(found) = other.review(&ids).await else {
-            unchecked.push(Notice::new(Finding::AccountUnchecked, format!(
-                "the account {name} did not answer, so this review has not looked for the ids there. \
-                 `quorate doctor --account {name}` says why"
-            )));
+            let why = "did not answer, so this review has not looked for the ids there";
+            unchecked.push(unchecked_account(name, why));
             continue;
         };
         for (payment, review) in payments.iter_mut().zip(found.reviews) {
@@ -81,18 +80,34 @@ pub(crate) async fn compare(session: Session<'_>, mut payments: Vec<&mut Payment
     unchecked
 }
 
+/// The notice that the account `name` was not searched. `why` continues a sentence about it.
+pub(crate) fn unchecked_account(name: &str, why: &str) -> Notice {
+    let doctor = command!(on Some(name), "quorate doctor");
+    let message = compose!(
+        format!("the account {name} {why}: "),
+        Message::diagnosis(&doctor),
+        " says why"
+    );
+    Notice::new(Finding::AccountUnchecked, message)
+}
+
 /// Warns of a payment on the account `name`. A decided one is named even after another such warning.
 fn warn_of(other: &Payment, name: &str, payment: &mut Payment) {
-    let (id, status, what) = (&other.tx_id, &other.status, &other.description);
+    let id = &other.tx_id;
+    let standing = compose!(
+        Message::status(&other.status),
+        format!(" on the account {name} ({})", other.description)
+    );
     let own = payment.tx_id.trim_start_matches(TxId::REPLACES);
     if own != id {
         let how = match folded(own) == folded(id) {
             true => "the id differs only in leading zeros or letter case from",
             false => "the payee and the invoice number are the same as in",
         };
-        payment.warnings.push(Finding::SimilarId.warning(format!(
-            "{how} {id}, which is {status} on the account {name} ({what}). If they are one \
-             invoice, this would pay it twice"
+        payment.warnings.push(Finding::SimilarId.warning(compose!(
+            format!("{how} {id}, which is "),
+            standing,
+            ". If they are one invoice, this would pay it twice"
         )));
     } else if matches!(Status::of(other), Status::Submitted | Status::Confirmed)
         || payment
@@ -100,8 +115,12 @@ fn warn_of(other: &Payment, name: &str, payment: &mut Payment) {
             .iter()
             .all(|it| it.reason != Finding::OtherAccount)
     {
-        payment.warnings.push(Finding::OtherAccount.warning(format!(
-            "this id is also {status} on the account {name} ({what}). An invoice must be paid on one account only"
-        )));
+        payment
+            .warnings
+            .push(Finding::OtherAccount.warning(compose!(
+                "this id is also ",
+                standing,
+                ". An invoice must be paid on one account only"
+            )));
     }
 }

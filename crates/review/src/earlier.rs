@@ -11,13 +11,15 @@ use std::time::Duration;
 
 use quorate_client::Error;
 use quorate_invoice::{Finding, id};
+use quorate_protocol::message::Message;
 use quorate_protocol::state::WITH_SHOWN_IDS;
 use quorate_protocol::wire::{ItemReview, MatchRowsRequest, RequestItem, RowMatch};
+use quorate_protocol::{compose, reasons};
 use quorate_sheet::{Row, Sheet};
 
-use crate::accounts::PATIENCE;
+use crate::accounts::{PATIENCE, unchecked_account};
 use crate::notices::Notice;
-use crate::session::{Session, has_threshold, is_unknown_method, refusal};
+use crate::session::{Session, has_threshold, is_unknown_method};
 
 /// Whether the reviewed value is requested or paid under the reviewed id.
 fn has_value(review: &ItemReview) -> bool {
@@ -34,7 +36,7 @@ fn is_taken(review: &ItemReview) -> bool {
         || review
             .error
             .as_ref()
-            .is_some_and(|it| it.reason == "ID_USED")
+            .is_some_and(|it| it.reason == reasons::ID_USED)
 }
 
 /// Reviews the rows for which `ids` has another id, and returns each review with its row's index.
@@ -66,6 +68,7 @@ async fn review_as(
 pub(crate) async fn under_prefix(
     session: Session<'_>,
     sheet: &Sheet,
+    account: Option<&str>,
     notices: &mut Vec<Notice>,
 ) -> Result<Vec<RowMatch>, Error> {
     let Some(id_prefix) = sheet.id_prefix.clone() else {
@@ -103,10 +106,9 @@ pub(crate) async fn under_prefix(
         };
         let patience = PATIENCE + Duration::from_millis(rows.len() as u64);
         let Ok(found) = other.within(patience).match_rows(request).await else {
-            notices.push(Notice::new(Finding::AccountUnchecked, format!(
-                "the account {name} did not answer or is too old, so rows that it has paid under another \
-                 spelling are not found. `quorate doctor --account {name}` says why"
-            )));
+            let why = "did not answer or is too old, so rows that it has paid under another \
+                       spelling are not found";
+            notices.push(unchecked_account(name, why));
             continue;
         };
         let found = rows.into_iter().zip(found.matches);
@@ -132,11 +134,12 @@ pub(crate) async fn under_prefix(
         if id.is_empty() {
             continue;
         }
-        let [on, flag] = ["on the account", "--account"]
-            .map(|words| place.map_or(String::new(), |name| format!(" {words} {name}")));
-        let message = format!(
-            "{id}{on} pays the same payee in the same asset, and may be this row under another name. If it is, \
-             leave the row out, because both would be paid. See `quorate status {id}{flag}`"
+        let on = place.map_or(String::new(), |name| format!(" on the account {name}"));
+        let message = compose!(
+            format!("{id}{on} pays the same payee in the same asset, "),
+            "and may be this row under another name. If it is, leave the row out, because both \
+             would be paid. See ",
+            Message::lookup(id, place.map(String::as_str).or(account))
         );
         notices.push(Notice {
             row: Some(row.line),
@@ -181,14 +184,11 @@ pub(crate) async fn adopt(
             // Another payee may have an invoice with the same number.
             _ if is_shown_paid || is_derived && !has_value(&stored) => continue,
             (true, true) if !is_stored_paid => {
-                shown.error = Some(refusal(
-                    "SAME_INVOICE",
-                    format!(
-                        "this row's cell stores {id}, and both that id and the shown one are in use. \
-                     Compare the two with `quorate status`. If they are one invoice, all trustees \
+                shown.error = Some(Finding::SameInvoice.refusal(format!(
+                    "this row's cell stores {id}, and both that id and the shown one are in use. \
+                     Look both up and compare them. If they are one invoice, all trustees \
                      must decline one of them"
-                    ),
-                ));
+                )));
                 continue;
             }
             (_, true) => {
@@ -221,10 +221,9 @@ pub(crate) async fn adopt(
         };
         let first = *firsts.entry(id).or_insert(row.line);
         if first != row.line {
-            review.error = Some(refusal(
-                "SAME_INVOICE",
-                format!("row {first} has the id {id} too. If this row is a duplicate, delete it"),
-            ));
+            review.error = Some(Finding::SameInvoice.refusal(format!(
+                "row {first} has the id {id} too. If this row is a duplicate, delete it"
+            )));
         }
         if let Some(why) = reasons.get(&at) {
             let message = format!("{} is read as {id}, because {why}", row.item.tx_id);

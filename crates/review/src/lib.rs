@@ -12,11 +12,11 @@ mod plan;
 mod rules;
 mod session;
 
-pub use notices::{Group, Notice, groups, lines_of, merged, warnings_of};
+pub use notices::{Group, Notice, NoticeKind, groups, lines_of, merged, warnings_of};
 pub use plan::{Entry, Plan, Source};
 pub use rules::{rules_warnings, start_warning};
 pub use session::{
-    Answered, CHUNK, Interrupted, Pick, Session, Skipped, exact, has_threshold, is_open,
+    Answered, CHUNK, Held, Interrupted, Pick, Session, Skipped, exact, has_threshold, is_open,
     is_unconfirmed, transaction_hash,
 };
 

@@ -5,14 +5,33 @@ use std::fmt;
 
 use quorate_invoice::Finding;
 use quorate_invoice::listed;
-use quorate_invoice::warning::{Rank, rank};
+use quorate_invoice::warning::{Rank, message_of, rank, warning};
+use quorate_protocol::compose;
+use quorate_protocol::message::Message;
 use quorate_protocol::wire::{CallLine, CallReview, NameSource, Payment, Warning};
+
+/// Where a notice comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum NoticeKind {
+    /// A finding about a payment, a file or the totals.
+    Warning,
+    /// A finding that leaves doubt about what a file means.
+    Doubt,
+    /// An anomaly signal.
+    Signal,
+    /// What payments cost beside their amounts and fees.
+    Cost,
+    /// A ruling of a policy that is enforced.
+    Policy,
+    /// A ruling that has no effect, because the policy only reports.
+    ReportedPolicy,
+}
 
 /// A warning, an anomaly signal or a ruling of the policy.
 #[derive(Clone, Debug)]
 pub struct Notice {
-    /// `warning`, `doubt`, `signal`, `cost`, or words that begin with `policy`.
-    pub kind: &'static str,
+    /// Where it comes from.
+    pub kind: NoticeKind,
     /// A stable reason.
     pub reason: String,
     /// The payment's id. It is empty if the notice is about the file or the totals.
@@ -20,17 +39,17 @@ pub struct Notice {
     /// The row of the file, if it is about one.
     pub row: Option<usize>,
     /// A human-readable description.
-    pub message: String,
+    pub message: Message,
 }
 
 impl Notice {
-    pub(crate) fn new(reason: impl ToString, message: impl ToString) -> Self {
+    pub(crate) fn new(reason: impl ToString, message: impl Into<Message>) -> Self {
         Self {
-            kind: "warning",
+            kind: NoticeKind::Warning,
             reason: reason.to_string(),
             tx_id: String::new(),
             row: None,
-            message: message.to_string(),
+            message: message.into(),
         }
     }
 
@@ -43,7 +62,7 @@ impl Notice {
         let notice = |(cost, ids): (_, Vec<_>)| {
             let each = if ids.len() > 1 { "each of " } else { "" };
             Self {
-                kind: "cost",
+                kind: NoticeKind::Cost,
                 ..Self::new(
                     Finding::Cost,
                     format!("for {each}{}, {cost}", listed(ids, 5)),
@@ -51,6 +70,15 @@ impl Notice {
             }
         };
         all.into_iter().map(notice).collect()
+    }
+
+    /// The row and the id that come before the message in a list of several payments.
+    pub fn place(&self) -> String {
+        match (&*self.tx_id, self.row) {
+            ("", _) => String::new(),
+            (id, None) => format!("{id}: "),
+            (id, Some(row)) => format!("row {row}, {id}: "),
+        }
     }
 
     /// Everything that the node says against a payment.
@@ -64,12 +92,12 @@ impl Notice {
         let warnings = warnings_of(payment).into_iter().map(|it| {
             notice(
                 if payment.signals.contains(it) {
-                    "signal"
+                    NoticeKind::Signal
                 } else {
-                    "warning"
+                    NoticeKind::Warning
                 },
                 &it.reason,
-                &it.message,
+                message_of(it),
             )
         });
         let rulings = payment
@@ -79,12 +107,12 @@ impl Notice {
             .map(|it| {
                 notice(
                     if it.enforced {
-                        "policy"
+                        NoticeKind::Policy
                     } else {
-                        "policy (only reported)"
+                        NoticeKind::ReportedPolicy
                     },
                     &it.result,
-                    &it.message,
+                    Message::new(&it.message, &it.mentions),
                 )
             });
         warnings.chain(rulings).collect()
@@ -136,20 +164,23 @@ fn gather<T, K: Ord>(items: impl IntoIterator<Item = T>, key: impl Fn(&T) -> K) 
     all
 }
 
-/// The number and the rest of a message about one call of a batch.
-fn of_call(message: &str) -> Option<(u16, &str)> {
-    let (number, rest) = message.strip_prefix("call ")?.split_once(": ")?;
-    Some((number.parse().ok()?, rest))
+/// What a message says, whichever call it is about.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Gist {
+    is_about_a_call: bool,
+    text: String,
 }
 
-/// What a message says, whichever call it is about.
-fn gist(message: &str) -> (bool, &str) {
-    of_call(message).map_or((false, message), |it| (true, it.1))
+fn gist(message: &Message) -> Gist {
+    Gist {
+        is_about_a_call: message.call().is_some(),
+        text: message.without_call().text,
+    }
 }
 
 /// Counts and numbers the calls that messages are about, as in "5 calls (1 to 4, 7)".
-fn calls<'a>(messages: impl Iterator<Item = &'a String>) -> Option<String> {
-    let mut numbers = Vec::from_iter(messages.filter_map(|it| Some(of_call(it)?.0)));
+fn calls<'a>(messages: impl Iterator<Item = &'a Message>) -> Option<String> {
+    let mut numbers = Vec::from_iter(messages.filter_map(Message::call));
     numbers.sort_unstable();
     numbers.dedup();
     let runs = numbers
@@ -170,18 +201,19 @@ fn calls<'a>(messages: impl Iterator<Item = &'a String>) -> Option<String> {
 }
 
 /// One message for several with the same gist.
-fn once<'a>(mut messages: impl Iterator<Item = &'a String> + Clone) -> String {
+fn once<'a>(mut messages: impl Iterator<Item = &'a Message> + Clone) -> Message {
     let calls = calls(messages.clone()).map(|it| it + ": ");
-    calls.unwrap_or_default() + messages.next().map_or("", |it| gist(it).1)
+    let gist = messages.next().map(Message::without_call);
+    compose!(calls.unwrap_or_default(), gist.unwrap_or_default())
 }
 
 /// The warnings of one payment, with one warning for what several of its calls repeat. This is only
 /// for display, because `ShownWarnings` must count every repetition.
 pub fn merged<'a>(warnings: impl IntoIterator<Item = &'a Warning>) -> Vec<Warning> {
-    let all = gather(warnings, |&it| (&it.reason, gist(&it.message)));
-    Vec::from_iter(all.iter().map(|same| Warning {
-        reason: same[0].reason.clone(),
-        message: once(same.iter().map(|it| &it.message)),
+    let all = gather(warnings, |&it| (&it.reason, gist(&message_of(it))));
+    Vec::from_iter(all.iter().map(|same| {
+        let messages = Vec::from_iter(same.iter().copied().map(message_of));
+        warning(&same[0].reason, once(messages.iter()))
     }))
 }
 
@@ -208,7 +240,11 @@ fn merge(same: &[&Notice], most: usize) -> Notice {
         same.iter().partition(|it| it.tx_id == same[0].tx_id);
     let mut message = once(own.iter().map(|it| &it.message));
     if !others.is_empty() {
-        message += &format!(" ({} times, also for {})", same.len(), places(others, most));
+        message.push(format!(
+            " ({} times, also for {})",
+            same.len(),
+            places(others, most)
+        ));
     }
     Notice {
         message,
@@ -218,11 +254,7 @@ fn merge(same: &[&Notice], most: usize) -> Notice {
 
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&*self.tx_id, self.row) {
-            ("", _) => f.write_str(&self.message),
-            (id, None) => write!(f, "{id}: {}", self.message),
-            (id, Some(row)) => write!(f, "row {row}, {id}: {}", self.message),
-        }
+        write!(f, "{}{}", self.place(), self.message.text)
     }
 }
 
@@ -305,10 +337,10 @@ mod tests {
 
     #[test]
     fn a_repeated_warning_appears_once_and_hides_no_other() {
-        let payment = |tx_id: &str, calls: &[(u8, &str)]| Payment {
+        let payment = |tx_id: &str, calls: &[(u32, &str)]| Payment {
             tx_id: tx_id.into(),
             signals: Vec::from_iter(calls.iter().map(|(number, text)| {
-                Finding::LookalikePayee.warning(format!("call {number}: {text}"))
+                Finding::LookalikePayee.warning(Message::of_call(*number, text))
             })),
             ..Payment::default()
         };

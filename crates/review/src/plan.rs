@@ -2,13 +2,15 @@
 
 use quorate_client::Error;
 use quorate_invoice::Finding;
-use quorate_invoice::warning::{compare, decisive, rank};
+use quorate_invoice::warning::{compare, decisive, message_of, rank};
+use quorate_protocol::message::Message;
 use quorate_protocol::wire::{
     ItemError, ItemReview, Payment, RequestAct, RequestItem, ShownWarnings, Total,
 };
+use quorate_protocol::{compose, reasons};
 use quorate_sheet::{Note, Sheet};
 
-use crate::notices::Notice;
+use crate::notices::{Notice, NoticeKind};
 use crate::session::{Pick, Session, Skipped, exact, has_threshold, is_open, refusal};
 use crate::{accounts, earlier};
 
@@ -67,7 +69,9 @@ impl Plan {
             Source::File(sheet) => {
                 let (mut sheet, payer) = (sheet.clone(), accounts::payer(session).await?);
                 sheet.round(&payer);
-                matches = earlier::under_prefix(session, &sheet, &mut plan.notices).await?;
+                let account = Some(&*payer.account).filter(|name| !name.is_empty());
+                matches =
+                    earlier::under_prefix(session, &sheet, account, &mut plan.notices).await?;
                 let mut items = Vec::from_iter(sheet.rows.iter().map(|it| it.item.clone()));
                 for (item, found) in items.iter_mut().zip(&matches) {
                     item.tx_id.clone_from(&found.tx_id);
@@ -140,7 +144,7 @@ impl Plan {
             reviewed
                 .warnings
                 .iter()
-                .map(|it| Notice::new(&it.reason, &it.message)),
+                .map(|it| Notice::new(&it.reason, message_of(it))),
         );
         if matches!(act, RequestAct::Request | RequestAct::Approve) {
             let payments = Vec::from_iter(plan.entries.iter_mut().map(|it| &mut it.payment));
@@ -178,11 +182,11 @@ impl Plan {
             self.notices.extend(warnings.map(|(reason, note)| Notice {
                 row: note.line,
                 kind: if reason.is_doubt() {
-                    "doubt"
+                    NoticeKind::Doubt
                 } else {
-                    "warning"
+                    NoticeKind::Warning
                 },
-                ..Notice::new(reason, note)
+                ..Notice::new(reason, note.with_place())
             }));
             self.doubts = self
                 .notices
@@ -248,7 +252,7 @@ fn obstacle(act: RequestAct, is_file: bool, review: &ItemReview) -> Option<ItemE
         let reasons: Vec<_> = declines
             .map(|it| format!("{}: \"{}\"", it.node_id, it.reason))
             .collect();
-        return (is_file && own.own_answer() == RequestAct::Decline).then(|| refusal("DECLINED", format!(
+        return (is_file && own.own_answer() == RequestAct::Decline).then(|| refusal(reasons::DECLINED, format!(
             "this trustee has declined the request ({}). A file never overrules that, so review {} by itself",
             reasons.join(", "), own.tx_id
         )));
@@ -267,14 +271,17 @@ fn obstacle(act: RequestAct, is_file: bool, review: &ItemReview) -> Option<ItemE
         );
         return Some(refusal(
             "DIFFERENT",
-            format!("the request has another value\n    expected:  {own}{others}"),
+            format!("the request differs from yours\n    expected:  {own}{others}"),
         ));
     }
     Some(match own.request {
-        Some(_) => refusal("ENDED", format!("the request has ended as {}", own.status)),
+        Some(_) => refusal(
+            "ENDED",
+            compose!("the request has ended as ", Message::status(&own.status)),
+        ),
         None => refusal(
             "NOT_REQUESTED",
-            "this id has no open request: check its spelling in `quorate inbox`",
+            "this id has no open request: check its spelling in the inbox",
         ),
     })
 }

@@ -1,14 +1,14 @@
 //! Warns about a proposed change of the rules.
 
-use quorate_protocol::Rules;
 use quorate_protocol::attempt::Exclusion;
 use quorate_protocol::state::WITH_HELD_CHANGES;
 use quorate_protocol::wire::SilencePolicy;
 use quorate_protocol::words::weak_threshold;
+use quorate_protocol::{Rules, command};
 
 /// Warnings about rules that are valid but risky. `protocol` is the version in force, or 0 if the
 /// node is too old to say.
-pub fn rules_warnings(next: &Rules, protocol: u32) -> Vec<String> {
+pub fn rules_warnings(next: &Rules, protocol: u32, account: Option<&str>) -> Vec<String> {
     let (n, t) = (next.total(), next.threshold());
     let new = next
         .previous()
@@ -30,13 +30,13 @@ pub fn rules_warnings(next: &Rules, protocol: u32) -> Vec<String> {
     all.extend(settings_warnings(next));
     all.extend(fork_warning(next, protocol));
     all.extend(limit_warning(next));
-    all.extend(account_warnings(next));
+    all.extend(account_warnings(next, account));
     all.extend(start_warning(next));
     all
 }
 
 /// What follows from a new address or a new starting point.
-fn account_warnings(next: &Rules) -> Vec<String> {
+fn account_warnings(next: &Rules, account: Option<&str>) -> Vec<String> {
     let Some(now) = next.previous() else {
         return Vec::new();
     };
@@ -47,9 +47,14 @@ fn account_warnings(next: &Rules) -> Vec<String> {
             Some(_) => "Later deposits stay behind, and so do those that the handover leaves out",
             None => "There is no handover, so all money stays behind",
         };
+        let recover = command!(
+            on account,
+            "quorate chain recover plan --epoch {} --config FILE --to ADDRESS",
+            epoch
+        );
         all.push(format!(
-            "the account moves from {old} to {new}. {behind}. Move that money with `quorate chain \
-             recover plan --epoch {epoch}`, and give every payer the new address"
+            "the account moves from {old} to {new}. {behind}. Move that money with {recover}, \
+             and give every payer the new address"
         ));
         let names = Vec::from_iter(now.members().map(|it| it.node_id.as_str())).join(", ");
         all.push(format!(
@@ -61,11 +66,15 @@ fn account_warnings(next: &Rules) -> Vec<String> {
     if next.starts_afresh() && next.handover().is_none() {
         all.push(match now.chain().start.is_empty() {
             true => "vote for a first starting point only if this account has never paid. If a \
-                     lost part of the replicated log has named one, payments can be made twice",
-            false => "a new starting point can pay twice if a part of the replicated log was lost. \
-                      First make sure that no earlier transaction can execute any more, and compare \
-                      the account's history with `quorate export`",
-        }.into());
+                lost part of the replicated log has named one, payments can be made twice"
+                .to_owned(),
+            false => format!(
+                "a new starting point can pay twice if a part of the replicated log was lost. \
+                 First make sure that no earlier transaction can execute any more, and compare \
+                 the account's history with {}",
+                command!(on account, "quorate export")
+            ),
+        });
     }
     all
 }

@@ -3,13 +3,15 @@
 use quorate_client::{Client, Error};
 use quorate_invoice::Status;
 use quorate_invoice::warning::item_error;
+use quorate_protocol::message::Message;
+use quorate_protocol::reasons;
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{
     AnswerRequestsRequest, AnswerResult, ApproveUnlessDeclinedRequest, ApproveWithPasskeyRequest,
     AttachedValue, CancelRequestsRequest, CreateChallengeRequest, CreateChallengeResponse,
     CreateRequestsRequest, CreateRequestsResponse, ExtendRunRequest, ItemError, PasskeyAssertion,
-    Payment, RequestAct, RequestItem, RequestName, ReviewRequest, ReviewResponse, RunId,
-    Submission,
+    Payment, PolicyRuling, RequestAct, RequestItem, RequestName, ReviewRequest, ReviewResponse,
+    RunId, Submission,
 };
 use tonic::Code;
 
@@ -95,6 +97,14 @@ pub struct Skipped {
     pub error: ItemError,
 }
 
+/// An approval that the trustee's policy holds.
+pub struct Held {
+    /// The request's id.
+    pub tx_id: String,
+    /// What the request waits for.
+    pub ruling: PolicyRuling,
+}
+
 /// What became of the answers to some requests.
 #[derive(Default)]
 pub struct Answered {
@@ -104,8 +114,8 @@ pub struct Answered {
     pub paid: usize,
     /// How many of those are not yet confirmed.
     pub unconfirmed: usize,
-    /// The ids that the trustee's policy holds, each with what it waits for.
-    pub held: Vec<(String, String)>,
+    /// The approvals that the trustee's policy holds.
+    pub held: Vec<Held>,
     /// The answers that had no effect.
     pub skipped: Vec<Skipped>,
     /// Those of the skipped requests that have a new warning since their review.
@@ -117,7 +127,10 @@ impl Answered {
         for (pick, result) in picks.iter().zip(results) {
             let tx_id = pick.name.tx_id.clone();
             match result.error {
-                None if !result.held.is_empty() => self.held.push((tx_id, result.held)),
+                None if result.hold.is_some() => self.held.push(Held {
+                    tx_id,
+                    ruling: result.hold.unwrap_or_default(),
+                }),
                 None => self.recorded.extend(result.payment),
                 // The others were faster, and the outcome is the one that this trustee wants.
                 Some(_)
@@ -129,7 +142,9 @@ impl Answered {
                         usize::from(result.payment.as_ref().is_some_and(is_unconfirmed));
                 }
                 Some(error) => {
-                    let outdated = result.payment.filter(|_| error.reason == "REVIEW_OUTDATED");
+                    let outdated = result
+                        .payment
+                        .filter(|_| error.reason == reasons::REVIEW_OUTDATED);
                     self.outdated.extend(outdated.map(|it| exact(&it, "")));
                     self.skipped.push(Skipped {
                         tx_id,
@@ -251,8 +266,8 @@ impl Session<'_> {
                 .await
             {
                 Err(it)
-                    if is_unknown_method(&it) || it.reason().as_deref() == Some("NOT_YOUR_RUN") => {
-                }
+                    if is_unknown_method(&it)
+                        || it.reason().as_deref() == Some(reasons::NOT_YOUR_RUN) => {}
                 answer => return Ok(answer?.requests.unwrap_or_default()),
             }
         }
@@ -348,6 +363,6 @@ pub(crate) fn is_unknown_method(error: &Error) -> bool {
     matches!(error, Error::Status(it) if matches!(it.code(), Code::Unimplemented | Code::PermissionDenied))
 }
 
-pub(crate) fn refusal(reason: &str, message: impl ToString) -> ItemError {
+pub(crate) fn refusal(reason: &str, message: impl Into<Message>) -> ItemError {
     item_error("tx_id", reason, message)
 }

@@ -65,7 +65,7 @@ pub enum ConfigError {
     #[error(
         "{place}: {key} is {configured}, but the rules document says {ruled}. Correct the \
          configuration, or pin the intended rules. If the rules have changed, ask a trustee for \
-         the current ones (`quorate rules export`)"
+         the current ones, which `quorate rules export -o FILE` writes"
     )]
     Mismatch {
         /// Where the value is set.

@@ -5,6 +5,8 @@ use std::ops::Range;
 
 use quorate_invoice::amount::is_sat;
 use quorate_invoice::{listed, quoted};
+use quorate_protocol::compose;
+use quorate_protocol::message::Message;
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{Asset, ChainTarget, ItemReview};
 
@@ -502,32 +504,44 @@ impl<'a> Judge<'a> {
         let (place, noun) = (&label.place, if rows.len() == 1 { "row" } else { "rows" });
         let paid = format!("but {noun} {} would be paid", listed(rows, 5));
         let advice = match others.is_empty() {
-            true => "Take the rows out of the file if they must be paid elsewhere",
+            true => "Take the rows out of the file if they must be paid elsewhere".into(),
             false => {
-                "Give each account its own file, or list all accounts in your context and name \
-                      each row's account in a column account (or --column account=HEADING)"
+                compose!(
+                    "Give each account its own file, or list all accounts in your context and name \
+                      each row's account in a column account (or ",
+                    Message::heading("account"),
+                    ")"
+                )
             }
         };
         let found = match (kind, quoted(name)) {
-            (Kind::Network, name) => format!(
-                "the network {name}, {paid} on the chain {}. {advice}",
-                chain.chain_id
+            (Kind::Network, name) => compose!(
+                format!(
+                    "the network {name}, {paid} on the chain {}. ",
+                    chain.chain_id
+                ),
+                advice
             ),
-            (Kind::Account, name) => format!(
-                "the account {name}, {paid} from {}. {advice}",
-                format!("{account} {}", chain.account).trim()
+            (Kind::Account, name) => compose!(
+                format!("the account {name}, {paid} from "),
+                format!("{account} {}", chain.account).trim(),
+                ". ",
+                advice
             ),
-            (_, unit) => format!(
-                "{}, {paid} in {symbol}. Quorate converts no amounts, so convert them yourself or correct the asset",
+            (_, unit) => compose!(
                 if name == "¤" {
                     "a currency".to_owned()
                 } else {
                     format!("the unit {unit}")
-                }
+                },
+                format!(", {paid} in {symbol}. "),
+                "Quorate converts no amounts, so convert them yourself or correct the asset"
             ),
         };
-        Note::of_file(format!(
-            "{place} names {found}. If the payments are right as they are, correct or remove that name"
+        Note::of_file(compose!(
+            format!("{place} names "),
+            found,
+            ". If the payments are right as they are, correct or remove that name"
         ))
     }
 }

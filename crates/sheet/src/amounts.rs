@@ -4,6 +4,9 @@
 use quorate_invoice::Finding;
 use quorate_invoice::amount::{self, Mark, SPACES, Written};
 use quorate_invoice::quoted;
+use quorate_protocol::compose;
+use quorate_protocol::message::Message;
+use quorate_protocol::wire::InputOption;
 
 use crate::grid::{Cell, Kind, Line};
 use crate::header::Layout;
@@ -13,7 +16,7 @@ use crate::workbook::format::{DIGITS, shown};
 pub(crate) struct Amounts<'a> {
     layout: &'a Layout<'a>,
     /// The file's decimal mark, and how it is known.
-    mark: Option<(Mark, String)>,
+    mark: Option<(Mark, Message)>,
     /// Whether the column after the amounts has a number in every row, as a column of codes does.
     has_numbers_beside: bool,
     /// Whether that column counts the rows of an Airdrop file, and so has no parts of amounts.
@@ -32,13 +35,13 @@ impl<'a> Amounts<'a> {
             let mark = cell.text.parse::<Written>().ok()?.only_mark()?;
             Some((
                 mark,
-                format!("{} in row {}", quoted(&cell.text), line.number),
+                format!("{} in row {}", quoted(&cell.text), line.number).into(),
             ))
         };
         let given = layout
             .options
             .decimal_mark
-            .map(|mark| (mark, "--decimal-mark".to_owned()));
+            .map(|mark| (mark, Message::input(InputOption::DecimalMark)));
         let next = columns.position("amount").map_or(0, |at| at + 1);
         let has_number = |line: &Line| {
             line.get(next)
@@ -74,15 +77,16 @@ impl<'a> Amounts<'a> {
         line: &Line,
         warnings: &mut Warnings,
     ) -> Result<(String, String), Note> {
-        let note = |message: String| self.layout.columns.note(line.number, "amount", message);
+        let note = |message: Message| self.layout.columns.note(line.number, "amount", message);
         let cell = self.layout.columns.cell(line, "amount");
         let cell = cell
             .ok_or_else(|| note("the amount is missing. Fill it in, or delete the row".into()))?;
         if cell.kind != Kind::Text {
-            return number(cell).map_err(note);
+            return number(cell).map_err(|why| note(why.into()));
         }
         let warn = &mut |reason, message| warnings.push((reason, note(message)));
-        self.check_whole(line, cell, warn).map_err(note)?;
+        self.check_whole(line, cell, &mut |reason, text| warn(reason, text.into()))
+            .map_err(|why| note(why.into()))?;
         self.text(&shown(cell).map_err(|why| note(why.into()))?, warn)
             .map_err(note)
     }
@@ -90,18 +94,25 @@ impl<'a> Amounts<'a> {
     fn text(
         &self,
         text: &str,
-        warn: &mut impl FnMut(Finding, String),
-    ) -> Result<(String, String), String> {
+        warn: &mut impl FnMut(Finding, Message),
+    ) -> Result<(String, String), Message> {
         let (written, shown): (Written, _) = (text.parse()?, quoted(text));
         let (mark, source) = self
             .mark
-            .as_ref()
-            .map_or((Mark::Point, ""), |(mark, source)| (*mark, source));
+            .clone()
+            .unwrap_or((Mark::Point, Message::default()));
         let name = mark.name();
+        let evidence = || {
+            compose!(
+                format!("decimal mark is a {name} according to "),
+                source.clone()
+            )
+        };
         let number = written.with(mark).ok_or_else(|| {
-            format!(
-                "{shown} has another number format than the file, whose decimal mark is a {name} \
-                 according to {source}. Write all amounts in one format"
+            compose!(
+                format!("{shown} has another number format than the file, whose "),
+                evidence(),
+                ". Write all amounts in one format"
             )
         })?;
         if let Some((point, comma)) = written
@@ -111,30 +122,33 @@ impl<'a> Amounts<'a> {
             let groups_thousands = text.contains(',') == (mark == Mark::Point);
             // Programs separate cells with commas only where the point is the decimal mark.
             let has_commas = self.layout.table.separator == Some(b',');
+            let reading = compose!(
+                format!("the amount {shown} is read as {number}, because the "),
+                evidence()
+            );
             match (self.mark.is_some(), groups_thousands) {
                 (true, true) => warn(
                     Finding::NumberFormat,
-                    format!(
-                        "the amount {shown} is read as {number}, because the decimal mark is a {name} \
-                     according to {source}. If that is right, write {number} or add --decimal-mark {name}"
+                    compose!(
+                        reading,
+                        format!(". If that is right, write {number} or choose "),
+                        Message::input(InputOption::DecimalMark),
+                        format!(" {name}")
                     ),
                 ),
                 (true, false) if has_commas == (mark == Mark::Point) => {}
-                (true, false) => warn(
-                    Finding::AmbiguousAmount,
-                    format!(
-                        "the amount {shown} is read as {number}, because the decimal mark is a {name} \
-                     according to {source}"
-                    ),
-                ),
+                (true, false) => warn(Finding::AmbiguousAmount, reading),
                 (false, false) if has_commas => warn(
                     Finding::AmbiguousAmount,
-                    amount::doubt(text).unwrap_or_default(),
+                    amount::doubt(text).unwrap_or_default().into(),
                 ),
                 (false, _) => {
-                    return Err(format!(
-                        "the amount {shown} is ambiguous. Add --decimal-mark point if it means \
-                         {point}, or --decimal-mark comma if it means {comma}"
+                    return Err(compose!(
+                        format!("the amount {shown} is ambiguous. Choose "),
+                        Message::input(InputOption::DecimalMark),
+                        format!(" point if it means {point}, or "),
+                        Message::input(InputOption::DecimalMark),
+                        format!(" comma if it means {comma}")
                     ));
                 }
             }

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use quorate_invoice::Finding;
 use quorate_invoice::{listed, quoted};
+use quorate_protocol::compose;
+use quorate_protocol::message::{Fact, Message};
 use quorate_protocol::wire::request_item::What;
-use quorate_protocol::wire::{ItemError, ItemReview};
+use quorate_protocol::wire::{InputOption, ItemError, ItemReview};
 
 use crate::agreement::{self, Payer};
 use crate::grid::{HEADER_WITHIN, Line, MAX_FILE_LEN, MAX_ROWS, Table};
@@ -125,7 +127,13 @@ impl Sheet {
                 && error.field == "amount"
                 && let Some(amount) = rounded(order, payer)
             {
-                error.message += &format!(". Correct it, or add --round-down to pay {amount}");
+                compose!(
+                    ". Correct it, or ",
+                    Message::input(InputOption::RoundDown),
+                    " to pay ",
+                    amount
+                )
+                .append_to(&mut error.message, &mut error.mentions);
             }
         }
     }
@@ -136,7 +144,8 @@ impl Sheet {
             "tx_id" => self.columns.key(),
             other => other,
         };
-        self.columns.note(line, name, &error.message)
+        self.columns
+            .note(line, name, Message::new(&error.message, &error.mentions))
     }
 }
 
@@ -219,9 +228,10 @@ pub(crate) fn tables(
     } else if bytes.starts_with(b"\xd0\xcf\x11\xe0") {
         Err(Note::damaged("it is an old xls file, or it has a password"))
     } else if worksheet.is_some() {
-        Err(Note::of_file(
-            "a CSV file has no worksheets. Leave out --sheet",
-        ))
+        Err(Note::of_file(compose!(
+            "a CSV file has no worksheets. Leave out ",
+            Message::input(InputOption::Worksheet)
+        )))
     } else {
         Ok(vec![csv::read(bytes, is_header)?])
     }
@@ -240,10 +250,13 @@ fn choose(tables: &[Table], options: &Options) -> Result<(usize, usize), Note> {
     Err(Note::of_file(
         match (found.next(), found.next(), &options.worksheet) {
             (Some(only), None, _) => return Ok(only),
-            (Some((one, _)), Some((other, _)), _) => format!(
-                "the worksheets {} and {} both have payments. Choose one with --sheet",
-                quoted(&tables[one].name),
-                quoted(&tables[other].name)
+            (Some((one, _)), Some((other, _)), _) => compose!(
+                format!(
+                    "the worksheets {} and {} both have payments. Choose one with ",
+                    quoted(&tables[one].name),
+                    quoted(&tables[other].name)
+                ),
+                Message::input(InputOption::Worksheet)
             ),
             (None, _, Some(name)) if widest.is_none() => format!(
                 "the worksheet {} is missing, hidden or empty. Choose one of {}",
@@ -255,15 +268,24 @@ fn choose(tables: &[Table], options: &Options) -> Result<(usize, usize), Note> {
                         .map(|it| quoted(&it.name)),
                     20
                 )
-            ),
-            (None, ..) => format!(
+            )
+            .into(),
+            (None, ..) => compose!(
                 "the file has no header that names the columns id, payee, amount and asset, or the \
-             columns id and value.{} Add such a row, or name your own headings, as in --column \
-             payee=Vendor --column amount=Sum. With --asset and --id-prefix, the file needs no \
-             columns for the asset and the id",
+                 columns id and value.",
                 widest
-                    .map(|it| format!(" Row {} is {}.", it.number, it.excerpt()))
-                    .unwrap_or_default()
+                    .map(|line| format!(" Row {} is {}.", line.number, line.excerpt()))
+                    .unwrap_or_default(),
+                " Add such a row, or name your own headings with ",
+                Message::mention(
+                    "--column, as in --column payee=Vendor --column amount=Sum",
+                    Fact::Input(InputOption::Headings.into())
+                ),
+                ". With ",
+                Message::input(InputOption::Asset),
+                " and ",
+                Message::input(InputOption::IdPrefix),
+                ", the file needs no columns for the asset and the id"
             ),
         },
     ))

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use quorate_invoice::amount::Mark;
 use quorate_invoice::quoted;
+use quorate_protocol::compose;
+use quorate_protocol::message::Message;
+use quorate_protocol::wire::InputOption;
 
 use crate::grid::{Cell, HEADER_WITHIN, Line, Table};
 use crate::note::{Note, letter};
@@ -148,36 +151,39 @@ pub(crate) struct Columns {
 
 impl Columns {
     pub(crate) fn of(header: &Line, options: &Options) -> Result<Self, Note> {
-        let refuse = |message: &str| Err(Note::at(header.number, None, message));
+        let refuse = |message: Message| Err(Note::at(header.number, None, message));
         let (mut positions, found) = (BTreeMap::new(), header.excerpt());
         for (name, column) in options.names(header) {
             if let Some(first) = positions.insert(name, column) {
                 let (first, second) = (letter(first), letter(column));
-                return refuse(&format!(
+                return refuse(Message::from(format!(
                     "the columns {first} and {second} are both named {name}. Rename one of them"
-                ));
+                )));
             }
         }
         let has = |name: &str| positions.contains_key(name);
         if let Some((name, heading)) = options.headings.iter().find(|(name, _)| !has(name)) {
-            return refuse(&format!(
+            return refuse(Message::from(format!(
                 "the {name} cannot be read from a column {}, because the header is {found}. Check \
                  the spelling, use each heading once, and name either an id or an invoice column",
                 quoted(heading)
-            ));
+            )));
         }
         let asset = options.asset.as_ref().map(|it| it.trim().to_owned());
         if asset.is_some() && (has("asset") || has("value")) {
-            return refuse(&format!(
-                "the header {found} has its own column for what is paid. Leave out --asset, and \
-                 name your own heading with --column asset=HEADING"
+            return refuse(compose!(
+                format!("the header {found} has its own column for what is paid. Leave out "),
+                Message::input(InputOption::Asset),
+                ", and name your own heading with ",
+                Message::heading("asset")
             ));
         }
         let needed: &[&str] = match has("value") {
             true if has("payee") || has("amount") || has("asset") || has("chain_memo") => {
                 return refuse(
                     "the header has a value column and also columns of a payment. Use either \
-                     id, payee, amount and asset, or id and value",
+                     id, payee, amount and asset, or id and value"
+                        .into(),
                 );
             }
             true => &["id"],
@@ -186,28 +192,38 @@ impl Columns {
         };
         if let Some(name) = needed.iter().find(|name| !has(name)) {
             let or = match *name {
-                "asset" => ". If all rows have the same asset, name it with --asset",
-                _ => "",
+                "asset" => compose!(
+                    ". If all rows have the same asset, name it with ",
+                    Message::input(InputOption::Asset)
+                ),
+                _ => Message::default(),
             };
-            return refuse(&format!(
-                "the header {found} has no column named {name}. Add one, or name your own heading \
-                 with --column {name}=HEADING{or}"
+            return refuse(compose!(
+                format!("the header {found} has no column named {name}. "),
+                "Add one, or name your own heading with ",
+                Message::heading(name),
+                or
             ));
         }
         let is_airdrop = options.is_airdrop(header);
         match (has("id") || has("invoice"), options.id_prefix.is_some()) {
-            (true, true) => refuse(
+            (true, true) => refuse(compose!(
                 "the file has its own ids, and a prefix could pay its rows again under new ones. \
-                 Leave out --id-prefix",
-            ),
-            (false, false) if is_airdrop => refuse(
+                 Leave out ",
+                Message::input(InputOption::IdPrefix)
+            )),
+            (false, false) if is_airdrop => refuse(compose!(
                 "a CSV Airdrop file has no ids for its payments. Give the batch a name that all \
-                 trustees use, such as --id-prefix grants-2026-03",
-            ),
-            (false, false) => refuse(
+                 trustees use, such as grants-2026-03, with ",
+                Message::input(InputOption::IdPrefix)
+            )),
+            (false, false) => refuse(compose!(
                 "the header has no column named id or invoice. Add one, name your own heading \
-                 with --column id=HEADING, or name the whole batch with --id-prefix",
-            ),
+                 with ",
+                Message::heading("id"),
+                ", or name the whole batch with ",
+                Message::input(InputOption::IdPrefix)
+            )),
             _ => Ok(Self {
                 positions,
                 is_airdrop,
@@ -250,7 +266,7 @@ impl Columns {
             .map_or(given.unwrap_or(""), |it| &it.text)
     }
 
-    pub(crate) fn note(&self, line: usize, name: &str, message: impl std::fmt::Display) -> Note {
+    pub(crate) fn note(&self, line: usize, name: &str, message: impl Into<Message>) -> Note {
         let label = self
             .position(name)
             .map(|at| format!("{} ({name})", letter(at)));

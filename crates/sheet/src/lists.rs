@@ -1,6 +1,9 @@
 //! Reads the payment lists of wallets that have no header: an address, an amount and perhaps a label.
 
 use quorate_invoice::amount::Written;
+use quorate_protocol::compose;
+use quorate_protocol::message::Message;
+use quorate_protocol::wire::InputOption;
 
 use crate::csv::SEPARATORS;
 use crate::grid::{Cell, Line, Table};
@@ -30,21 +33,23 @@ pub(crate) fn add_header(table: &mut Table, options: &Options) -> Result<(), Not
     if table.lines.first().and_then(payment).is_none() {
         return Ok(());
     }
-    let missing = [
-        (
-            options.asset.is_none(),
-            " Name the unit of its amounts with --asset.",
-        ),
-        (
-            options.id_prefix.is_none(),
-            " Give the batch a name that all trustees use, with --id-prefix.",
-        ),
-        (!options.headings.is_empty(), " Leave out --column."),
-    ];
-    let advice = String::from_iter(missing.iter().filter(|it| it.0).map(|it| it.1));
-    if let Some(advice) = advice.strip_suffix('.') {
-        return Err(Note::of_file(format!(
-            "the file is a list of addresses and amounts, and has no header.{advice}"
+    let mut advice = Message::default();
+    if options.asset.is_none() {
+        advice.push(". Name the unit of its amounts with ");
+        advice.push(Message::input(InputOption::Asset));
+    }
+    if options.id_prefix.is_none() {
+        advice.push(". Give the batch a name that all trustees use, with ");
+        advice.push(Message::input(InputOption::IdPrefix));
+    }
+    if !options.headings.is_empty() {
+        advice.push(". Leave out ");
+        advice.push(Message::input(InputOption::Headings));
+    }
+    if !advice.text.is_empty() {
+        return Err(Note::of_file(compose!(
+            "the file is a list of addresses and amounts, and has no header",
+            advice
         )));
     }
     for line in table.lines.iter_mut().filter(|it| it.cells.len() == 1) {

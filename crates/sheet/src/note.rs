@@ -1,6 +1,8 @@
 //! An error or a warning, with its place in the file.
 
 use quorate_invoice::Finding;
+use quorate_protocol::compose;
+use quorate_protocol::message::Message;
 use std::fmt;
 
 /// What the reader says about a file, and where.
@@ -11,25 +13,35 @@ pub struct Note {
     /// The column's letter and name, such as `C (amount)`, if the note is about one cell.
     pub column: Option<String>,
     /// What was found, and how to correct it.
-    pub message: String,
+    pub message: Message,
 }
 
 /// Warnings, each with its stable reason.
 pub(crate) type Warnings = Vec<(Finding, Note)>;
 
 impl Note {
-    pub(crate) fn of_file(message: impl fmt::Display) -> Self {
+    /// The message, after its row and its column.
+    pub fn with_place(&self) -> Message {
+        let place = match (self.line, &self.column) {
+            (Some(line), Some(column)) => format!("row {line}, column {column}: "),
+            (Some(line), None) => format!("row {line}: "),
+            (None, _) => String::new(),
+        };
+        compose!(place, self.message.clone())
+    }
+
+    pub(crate) fn of_file(message: impl Into<Message>) -> Self {
         Self {
             line: None,
             ..Self::at(0, None, message)
         }
     }
 
-    pub(crate) fn at(line: usize, column: Option<String>, message: impl fmt::Display) -> Self {
+    pub(crate) fn at(line: usize, column: Option<String>, message: impl Into<Message>) -> Self {
         Self {
             line: Some(line),
             column,
-            message: message.to_string(),
+            message: message.into(),
         }
     }
 
@@ -43,12 +55,7 @@ impl Note {
 
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.line, &self.column) {
-            (Some(line), Some(column)) => write!(f, "row {line}, column {column}: ")?,
-            (Some(line), None) => write!(f, "row {line}: ")?,
-            (None, _) => {}
-        }
-        f.write_str(&self.message)
+        f.write_str(&self.with_place().text)
     }
 }
 

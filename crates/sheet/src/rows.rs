@@ -5,9 +5,10 @@ use std::collections::HashMap;
 use quorate_invoice::Finding;
 use quorate_invoice::amount::{check_unit, doubt, is_sat};
 use quorate_invoice::{id, quoted};
-use quorate_protocol::TxId;
+use quorate_protocol::message::{Fact, Message};
 use quorate_protocol::wire::request_item::What;
-use quorate_protocol::wire::{Choice, PaymentOrder, RequestItem, choice};
+use quorate_protocol::wire::{Choice, InputOption, PaymentOrder, RequestItem, choice};
+use quorate_protocol::{TxId, compose};
 
 use crate::amounts::{self, Amounts};
 use crate::grid::{Cell, Kind, Line};
@@ -274,16 +275,21 @@ impl<'a> Reader<'a> {
         let found = all.iter().find(|it| it.eq_ignore_ascii_case(text.trim()));
         found.cloned().ok_or_else(|| {
             let advice = match all.is_empty() {
-                true => "Your context has only one, so add the others to it or leave out --column account".to_owned(),
-                false => format!(
-                    "Write one of {}, or add the account to your context. If the column means something else, rename it",
-                    all.join(", ")
+                true => compose!(
+                    "Your context has only one, so add the others to it or leave out ",
+                    Message::heading("account")
+                ),
+                false => compose!(
+                    "Write one of ",
+                    all.join(", "),
+                    ", or add the account to your context. ",
+                    "If the column means something else, rename it"
                 ),
             };
             self.layout.columns.note(
                 line.number,
                 "account",
-                format!("{} is not one of your accounts. {advice}", quoted(&text)),
+                compose!(quoted(&text), " is not one of your accounts. ", advice),
             )
         })
     }
@@ -370,11 +376,14 @@ impl<'a> Reader<'a> {
         let refuse = |name, message| Err(self.layout.columns.note(line.number, name, message));
         match (&*text("token_type").to_lowercase(), text("asset")) {
             ("" | "erc20" | "native", _) if !text("nft").bytes().all(|it| it.is_ascii_digit()) => {
-                refuse(
-                    "nft",
-                    "in a CSV Airdrop file, the column id identifies an NFT. Empty it. If it holds your \
-                 own ids, which no other file repeats, use --column id=id instead of --id-prefix",
-                )
+                let message = compose!(
+                    "in a CSV Airdrop file, the column id identifies an NFT. Empty it. If it holds \
+                     your own ids, which no other file repeats, name that column with ",
+                    Message::mention("--column id=id", Fact::Heading("id".into())),
+                    ", and leave out ",
+                    Message::input(InputOption::IdPrefix)
+                );
+                Err(self.layout.columns.note(line.number, "nft", message))
             }
             ("", token) if !token.is_empty() && !text("nft").is_empty() => refuse(
                 "nft",

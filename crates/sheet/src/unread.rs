@@ -7,6 +7,9 @@ use std::collections::{BTreeMap, HashSet};
 
 use quorate_invoice::Finding;
 use quorate_invoice::{listed, quoted};
+use quorate_protocol::compose;
+use quorate_protocol::message::Message;
+use quorate_protocol::wire::InputOption;
 
 use crate::csv::SEPARATORS;
 use crate::grid::{Cell, HEADER_WITHIN, Kind, Line, Table};
@@ -150,11 +153,16 @@ impl<'a> Unread<'a> {
         Some(match payment {
             Some(line) => (
                 Finding::UnreadPayment,
-                Note::of_file(format!(
-                    "{message}, but its row {} looks like a payment: {}. Choose the worksheet with \
-                 --sheet, and name its headings with --column",
-                    line.number,
-                    line.excerpt()
+                Note::of_file(compose!(
+                    format!(
+                        "{message}, but its row {} looks like a payment: {}",
+                        line.number,
+                        line.excerpt()
+                    ),
+                    ". Choose the worksheet with ",
+                    Message::input(InputOption::Worksheet),
+                    ", and name its headings with ",
+                    Message::input(InputOption::Headings)
                 )),
             ),
             None if other.lines.is_empty() => return None,

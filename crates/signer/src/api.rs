@@ -8,7 +8,7 @@ use quorate_protocol::PublicKey;
 use quorate_protocol::chain_key::ChainAddress;
 
 /// The [`Signer::place`] of a key that was read from a file.
-pub const KEY_FILE: &str = "a key file";
+const KEY_FILE: &str = "a key file";
 
 /// The public half of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +57,11 @@ pub trait Signer: Send + Sync {
     /// Where the key is, without any credential.
     fn place(&self) -> String;
 
+    /// Whether the key was read from a file, so that it needs no service and no credentials.
+    fn is_file(&self) -> bool {
+        false
+    }
+
     /// Asks for the public half of the key.
     ///
     /// # Errors
@@ -83,6 +88,10 @@ impl Signer for SigningKey {
         KEY_FILE.into()
     }
 
+    fn is_file(&self) -> bool {
+        true
+    }
+
     async fn identity(&self) -> Result<Identity, SignError> {
         Ok(Identity::Key(self.public_key()))
     }
@@ -96,6 +105,10 @@ impl Signer for SigningKey {
 impl Signer for EthereumKey {
     fn place(&self) -> String {
         KEY_FILE.into()
+    }
+
+    fn is_file(&self) -> bool {
+        true
     }
 
     async fn identity(&self) -> Result<Identity, SignError> {

@@ -96,6 +96,11 @@ impl Key {
         self.signer.place()
     }
 
+    /// See [`Signer::is_file`].
+    pub fn is_file(&self) -> bool {
+        self.signer.is_file()
+    }
+
     /// How the signer has worked lately.
     pub fn condition(&self) -> Condition {
         let lately = self.lately.lock();

@@ -18,7 +18,7 @@ mod settings;
 mod source;
 mod web3signer;
 
-pub use api::{Identity, KEY_FILE, SignError, Signer};
+pub use api::{Identity, SignError, Signer};
 pub use azure::{AzureLogin, KeyVault, VaultUri};
 pub use key::{AccountKey, Condition, Key, ONLY_KECCAK, StatementKey};
 pub use kms::{Kms, KmsUri};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use quorate_sim::hunt::{Hunt, PANIC, Runner, Size, Tally, command, many, many_by};
+use quorate_sim::hunt::{Hunt, PANIC, Runner, Size, Tally, many, many_by, replay_command};
 use quorate_sim::plan::Plan;
 use quorate_sim::plan::draw::{self, Family};
 use quorate_sim::world::happening::{Happening, Invariant, Sort};
@@ -240,11 +240,11 @@ fn rules_that_are_none_are_told() {
 #[test]
 fn a_seed_in_its_own_family_needs_no_scenario() {
     for family in Family::ALL {
-        let command = command(7, *family);
-        let rest = command.strip_prefix("quorate sim --seed 7");
+        let command = replay_command(7, *family);
+        let rest = command.line().strip_prefix("quorate sim --seed 7");
         let expected = match draw::family(7) == *family {
-            true => String::new(),
-            false => format!(" --scenario {}", family.name()),
+            true => " --trace".to_owned(),
+            false => format!(" --scenario {} --trace", family.name()),
         };
         assert_eq!(rest, Some(&*expected));
     }

@@ -110,6 +110,8 @@ pub enum DialError {
         addr: String,
         /// Why, as far as it says.
         reason: &'static str,
+        /// What is wrong with a certificate, if one is the cause.
+        fault: Option<CertificateFault>,
     },
     /// The TLS handshake failed.
     #[error("the TLS handshake with {addr} failed: {reason}")]
@@ -118,6 +120,8 @@ pub enum DialError {
         addr: String,
         /// The cause.
         reason: String,
+        /// What is wrong with a certificate, if one is the cause.
+        fault: Option<CertificateFault>,
     },
     /// The HTTP/2 connection failed.
     #[error("the HTTP/2 connection to {addr} failed: {reason}")]
@@ -307,6 +311,7 @@ impl Target {
             return Err(DialError::Handshake {
                 addr: self.addr.clone(),
                 reason: "the server does not support HTTP/2 (ALPN h2)".into(),
+                fault: None,
             });
         }
         let mut stream = TlsStream::Client(stream);
@@ -328,6 +333,7 @@ impl Target {
                 reason: "the server closed the connection; see the server's log output for the \
                          reason"
                     .into(),
+                fault: None,
             }),
             Ok(Ok(len)) => {
                 word.truncate(len);
@@ -367,11 +373,36 @@ impl Target {
             return DialError::ByServer {
                 addr: self.addr.clone(),
                 reason: alert_words(*alert),
+                fault: tls.and_then(CertificateFault::of),
             };
         }
         DialError::Handshake {
             addr: self.addr.clone(),
             reason: tls.map_or_else(|| story(error), words_of),
+            fault: tls.and_then(CertificateFault::of),
+        }
+    }
+}
+
+/// Why one side of a connection has refused the other's certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CertificateFault {
+    /// It has expired, so it needs a renewal.
+    Expired,
+    /// It is refused for another reason, such as an unknown CA.
+    NotAccepted,
+}
+
+impl CertificateFault {
+    fn of(error: &rustls::Error) -> Option<Self> {
+        use rustls::CertificateError::{Expired, ExpiredContext};
+        use rustls::Error::{AlertReceived, InvalidCertificate};
+        match error {
+            InvalidCertificate(Expired | ExpiredContext { .. })
+            | AlertReceived(AlertDescription::CertificateExpired) => Some(Self::Expired),
+            AlertReceived(AlertDescription::ProtocolVersion) => None,
+            InvalidCertificate(_) | AlertReceived(_) => Some(Self::NotAccepted),
+            _ => None,
         }
     }
 }

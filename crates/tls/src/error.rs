@@ -17,9 +17,10 @@ pub enum TlsError {
     UnreadableCrl(PathBuf),
     /// Two lists by one CA, and nothing says which is the newer one.
     #[error(
-        "{} holds two revocation lists from {issuer} with the same number: run `quorate certs crl \
-         --renew` to merge them",
-        path.display()
+        "{} holds two revocation lists from {issuer} with the same number: to merge them, run \
+         {} with that CA's directory, and add --node-id if it is a trustee's own CA",
+        path.display(),
+        quorate_protocol::command!("quorate certs crl --renew --crl {} --dir DIR", path)
     )]
     TwoCrls {
         /// The file.
@@ -54,15 +55,16 @@ pub enum TlsError {
     },
     /// Our own certificate is on its CA's revocation list.
     #[error(
-        "{} is revoked, so this node cannot use it: create a request with a new key (`quorate \
-         certs renew --new-key`) and have the cluster CA sign it",
-        .0.display()
+        "{} is revoked, so this node cannot use it: create a request with a new key ({}) and \
+         have the cluster CA sign it",
+        .0.display(),
+        quorate_protocol::command!("quorate certs renew {} --new-key", .0)
     )]
     OwnRevoked(PathBuf),
     /// Several CAs bear the name of a revocation list's issuer.
     #[error(
         "several CAs have the name {0}, so it is unclear which CA the revocation list belongs to: \
-         create the new CA with `quorate certs init`, which gives each CA a unique name, or \
+         create the new CA with `certs init`, which gives each CA a unique name, or \
          remove the list (certificates on it are then accepted again)"
     )]
     SameName(String),

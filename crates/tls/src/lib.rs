@@ -35,7 +35,8 @@ mod trust;
 mod verifier;
 
 pub use client::{
-    DialError, DialOptions, Dialled, ExpectedPeer, connect, connect_any, dial, explain,
+    CertificateFault, DialError, DialOptions, Dialled, ExpectedPeer, connect, connect_any, dial,
+    explain,
 };
 pub use connection::Connection;
 pub use error::TlsError;

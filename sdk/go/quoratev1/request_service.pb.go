@@ -81,6 +81,83 @@ func (NameSource) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{0}
 }
 
+// An option of a request or of a spreadsheet. It is a flag of a command, and a field of a form.
+type InputOption int32
+
+const (
+	// Not used.
+	InputOption_INPUT_OPTION_UNSPECIFIED InputOption = 0
+	// The memo of the chain's transaction.
+	InputOption_INPUT_OPTION_CHAIN_MEMO InputOption = 1
+	// The gas of a batch.
+	InputOption_INPUT_OPTION_GAS InputOption = 2
+	// The asset of all rows.
+	InputOption_INPUT_OPTION_ASSET InputOption = 3
+	// The prefix from which the ids of the rows are derived.
+	InputOption_INPUT_OPTION_ID_PREFIX InputOption = 4
+	// The worksheet to read.
+	InputOption_INPUT_OPTION_WORKSHEET InputOption = 5
+	// The file's own headings.
+	InputOption_INPUT_OPTION_HEADINGS InputOption = 6
+	// The decimal mark of the amounts.
+	InputOption_INPUT_OPTION_DECIMAL_MARK InputOption = 7
+	// Whether amounts with too many decimals are rounded down.
+	InputOption_INPUT_OPTION_ROUND_DOWN InputOption = 8
+)
+
+// Enum value maps for InputOption.
+var (
+	InputOption_name = map[int32]string{
+		0: "INPUT_OPTION_UNSPECIFIED",
+		1: "INPUT_OPTION_CHAIN_MEMO",
+		2: "INPUT_OPTION_GAS",
+		3: "INPUT_OPTION_ASSET",
+		4: "INPUT_OPTION_ID_PREFIX",
+		5: "INPUT_OPTION_WORKSHEET",
+		6: "INPUT_OPTION_HEADINGS",
+		7: "INPUT_OPTION_DECIMAL_MARK",
+		8: "INPUT_OPTION_ROUND_DOWN",
+	}
+	InputOption_value = map[string]int32{
+		"INPUT_OPTION_UNSPECIFIED":  0,
+		"INPUT_OPTION_CHAIN_MEMO":   1,
+		"INPUT_OPTION_GAS":          2,
+		"INPUT_OPTION_ASSET":        3,
+		"INPUT_OPTION_ID_PREFIX":    4,
+		"INPUT_OPTION_WORKSHEET":    5,
+		"INPUT_OPTION_HEADINGS":     6,
+		"INPUT_OPTION_DECIMAL_MARK": 7,
+		"INPUT_OPTION_ROUND_DOWN":   8,
+	}
+)
+
+func (x InputOption) Enum() *InputOption {
+	p := new(InputOption)
+	*p = x
+	return p
+}
+
+func (x InputOption) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (InputOption) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_v1_request_service_proto_enumTypes[1].Descriptor()
+}
+
+func (InputOption) Type() protoreflect.EnumType {
+	return &file_quorate_v1_request_service_proto_enumTypes[1]
+}
+
+func (x InputOption) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use InputOption.Descriptor instead.
+func (InputOption) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{1}
+}
+
 // Which payments to list.
 type PaymentScope int32
 
@@ -125,11 +202,11 @@ func (x PaymentScope) String() string {
 }
 
 func (PaymentScope) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_request_service_proto_enumTypes[1].Descriptor()
+	return file_quorate_v1_request_service_proto_enumTypes[2].Descriptor()
 }
 
 func (PaymentScope) Type() protoreflect.EnumType {
-	return &file_quorate_v1_request_service_proto_enumTypes[1]
+	return &file_quorate_v1_request_service_proto_enumTypes[2]
 }
 
 func (x PaymentScope) Number() protoreflect.EnumNumber {
@@ -138,7 +215,7 @@ func (x PaymentScope) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PaymentScope.Descriptor instead.
 func (PaymentScope) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{1}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{2}
 }
 
 // The order of a list. The history is always paged by time, so other orders apply within each
@@ -187,11 +264,11 @@ func (x PaymentSort) String() string {
 }
 
 func (PaymentSort) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_request_service_proto_enumTypes[2].Descriptor()
+	return file_quorate_v1_request_service_proto_enumTypes[3].Descriptor()
 }
 
 func (PaymentSort) Type() protoreflect.EnumType {
-	return &file_quorate_v1_request_service_proto_enumTypes[2]
+	return &file_quorate_v1_request_service_proto_enumTypes[3]
 }
 
 func (x PaymentSort) Number() protoreflect.EnumNumber {
@@ -200,7 +277,7 @@ func (x PaymentSort) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PaymentSort.Descriptor instead.
 func (PaymentSort) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{2}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{3}
 }
 
 // Where a payment stands, as far as a search distinguishes it.
@@ -244,11 +321,11 @@ func (x PaymentStage) String() string {
 }
 
 func (PaymentStage) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_request_service_proto_enumTypes[3].Descriptor()
+	return file_quorate_v1_request_service_proto_enumTypes[4].Descriptor()
 }
 
 func (PaymentStage) Type() protoreflect.EnumType {
-	return &file_quorate_v1_request_service_proto_enumTypes[3]
+	return &file_quorate_v1_request_service_proto_enumTypes[4]
 }
 
 func (x PaymentStage) Number() protoreflect.EnumNumber {
@@ -257,7 +334,7 @@ func (x PaymentStage) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PaymentStage.Descriptor instead.
 func (PaymentStage) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{3}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{4}
 }
 
 // A value that somebody wants to request or to review.
@@ -822,6 +899,11 @@ type Payment struct {
 	// In a review, whether the caller's approval is the last that the request needs, and nothing that
 	// this node knows of would then delay the payment.
 	ApprovalSends bool `protobuf:"varint,45,opt,name=approval_sends,json=approvalSends,proto3" json:"approval_sends,omitempty"`
+	// As in its ballot: whether the advice offers a replacement.
+	Replaceable bool `protobuf:"varint,46,opt,name=replaceable,proto3" json:"replaceable,omitempty"`
+	// True from release 0.3.0 on. An older node sets neither replaceable, nor the mentions of warnings
+	// and rulings, nor uncounted_people.
+	StatesFacts   bool `protobuf:"varint,47,opt,name=states_facts,json=statesFacts,proto3" json:"states_facts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1167,6 +1249,20 @@ func (x *Payment) GetOwnFile() string {
 func (x *Payment) GetApprovalSends() bool {
 	if x != nil {
 		return x.ApprovalSends
+	}
+	return false
+}
+
+func (x *Payment) GetReplaceable() bool {
+	if x != nil {
+		return x.Replaceable
+	}
+	return false
+}
+
+func (x *Payment) GetStatesFacts() bool {
+	if x != nil {
+		return x.StatesFacts
 	}
 	return false
 }
@@ -1535,7 +1631,9 @@ type AccountChange struct {
 	// The amount after the calls.
 	After string `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`
 	// The change in one human-readable line.
-	Description   string `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
+	Description string `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
+	// If a balance falls, the difference with its asset in human-readable form, such as "100 USDC".
+	Outflow       string `protobuf:"bytes,7,opt,name=outflow,proto3" json:"outflow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1612,6 +1710,13 @@ func (x *AccountChange) GetDescription() string {
 	return ""
 }
 
+func (x *AccountChange) GetOutflow() string {
+	if x != nil {
+		return x.Outflow
+	}
+	return ""
+}
+
 // What a trustee's policy does with a value.
 type PolicyRuling struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1622,9 +1727,13 @@ type PolicyRuling struct {
 	// A human-readable description.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	// False if the policy only reports, so that the ruling has no effect.
-	Enforced      bool `protobuf:"varint,4,opt,name=enforced,proto3" json:"enforced,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Enforced bool `protobuf:"varint,4,opt,name=enforced,proto3" json:"enforced,omitempty"`
+	// The facts that the message mentions.
+	Mentions []*Mention `protobuf:"bytes,5,rep,name=mentions,proto3" json:"mentions,omitempty"`
+	// The people whose approvals do not count towards a hold that the message names.
+	UncountedPeople []string `protobuf:"bytes,6,rep,name=uncounted_people,json=uncountedPeople,proto3" json:"uncounted_people,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PolicyRuling) Reset() {
@@ -1683,6 +1792,20 @@ func (x *PolicyRuling) GetEnforced() bool {
 		return x.Enforced
 	}
 	return false
+}
+
+func (x *PolicyRuling) GetMentions() []*Mention {
+	if x != nil {
+		return x.Mentions
+	}
+	return nil
+}
+
+func (x *PolicyRuling) GetUncountedPeople() []string {
+	if x != nil {
+		return x.UncountedPeople
+	}
+	return nil
 }
 
 // A vote that the trustee's client must sign, because the vote key is kept off the node.
@@ -1746,7 +1869,9 @@ type Warning struct {
 	// A stable, upper-case reason, such as UNKNOWN_PAYEE, SAME_CALL or NOT_SIMULATED.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	// A human-readable description.
-	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// The facts that the message mentions.
+	Mentions      []*Mention `protobuf:"bytes,3,rep,name=mentions,proto3" json:"mentions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1795,6 +1920,312 @@ func (x *Warning) GetMessage() string {
 	return ""
 }
 
+func (x *Warning) GetMentions() []*Mention {
+	if x != nil {
+		return x.Mentions
+	}
+	return nil
+}
+
+// A fact that a part of a human-readable message stands for. Messages are worded for a terminal, and
+// their wording can change. Another kind of client may word these parts from their facts, and shows
+// the rest unchanged. The mentions of a message are in order, and do not overlap.
+type Mention struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Where the part begins, in bytes of UTF-8.
+	Start uint32 `protobuf:"varint,1,opt,name=start,proto3" json:"start,omitempty"`
+	// Where the text after the part begins.
+	End uint32 `protobuf:"varint,2,opt,name=end,proto3" json:"end,omitempty"`
+	// The fact. Show the part unchanged if you do not know its kind.
+	//
+	// Types that are valid to be assigned to Fact:
+	//
+	//	*Mention_Call
+	//	*Mention_Subject
+	//	*Mention_Status
+	//	*Mention_Lookup
+	//	*Mention_Input
+	//	*Mention_Heading
+	//	*Mention_Command
+	//	*Mention_Diagnosis
+	//	*Mention_DeclineReason
+	//	*Mention_Address
+	Fact          isMention_Fact `protobuf_oneof:"fact"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mention) Reset() {
+	*x = Mention{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mention) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mention) ProtoMessage() {}
+
+func (x *Mention) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mention.ProtoReflect.Descriptor instead.
+func (*Mention) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Mention) GetStart() uint32 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *Mention) GetEnd() uint32 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *Mention) GetFact() isMention_Fact {
+	if x != nil {
+		return x.Fact
+	}
+	return nil
+}
+
+func (x *Mention) GetCall() uint32 {
+	if x != nil {
+		if x, ok := x.Fact.(*Mention_Call); ok {
+			return x.Call
+		}
+	}
+	return 0
+}
+
+func (x *Mention) GetSubject() string {
+	if x != nil {
+		if x, ok := x.Fact.(*Mention_Subject); ok {
+			return x.Subject
+		}
+	}
+	return ""
+}
+
+func (x *Mention) GetStatus() string {
+	if x != nil {
+		if x, ok := x.Fact.(*Mention_Status); ok {
+			return x.Status
+		}
+	}
+	return ""
+}
+
+func (x *Mention) GetLookup() *PaymentLookup {
+	if x != nil {
+		if x, ok := x.Fact.(*Mention_Lookup); ok {
+			return x.Lookup
+		}
+	}
+	return nil
+}
+
+func (x *Mention) GetInput() InputOption {
+	if x != nil {
+		if x, ok := x.Fact.(*Mention_Input); ok {
+			return x.Input
+		}
+	}
+	return InputOption_INPUT_OPTION_UNSPECIFIED
+}
+
+func (x *Mention) GetHeading() string {
+	if x != nil {
+		if x, ok := x.Fact.(*Mention_Heading); ok {
+			return x.Heading
+		}
+	}
+	return ""
+}
+
+func (x *Mention) GetCommand() string {
+	if x != nil {
+		if x, ok := x.Fact.(*Mention_Command); ok {
+			return x.Command
+		}
+	}
+	return ""
+}
+
+func (x *Mention) GetDiagnosis() string {
+	if x != nil {
+		if x, ok := x.Fact.(*Mention_Diagnosis); ok {
+			return x.Diagnosis
+		}
+	}
+	return ""
+}
+
+func (x *Mention) GetDeclineReason() string {
+	if x != nil {
+		if x, ok := x.Fact.(*Mention_DeclineReason); ok {
+			return x.DeclineReason
+		}
+	}
+	return ""
+}
+
+func (x *Mention) GetAddress() string {
+	if x != nil {
+		if x, ok := x.Fact.(*Mention_Address); ok {
+			return x.Address
+		}
+	}
+	return ""
+}
+
+type isMention_Fact interface {
+	isMention_Fact()
+}
+
+type Mention_Call struct {
+	// The rest of the message is about the call with this position in a batch, from 1 on.
+	Call uint32 `protobuf:"varint,3,opt,name=call,proto3,oneof"`
+}
+
+type Mention_Subject struct {
+	// The part names the payment that the message is about. This is its id, or is empty if the part
+	// does not give the id.
+	Subject string `protobuf:"bytes,4,opt,name=subject,proto3,oneof"`
+}
+
+type Mention_Status struct {
+	// The part names this state, as in Payment.status.
+	Status string `protobuf:"bytes,5,opt,name=status,proto3,oneof"`
+}
+
+type Mention_Lookup struct {
+	// The part says where to look this payment up.
+	Lookup *PaymentLookup `protobuf:"bytes,6,opt,name=lookup,proto3,oneof"`
+}
+
+type Mention_Input struct {
+	// The part names an option that the person can set.
+	Input InputOption `protobuf:"varint,7,opt,name=input,proto3,enum=quorate.v1.InputOption,oneof"`
+}
+
+type Mention_Heading struct {
+	// The part says how to give one's own heading for this column of a spreadsheet.
+	Heading string `protobuf:"bytes,8,opt,name=heading,proto3,oneof"`
+}
+
+type Mention_Command struct {
+	// The part tells the reader to run this command line.
+	Command string `protobuf:"bytes,9,opt,name=command,proto3,oneof"`
+}
+
+type Mention_Diagnosis struct {
+	// The part names this command line, with which an operator finds a cause.
+	Diagnosis string `protobuf:"bytes,10,opt,name=diagnosis,proto3,oneof"`
+}
+
+type Mention_DeclineReason struct {
+	// The part quotes this reason for a decline.
+	DeclineReason string `protobuf:"bytes,11,opt,name=decline_reason,json=declineReason,proto3,oneof"`
+}
+
+type Mention_Address struct {
+	// The part is this address.
+	Address string `protobuf:"bytes,12,opt,name=address,proto3,oneof"`
+}
+
+func (*Mention_Call) isMention_Fact() {}
+
+func (*Mention_Subject) isMention_Fact() {}
+
+func (*Mention_Status) isMention_Fact() {}
+
+func (*Mention_Lookup) isMention_Fact() {}
+
+func (*Mention_Input) isMention_Fact() {}
+
+func (*Mention_Heading) isMention_Fact() {}
+
+func (*Mention_Command) isMention_Fact() {}
+
+func (*Mention_Diagnosis) isMention_Fact() {}
+
+func (*Mention_DeclineReason) isMention_Fact() {}
+
+func (*Mention_Address) isMention_Fact() {}
+
+// A payment to which a message refers its reader.
+type PaymentLookup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The transaction id.
+	TxId string `protobuf:"bytes,1,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
+	// The account's name. It is empty if the trustee has only one account.
+	Account       string `protobuf:"bytes,2,opt,name=account,proto3" json:"account,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PaymentLookup) Reset() {
+	*x = PaymentLookup{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PaymentLookup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PaymentLookup) ProtoMessage() {}
+
+func (x *PaymentLookup) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PaymentLookup.ProtoReflect.Descriptor instead.
+func (*PaymentLookup) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *PaymentLookup) GetTxId() string {
+	if x != nil {
+		return x.TxId
+	}
+	return ""
+}
+
+func (x *PaymentLookup) GetAccount() string {
+	if x != nil {
+		return x.Account
+	}
+	return ""
+}
+
 // Why one item is refused.
 type ItemError struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1803,14 +2234,16 @@ type ItemError struct {
 	// A stable, upper-case reason.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// A human-readable description.
-	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// The facts that the message mentions.
+	Mentions      []*Mention `protobuf:"bytes,4,rep,name=mentions,proto3" json:"mentions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +2255,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +2268,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{14}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ItemError) GetField() string {
@@ -1857,6 +2290,13 @@ func (x *ItemError) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *ItemError) GetMentions() []*Mention {
+	if x != nil {
+		return x.Mentions
+	}
+	return nil
 }
 
 // The sum of the reviewed payments in one asset. Amounts are written as in Payment.
@@ -1886,7 +2326,7 @@ type Total struct {
 
 func (x *Total) Reset() {
 	*x = Total{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +2338,7 @@ func (x *Total) String() string {
 func (*Total) ProtoMessage() {}
 
 func (x *Total) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +2351,7 @@ func (x *Total) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Total.ProtoReflect.Descriptor instead.
 func (*Total) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{15}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Total) GetAsset() string {
@@ -1985,7 +2425,7 @@ type LimitShare struct {
 
 func (x *LimitShare) Reset() {
 	*x = LimitShare{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1997,7 +2437,7 @@ func (x *LimitShare) String() string {
 func (*LimitShare) ProtoMessage() {}
 
 func (x *LimitShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2010,7 +2450,7 @@ func (x *LimitShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitShare.ProtoReflect.Descriptor instead.
 func (*LimitShare) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{16}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LimitShare) GetName() string {
@@ -2050,7 +2490,7 @@ type ReviewRequest struct {
 
 func (x *ReviewRequest) Reset() {
 	*x = ReviewRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +2502,7 @@ func (x *ReviewRequest) String() string {
 func (*ReviewRequest) ProtoMessage() {}
 
 func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +2515,7 @@ func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRequest.ProtoReflect.Descriptor instead.
 func (*ReviewRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{17}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReviewRequest) GetItems() []*RequestItem {
@@ -2116,7 +2556,7 @@ type ReviewResponse struct {
 
 func (x *ReviewResponse) Reset() {
 	*x = ReviewResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2128,7 +2568,7 @@ func (x *ReviewResponse) String() string {
 func (*ReviewResponse) ProtoMessage() {}
 
 func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2141,7 +2581,7 @@ func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewResponse.ProtoReflect.Descriptor instead.
 func (*ReviewResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReviewResponse) GetReviews() []*ItemReview {
@@ -2191,7 +2631,7 @@ type ItemReview struct {
 
 func (x *ItemReview) Reset() {
 	*x = ItemReview{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +2643,7 @@ func (x *ItemReview) String() string {
 func (*ItemReview) ProtoMessage() {}
 
 func (x *ItemReview) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +2656,7 @@ func (x *ItemReview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemReview.ProtoReflect.Descriptor instead.
 func (*ItemReview) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ItemReview) GetPayment() *Payment {
@@ -2260,7 +2700,7 @@ type MatchRowsRequest struct {
 
 func (x *MatchRowsRequest) Reset() {
 	*x = MatchRowsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2272,7 +2712,7 @@ func (x *MatchRowsRequest) String() string {
 func (*MatchRowsRequest) ProtoMessage() {}
 
 func (x *MatchRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2285,7 +2725,7 @@ func (x *MatchRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MatchRowsRequest.ProtoReflect.Descriptor instead.
 func (*MatchRowsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MatchRowsRequest) GetIdPrefix() string {
@@ -2313,7 +2753,7 @@ type MatchRowsResponse struct {
 
 func (x *MatchRowsResponse) Reset() {
 	*x = MatchRowsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2325,7 +2765,7 @@ func (x *MatchRowsResponse) String() string {
 func (*MatchRowsResponse) ProtoMessage() {}
 
 func (x *MatchRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2338,7 +2778,7 @@ func (x *MatchRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MatchRowsResponse.ProtoReflect.Descriptor instead.
 func (*MatchRowsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MatchRowsResponse) GetMatches() []*RowMatch {
@@ -2365,7 +2805,7 @@ type RowMatch struct {
 
 func (x *RowMatch) Reset() {
 	*x = RowMatch{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2817,7 @@ func (x *RowMatch) String() string {
 func (*RowMatch) ProtoMessage() {}
 
 func (x *RowMatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2830,7 @@ func (x *RowMatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowMatch.ProtoReflect.Descriptor instead.
 func (*RowMatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RowMatch) GetTxId() string {
@@ -2427,7 +2867,7 @@ type CreateRequestsRequest struct {
 
 func (x *CreateRequestsRequest) Reset() {
 	*x = CreateRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2879,7 @@ func (x *CreateRequestsRequest) String() string {
 func (*CreateRequestsRequest) ProtoMessage() {}
 
 func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2892,7 @@ func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CreateRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CreateRequestsRequest) GetItems() []*RequestItem {
@@ -2484,7 +2924,7 @@ type CreateRequestsResponse struct {
 
 func (x *CreateRequestsResponse) Reset() {
 	*x = CreateRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2496,7 +2936,7 @@ func (x *CreateRequestsResponse) String() string {
 func (*CreateRequestsResponse) ProtoMessage() {}
 
 func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2509,7 +2949,7 @@ func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CreateRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CreateRequestsResponse) GetPayments() []*Payment {
@@ -2547,7 +2987,7 @@ type RunId struct {
 
 func (x *RunId) Reset() {
 	*x = RunId{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +2999,7 @@ func (x *RunId) String() string {
 func (*RunId) ProtoMessage() {}
 
 func (x *RunId) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +3012,7 @@ func (x *RunId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunId.ProtoReflect.Descriptor instead.
 func (*RunId) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RunId) GetRequestedBy() string {
@@ -2602,7 +3042,7 @@ type ExtendRunRequest struct {
 
 func (x *ExtendRunRequest) Reset() {
 	*x = ExtendRunRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +3054,7 @@ func (x *ExtendRunRequest) String() string {
 func (*ExtendRunRequest) ProtoMessage() {}
 
 func (x *ExtendRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +3067,7 @@ func (x *ExtendRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRunRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRunRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ExtendRunRequest) GetItems() []*RequestItem {
@@ -2655,7 +3095,7 @@ type ExtendRunResponse struct {
 
 func (x *ExtendRunResponse) Reset() {
 	*x = ExtendRunResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +3107,7 @@ func (x *ExtendRunResponse) String() string {
 func (*ExtendRunResponse) ProtoMessage() {}
 
 func (x *ExtendRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +3120,7 @@ func (x *ExtendRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRunResponse.ProtoReflect.Descriptor instead.
 func (*ExtendRunResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ExtendRunResponse) GetRequests() *CreateRequestsResponse {
@@ -2707,7 +3147,7 @@ type RequestName struct {
 
 func (x *RequestName) Reset() {
 	*x = RequestName{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2719,7 +3159,7 @@ func (x *RequestName) String() string {
 func (*RequestName) ProtoMessage() {}
 
 func (x *RequestName) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2732,7 +3172,7 @@ func (x *RequestName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestName.ProtoReflect.Descriptor instead.
 func (*RequestName) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RequestName) GetTxId() string {
@@ -2768,7 +3208,7 @@ type ShownWarnings struct {
 
 func (x *ShownWarnings) Reset() {
 	*x = ShownWarnings{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2780,7 +3220,7 @@ func (x *ShownWarnings) String() string {
 func (*ShownWarnings) ProtoMessage() {}
 
 func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2793,7 +3233,7 @@ func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShownWarnings.ProtoReflect.Descriptor instead.
 func (*ShownWarnings) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ShownWarnings) GetReasons() []string {
@@ -2818,7 +3258,7 @@ type AnswerRequestsRequest struct {
 
 func (x *AnswerRequestsRequest) Reset() {
 	*x = AnswerRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2830,7 +3270,7 @@ func (x *AnswerRequestsRequest) String() string {
 func (*AnswerRequestsRequest) ProtoMessage() {}
 
 func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2843,7 +3283,7 @@ func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsRequest.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AnswerRequestsRequest) GetAct() RequestAct {
@@ -2879,7 +3319,7 @@ type AnswerRequestsResponse struct {
 
 func (x *AnswerRequestsResponse) Reset() {
 	*x = AnswerRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2891,7 +3331,7 @@ func (x *AnswerRequestsResponse) String() string {
 func (*AnswerRequestsResponse) ProtoMessage() {}
 
 func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2904,7 +3344,7 @@ func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsResponse.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AnswerRequestsResponse) GetResults() []*AnswerResult {
@@ -2925,7 +3365,7 @@ type ApproveUnlessDeclinedRequest struct {
 
 func (x *ApproveUnlessDeclinedRequest) Reset() {
 	*x = ApproveUnlessDeclinedRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2937,7 +3377,7 @@ func (x *ApproveUnlessDeclinedRequest) String() string {
 func (*ApproveUnlessDeclinedRequest) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2950,7 +3390,7 @@ func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedRequest.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ApproveUnlessDeclinedRequest) GetRequests() []*RequestName {
@@ -2971,7 +3411,7 @@ type ApproveUnlessDeclinedResponse struct {
 
 func (x *ApproveUnlessDeclinedResponse) Reset() {
 	*x = ApproveUnlessDeclinedResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2983,7 +3423,7 @@ func (x *ApproveUnlessDeclinedResponse) String() string {
 func (*ApproveUnlessDeclinedResponse) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2996,7 +3436,7 @@ func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedResponse.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ApproveUnlessDeclinedResponse) GetResults() []*AnswerResult {
@@ -3017,7 +3457,7 @@ type CancelRequestsRequest struct {
 
 func (x *CancelRequestsRequest) Reset() {
 	*x = CancelRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3029,7 +3469,7 @@ func (x *CancelRequestsRequest) String() string {
 func (*CancelRequestsRequest) ProtoMessage() {}
 
 func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3042,7 +3482,7 @@ func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CancelRequestsRequest) GetRequests() []*RequestName {
@@ -3063,7 +3503,7 @@ type CancelRequestsResponse struct {
 
 func (x *CancelRequestsResponse) Reset() {
 	*x = CancelRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3515,7 @@ func (x *CancelRequestsResponse) String() string {
 func (*CancelRequestsResponse) ProtoMessage() {}
 
 func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3528,7 @@ func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CancelRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CancelRequestsResponse) GetResults() []*AnswerResult {
@@ -3108,14 +3548,17 @@ type AnswerResult struct {
 	Error *ItemError `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	// If the policy needs more approvers or a delay before the trustee approves, this says what the
 	// request waits for. It also says so if the caller's approval does not count.
-	Held          string `protobuf:"bytes,3,opt,name=held,proto3" json:"held,omitempty"`
+	Held string `protobuf:"bytes,3,opt,name=held,proto3" json:"held,omitempty"`
+	// If held is set, the same text with its facts. Unlike the payment's ruling, it also covers an
+	// approval that the node has not kept, because it can never count.
+	Hold          *PolicyRuling `protobuf:"bytes,4,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AnswerResult) Reset() {
 	*x = AnswerResult{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3127,7 +3570,7 @@ func (x *AnswerResult) String() string {
 func (*AnswerResult) ProtoMessage() {}
 
 func (x *AnswerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3140,7 +3583,7 @@ func (x *AnswerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerResult.ProtoReflect.Descriptor instead.
 func (*AnswerResult) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AnswerResult) GetPayment() *Payment {
@@ -3162,6 +3605,13 @@ func (x *AnswerResult) GetHeld() string {
 		return x.Held
 	}
 	return ""
+}
+
+func (x *AnswerResult) GetHold() *PolicyRuling {
+	if x != nil {
+		return x.Hold
+	}
+	return nil
 }
 
 // Selects the payments to list. All filters that are set must match.
@@ -3201,7 +3651,7 @@ type ListPaymentsRequest struct {
 
 func (x *ListPaymentsRequest) Reset() {
 	*x = ListPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3213,7 +3663,7 @@ func (x *ListPaymentsRequest) String() string {
 func (*ListPaymentsRequest) ProtoMessage() {}
 
 func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3226,7 +3676,7 @@ func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListPaymentsRequest) GetScope() PaymentScope {
@@ -3333,7 +3783,7 @@ type ListPaymentsResponse struct {
 
 func (x *ListPaymentsResponse) Reset() {
 	*x = ListPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3345,7 +3795,7 @@ func (x *ListPaymentsResponse) String() string {
 func (*ListPaymentsResponse) ProtoMessage() {}
 
 func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3358,7 +3808,7 @@ func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{38}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListPaymentsResponse) GetPayments() []*Payment {
@@ -3419,7 +3869,7 @@ type SearchPaymentsRequest struct {
 
 func (x *SearchPaymentsRequest) Reset() {
 	*x = SearchPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3431,7 +3881,7 @@ func (x *SearchPaymentsRequest) String() string {
 func (*SearchPaymentsRequest) ProtoMessage() {}
 
 func (x *SearchPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3444,7 +3894,7 @@ func (x *SearchPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*SearchPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{39}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SearchPaymentsRequest) GetText() string {
@@ -3531,7 +3981,7 @@ type SearchPaymentsResponse struct {
 
 func (x *SearchPaymentsResponse) Reset() {
 	*x = SearchPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3543,7 +3993,7 @@ func (x *SearchPaymentsResponse) String() string {
 func (*SearchPaymentsResponse) ProtoMessage() {}
 
 func (x *SearchPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3556,7 +4006,7 @@ func (x *SearchPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*SearchPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{40}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SearchPaymentsResponse) GetPayments() []*Payment {
@@ -3620,7 +4070,7 @@ type PaymentSum struct {
 
 func (x *PaymentSum) Reset() {
 	*x = PaymentSum{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3632,7 +4082,7 @@ func (x *PaymentSum) String() string {
 func (*PaymentSum) ProtoMessage() {}
 
 func (x *PaymentSum) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3645,7 +4095,7 @@ func (x *PaymentSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PaymentSum.ProtoReflect.Descriptor instead.
 func (*PaymentSum) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{41}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PaymentSum) GetAsset() string {
@@ -3700,7 +4150,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3712,7 +4162,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3725,7 +4175,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{42}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListRunsRequest) GetScope() PaymentScope {
@@ -3771,7 +4221,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3783,7 +4233,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3796,7 +4246,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{43}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListRunsResponse) GetRuns() []*Run {
@@ -3844,7 +4294,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3856,7 +4306,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3869,7 +4319,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{44}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Run) GetId() *RunId {
@@ -3934,7 +4384,7 @@ type GetPaymentRequest struct {
 
 func (x *GetPaymentRequest) Reset() {
 	*x = GetPaymentRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3946,7 +4396,7 @@ func (x *GetPaymentRequest) String() string {
 func (*GetPaymentRequest) ProtoMessage() {}
 
 func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3959,7 +4409,7 @@ func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentRequest.ProtoReflect.Descriptor instead.
 func (*GetPaymentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{45}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GetPaymentRequest) GetTxId() string {
@@ -3990,7 +4440,7 @@ type GetPaymentResponse struct {
 
 func (x *GetPaymentResponse) Reset() {
 	*x = GetPaymentResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +4452,7 @@ func (x *GetPaymentResponse) String() string {
 func (*GetPaymentResponse) ProtoMessage() {}
 
 func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4015,7 +4465,7 @@ func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentResponse.ProtoReflect.Descriptor instead.
 func (*GetPaymentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{46}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GetPaymentResponse) GetPayments() []*Payment {
@@ -4043,7 +4493,7 @@ type GetAddressBookRequest struct {
 
 func (x *GetAddressBookRequest) Reset() {
 	*x = GetAddressBookRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4055,7 +4505,7 @@ func (x *GetAddressBookRequest) String() string {
 func (*GetAddressBookRequest) ProtoMessage() {}
 
 func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4068,7 +4518,7 @@ func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressBookRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{47}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GetAddressBookRequest) GetBalances() bool {
@@ -4090,14 +4540,16 @@ type GetAddressBookResponse struct {
 	// Where the trustee's policy and this book do not fit together, as human-readable sentences.
 	Warnings []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// If the trustee's nodes serve several accounts, their names. The first is this node's account.
-	AccountNames  []string `protobuf:"bytes,5,rep,name=account_names,json=accountNames,proto3" json:"account_names,omitempty"`
+	AccountNames []string `protobuf:"bytes,5,rep,name=account_names,json=accountNames,proto3" json:"account_names,omitempty"`
+	// Those of the warnings that have a stable reason, such as WRONG_DECIMALS.
+	Findings      []*Warning `protobuf:"bytes,6,rep,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetAddressBookResponse) Reset() {
 	*x = GetAddressBookResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4109,7 +4561,7 @@ func (x *GetAddressBookResponse) String() string {
 func (*GetAddressBookResponse) ProtoMessage() {}
 
 func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4122,7 +4574,7 @@ func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookResponse.ProtoReflect.Descriptor instead.
 func (*GetAddressBookResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{48}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GetAddressBookResponse) GetPayees() []*Payee {
@@ -4160,6 +4612,13 @@ func (x *GetAddressBookResponse) GetAccountNames() []string {
 	return nil
 }
 
+func (x *GetAddressBookResponse) GetFindings() []*Warning {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
 // A payee in the address book.
 type Payee struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4177,7 +4636,7 @@ type Payee struct {
 
 func (x *Payee) Reset() {
 	*x = Payee{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4189,7 +4648,7 @@ func (x *Payee) String() string {
 func (*Payee) ProtoMessage() {}
 
 func (x *Payee) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4202,7 +4661,7 @@ func (x *Payee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payee.ProtoReflect.Descriptor instead.
 func (*Payee) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{49}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Payee) GetName() string {
@@ -4252,7 +4711,7 @@ type Asset struct {
 
 func (x *Asset) Reset() {
 	*x = Asset{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4264,7 +4723,7 @@ func (x *Asset) String() string {
 func (*Asset) ProtoMessage() {}
 
 func (x *Asset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4277,7 +4736,7 @@ func (x *Asset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asset.ProtoReflect.Descriptor instead.
 func (*Asset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{50}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Asset) GetSymbol() string {
@@ -4351,7 +4810,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x14\n" +
 	"\x05asset\x18\x03 \x01(\tR\x05asset\x12\x1d\n" +
 	"\n" +
-	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\x80\r\n" +
+	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xc5\r\n" +
 	"\aPayment\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12(\n" +
@@ -4404,7 +4863,9 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\tmovements\x18* \x03(\v2\x14.quorate.v1.MovementR\tmovements\x12\x1c\n" +
 	"\tunchecked\x18+ \x01(\bR\tunchecked\x12\x19\n" +
 	"\bown_file\x18, \x01(\tR\aownFile\x12%\n" +
-	"\x0eapproval_sends\x18- \x01(\bR\rapprovalSends\"\xb6\x01\n" +
+	"\x0eapproval_sends\x18- \x01(\bR\rapprovalSends\x12 \n" +
+	"\vreplaceable\x18. \x01(\bR\vreplaceable\x12!\n" +
+	"\fstates_facts\x18/ \x01(\bR\vstatesFacts\"\xb6\x01\n" +
 	"\bMovement\x12\x12\n" +
 	"\x04call\x18\x01 \x01(\rR\x04call\x12\x14\n" +
 	"\x05payee\x18\x02 \x01(\tR\x05payee\x12\x1d\n" +
@@ -4435,29 +4896,52 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06source\x18\x03 \x01(\x0e2\x16.quorate.v1.NameSourceR\x06source\"T\n" +
 	"\aEffects\x123\n" +
 	"\achanges\x18\x01 \x03(\v2\x19.quorate.v1.AccountChangeR\achanges\x12\x14\n" +
-	"\x05scope\x18\x02 \x01(\tR\x05scope\"\xa5\x01\n" +
+	"\x05scope\x18\x02 \x01(\tR\x05scope\"\xbf\x01\n" +
 	"\rAccountChange\x12\x14\n" +
 	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x18\n" +
 	"\aspender\x18\x03 \x01(\tR\aspender\x12\x16\n" +
 	"\x06before\x18\x04 \x01(\tR\x06before\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\tR\x05after\x12 \n" +
-	"\vdescription\x18\x06 \x01(\tR\vdescription\"p\n" +
+	"\vdescription\x18\x06 \x01(\tR\vdescription\x12\x18\n" +
+	"\aoutflow\x18\a \x01(\tR\aoutflow\"\xcc\x01\n" +
 	"\fPolicyRuling\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\tR\x06result\x12\x12\n" +
 	"\x04rule\x18\x02 \x01(\tR\x04rule\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x1a\n" +
-	"\benforced\x18\x04 \x01(\bR\benforced\"H\n" +
+	"\benforced\x18\x04 \x01(\bR\benforced\x12/\n" +
+	"\bmentions\x18\x05 \x03(\v2\x13.quorate.v1.MentionR\bmentions\x12)\n" +
+	"\x10uncounted_people\x18\x06 \x03(\tR\x0funcountedPeople\"H\n" +
 	"\aDueVote\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12(\n" +
-	"\x05value\x18\x02 \x01(\v2\x12.quorate.v1.ChoiceR\x05value\";\n" +
+	"\x05value\x18\x02 \x01(\v2\x12.quorate.v1.ChoiceR\x05value\"l\n" +
 	"\aWarning\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"S\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12/\n" +
+	"\bmentions\x18\x03 \x03(\v2\x13.quorate.v1.MentionR\bmentions\"\x88\x03\n" +
+	"\aMention\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\rR\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\rR\x03end\x12\x14\n" +
+	"\x04call\x18\x03 \x01(\rH\x00R\x04call\x12\x1a\n" +
+	"\asubject\x18\x04 \x01(\tH\x00R\asubject\x12\x18\n" +
+	"\x06status\x18\x05 \x01(\tH\x00R\x06status\x123\n" +
+	"\x06lookup\x18\x06 \x01(\v2\x19.quorate.v1.PaymentLookupH\x00R\x06lookup\x12/\n" +
+	"\x05input\x18\a \x01(\x0e2\x17.quorate.v1.InputOptionH\x00R\x05input\x12\x1a\n" +
+	"\aheading\x18\b \x01(\tH\x00R\aheading\x12\x1a\n" +
+	"\acommand\x18\t \x01(\tH\x00R\acommand\x12\x1e\n" +
+	"\tdiagnosis\x18\n" +
+	" \x01(\tH\x00R\tdiagnosis\x12'\n" +
+	"\x0edecline_reason\x18\v \x01(\tH\x00R\rdeclineReason\x12\x1a\n" +
+	"\aaddress\x18\f \x01(\tH\x00R\aaddressB\x06\n" +
+	"\x04fact\">\n" +
+	"\rPaymentLookup\x12\x13\n" +
+	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x18\n" +
+	"\aaccount\x18\x02 \x01(\tR\aaccount\"\x84\x01\n" +
 	"\tItemError\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\xdb\x01\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12/\n" +
+	"\bmentions\x18\x04 \x03(\v2\x13.quorate.v1.MentionR\bmentions\"\xdb\x01\n" +
 	"\x05Total\x12\x14\n" +
 	"\x05asset\x18\x01 \x01(\tR\x05asset\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x14\n" +
@@ -4533,11 +5017,12 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x15CancelRequestsRequest\x123\n" +
 	"\brequests\x18\x01 \x03(\v2\x17.quorate.v1.RequestNameR\brequests\"L\n" +
 	"\x16CancelRequestsResponse\x122\n" +
-	"\aresults\x18\x01 \x03(\v2\x18.quorate.v1.AnswerResultR\aresults\"~\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.quorate.v1.AnswerResultR\aresults\"\xac\x01\n" +
 	"\fAnswerResult\x12-\n" +
 	"\apayment\x18\x01 \x01(\v2\x13.quorate.v1.PaymentR\apayment\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.quorate.v1.ItemErrorR\x05error\x12\x12\n" +
-	"\x04held\x18\x03 \x01(\tR\x04held\"\x8e\x03\n" +
+	"\x04held\x18\x03 \x01(\tR\x04held\x12,\n" +
+	"\x04hold\x18\x04 \x01(\v2\x18.quorate.v1.PolicyRulingR\x04hold\"\x8e\x03\n" +
 	"\x13ListPaymentsRequest\x12.\n" +
 	"\x05scope\x18\x01 \x01(\x0e2\x18.quorate.v1.PaymentScopeR\x05scope\x12\x17\n" +
 	"\afrom_ms\x18\x02 \x01(\x04R\x06fromMs\x12\x19\n" +
@@ -4613,13 +5098,14 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\bpayments\x18\x01 \x03(\v2\x13.quorate.v1.PaymentR\bpayments\x12,\n" +
 	"\aballots\x18\x02 \x03(\v2\x12.quorate.v1.BallotR\aballots\"3\n" +
 	"\x15GetAddressBookRequest\x12\x1a\n" +
-	"\bbalances\x18\x01 \x01(\bR\bbalances\"\xc3\x01\n" +
+	"\bbalances\x18\x01 \x01(\bR\bbalances\"\xf4\x01\n" +
 	"\x16GetAddressBookResponse\x12)\n" +
 	"\x06payees\x18\x01 \x03(\v2\x11.quorate.v1.PayeeR\x06payees\x12)\n" +
 	"\x06assets\x18\x02 \x03(\v2\x11.quorate.v1.AssetR\x06assets\x12\x12\n" +
 	"\x04path\x18\x03 \x01(\tR\x04path\x12\x1a\n" +
 	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x12#\n" +
-	"\raccount_names\x18\x05 \x03(\tR\faccountNames\"v\n" +
+	"\raccount_names\x18\x05 \x03(\tR\faccountNames\x12/\n" +
+	"\bfindings\x18\x06 \x03(\v2\x13.quorate.v1.WarningR\bfindings\"v\n" +
 	"\x05Payee\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12)\n" +
@@ -4636,7 +5122,17 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x17NAME_SOURCE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10NAME_SOURCE_BOOK\x10\x01\x12\x14\n" +
 	"\x10NAME_SOURCE_FILE\x10\x02\x12\x19\n" +
-	"\x15NAME_SOURCE_REQUESTER\x10\x03*y\n" +
+	"\x15NAME_SOURCE_REQUESTER\x10\x03*\x85\x02\n" +
+	"\vInputOption\x12\x1c\n" +
+	"\x18INPUT_OPTION_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17INPUT_OPTION_CHAIN_MEMO\x10\x01\x12\x14\n" +
+	"\x10INPUT_OPTION_GAS\x10\x02\x12\x16\n" +
+	"\x12INPUT_OPTION_ASSET\x10\x03\x12\x1a\n" +
+	"\x16INPUT_OPTION_ID_PREFIX\x10\x04\x12\x1a\n" +
+	"\x16INPUT_OPTION_WORKSHEET\x10\x05\x12\x19\n" +
+	"\x15INPUT_OPTION_HEADINGS\x10\x06\x12\x1d\n" +
+	"\x19INPUT_OPTION_DECIMAL_MARK\x10\a\x12\x1b\n" +
+	"\x17INPUT_OPTION_ROUND_DOWN\x10\b*y\n" +
 	"\fPaymentScope\x12\x1d\n" +
 	"\x19PAYMENT_SCOPE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13PAYMENT_SCOPE_INBOX\x10\x01\x12\x16\n" +
@@ -4684,175 +5180,185 @@ func file_quorate_v1_request_service_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_request_service_proto_rawDescData
 }
 
-var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_quorate_v1_request_service_proto_goTypes = []any{
 	(NameSource)(0),                       // 0: quorate.v1.NameSource
-	(PaymentScope)(0),                     // 1: quorate.v1.PaymentScope
-	(PaymentSort)(0),                      // 2: quorate.v1.PaymentSort
-	(PaymentStage)(0),                     // 3: quorate.v1.PaymentStage
-	(*RequestItem)(nil),                   // 4: quorate.v1.RequestItem
-	(*CallsOrder)(nil),                    // 5: quorate.v1.CallsOrder
-	(*CallOrder)(nil),                     // 6: quorate.v1.CallOrder
-	(*AttachedValue)(nil),                 // 7: quorate.v1.AttachedValue
-	(*PaymentOrder)(nil),                  // 8: quorate.v1.PaymentOrder
-	(*Payment)(nil),                       // 9: quorate.v1.Payment
-	(*Movement)(nil),                      // 10: quorate.v1.Movement
-	(*CallReview)(nil),                    // 11: quorate.v1.CallReview
-	(*CallLine)(nil),                      // 12: quorate.v1.CallLine
-	(*Effects)(nil),                       // 13: quorate.v1.Effects
-	(*AccountChange)(nil),                 // 14: quorate.v1.AccountChange
-	(*PolicyRuling)(nil),                  // 15: quorate.v1.PolicyRuling
-	(*DueVote)(nil),                       // 16: quorate.v1.DueVote
-	(*Warning)(nil),                       // 17: quorate.v1.Warning
-	(*ItemError)(nil),                     // 18: quorate.v1.ItemError
-	(*Total)(nil),                         // 19: quorate.v1.Total
-	(*LimitShare)(nil),                    // 20: quorate.v1.LimitShare
-	(*ReviewRequest)(nil),                 // 21: quorate.v1.ReviewRequest
-	(*ReviewResponse)(nil),                // 22: quorate.v1.ReviewResponse
-	(*ItemReview)(nil),                    // 23: quorate.v1.ItemReview
-	(*MatchRowsRequest)(nil),              // 24: quorate.v1.MatchRowsRequest
-	(*MatchRowsResponse)(nil),             // 25: quorate.v1.MatchRowsResponse
-	(*RowMatch)(nil),                      // 26: quorate.v1.RowMatch
-	(*CreateRequestsRequest)(nil),         // 27: quorate.v1.CreateRequestsRequest
-	(*CreateRequestsResponse)(nil),        // 28: quorate.v1.CreateRequestsResponse
-	(*RunId)(nil),                         // 29: quorate.v1.RunId
-	(*ExtendRunRequest)(nil),              // 30: quorate.v1.ExtendRunRequest
-	(*ExtendRunResponse)(nil),             // 31: quorate.v1.ExtendRunResponse
-	(*RequestName)(nil),                   // 32: quorate.v1.RequestName
-	(*ShownWarnings)(nil),                 // 33: quorate.v1.ShownWarnings
-	(*AnswerRequestsRequest)(nil),         // 34: quorate.v1.AnswerRequestsRequest
-	(*AnswerRequestsResponse)(nil),        // 35: quorate.v1.AnswerRequestsResponse
-	(*ApproveUnlessDeclinedRequest)(nil),  // 36: quorate.v1.ApproveUnlessDeclinedRequest
-	(*ApproveUnlessDeclinedResponse)(nil), // 37: quorate.v1.ApproveUnlessDeclinedResponse
-	(*CancelRequestsRequest)(nil),         // 38: quorate.v1.CancelRequestsRequest
-	(*CancelRequestsResponse)(nil),        // 39: quorate.v1.CancelRequestsResponse
-	(*AnswerResult)(nil),                  // 40: quorate.v1.AnswerResult
-	(*ListPaymentsRequest)(nil),           // 41: quorate.v1.ListPaymentsRequest
-	(*ListPaymentsResponse)(nil),          // 42: quorate.v1.ListPaymentsResponse
-	(*SearchPaymentsRequest)(nil),         // 43: quorate.v1.SearchPaymentsRequest
-	(*SearchPaymentsResponse)(nil),        // 44: quorate.v1.SearchPaymentsResponse
-	(*PaymentSum)(nil),                    // 45: quorate.v1.PaymentSum
-	(*ListRunsRequest)(nil),               // 46: quorate.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),              // 47: quorate.v1.ListRunsResponse
-	(*Run)(nil),                           // 48: quorate.v1.Run
-	(*GetPaymentRequest)(nil),             // 49: quorate.v1.GetPaymentRequest
-	(*GetPaymentResponse)(nil),            // 50: quorate.v1.GetPaymentResponse
-	(*GetAddressBookRequest)(nil),         // 51: quorate.v1.GetAddressBookRequest
-	(*GetAddressBookResponse)(nil),        // 52: quorate.v1.GetAddressBookResponse
-	(*Payee)(nil),                         // 53: quorate.v1.Payee
-	(*Asset)(nil),                         // 54: quorate.v1.Asset
-	(*Choice)(nil),                        // 55: quorate.v1.Choice
-	(*Attachment)(nil),                    // 56: quorate.v1.Attachment
-	(*Request)(nil),                       // 57: quorate.v1.Request
-	(BallotState)(0),                      // 58: quorate.v1.BallotState
-	(RequestAct)(0),                       // 59: quorate.v1.RequestAct
-	(FailureEvidence)(0),                  // 60: quorate.v1.FailureEvidence
-	(*Ballot)(nil),                        // 61: quorate.v1.Ballot
-	(*GetAccountStatementRequest)(nil),    // 62: quorate.v1.GetAccountStatementRequest
-	(*GetAccountStatementResponse)(nil),   // 63: quorate.v1.GetAccountStatementResponse
+	(InputOption)(0),                      // 1: quorate.v1.InputOption
+	(PaymentScope)(0),                     // 2: quorate.v1.PaymentScope
+	(PaymentSort)(0),                      // 3: quorate.v1.PaymentSort
+	(PaymentStage)(0),                     // 4: quorate.v1.PaymentStage
+	(*RequestItem)(nil),                   // 5: quorate.v1.RequestItem
+	(*CallsOrder)(nil),                    // 6: quorate.v1.CallsOrder
+	(*CallOrder)(nil),                     // 7: quorate.v1.CallOrder
+	(*AttachedValue)(nil),                 // 8: quorate.v1.AttachedValue
+	(*PaymentOrder)(nil),                  // 9: quorate.v1.PaymentOrder
+	(*Payment)(nil),                       // 10: quorate.v1.Payment
+	(*Movement)(nil),                      // 11: quorate.v1.Movement
+	(*CallReview)(nil),                    // 12: quorate.v1.CallReview
+	(*CallLine)(nil),                      // 13: quorate.v1.CallLine
+	(*Effects)(nil),                       // 14: quorate.v1.Effects
+	(*AccountChange)(nil),                 // 15: quorate.v1.AccountChange
+	(*PolicyRuling)(nil),                  // 16: quorate.v1.PolicyRuling
+	(*DueVote)(nil),                       // 17: quorate.v1.DueVote
+	(*Warning)(nil),                       // 18: quorate.v1.Warning
+	(*Mention)(nil),                       // 19: quorate.v1.Mention
+	(*PaymentLookup)(nil),                 // 20: quorate.v1.PaymentLookup
+	(*ItemError)(nil),                     // 21: quorate.v1.ItemError
+	(*Total)(nil),                         // 22: quorate.v1.Total
+	(*LimitShare)(nil),                    // 23: quorate.v1.LimitShare
+	(*ReviewRequest)(nil),                 // 24: quorate.v1.ReviewRequest
+	(*ReviewResponse)(nil),                // 25: quorate.v1.ReviewResponse
+	(*ItemReview)(nil),                    // 26: quorate.v1.ItemReview
+	(*MatchRowsRequest)(nil),              // 27: quorate.v1.MatchRowsRequest
+	(*MatchRowsResponse)(nil),             // 28: quorate.v1.MatchRowsResponse
+	(*RowMatch)(nil),                      // 29: quorate.v1.RowMatch
+	(*CreateRequestsRequest)(nil),         // 30: quorate.v1.CreateRequestsRequest
+	(*CreateRequestsResponse)(nil),        // 31: quorate.v1.CreateRequestsResponse
+	(*RunId)(nil),                         // 32: quorate.v1.RunId
+	(*ExtendRunRequest)(nil),              // 33: quorate.v1.ExtendRunRequest
+	(*ExtendRunResponse)(nil),             // 34: quorate.v1.ExtendRunResponse
+	(*RequestName)(nil),                   // 35: quorate.v1.RequestName
+	(*ShownWarnings)(nil),                 // 36: quorate.v1.ShownWarnings
+	(*AnswerRequestsRequest)(nil),         // 37: quorate.v1.AnswerRequestsRequest
+	(*AnswerRequestsResponse)(nil),        // 38: quorate.v1.AnswerRequestsResponse
+	(*ApproveUnlessDeclinedRequest)(nil),  // 39: quorate.v1.ApproveUnlessDeclinedRequest
+	(*ApproveUnlessDeclinedResponse)(nil), // 40: quorate.v1.ApproveUnlessDeclinedResponse
+	(*CancelRequestsRequest)(nil),         // 41: quorate.v1.CancelRequestsRequest
+	(*CancelRequestsResponse)(nil),        // 42: quorate.v1.CancelRequestsResponse
+	(*AnswerResult)(nil),                  // 43: quorate.v1.AnswerResult
+	(*ListPaymentsRequest)(nil),           // 44: quorate.v1.ListPaymentsRequest
+	(*ListPaymentsResponse)(nil),          // 45: quorate.v1.ListPaymentsResponse
+	(*SearchPaymentsRequest)(nil),         // 46: quorate.v1.SearchPaymentsRequest
+	(*SearchPaymentsResponse)(nil),        // 47: quorate.v1.SearchPaymentsResponse
+	(*PaymentSum)(nil),                    // 48: quorate.v1.PaymentSum
+	(*ListRunsRequest)(nil),               // 49: quorate.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),              // 50: quorate.v1.ListRunsResponse
+	(*Run)(nil),                           // 51: quorate.v1.Run
+	(*GetPaymentRequest)(nil),             // 52: quorate.v1.GetPaymentRequest
+	(*GetPaymentResponse)(nil),            // 53: quorate.v1.GetPaymentResponse
+	(*GetAddressBookRequest)(nil),         // 54: quorate.v1.GetAddressBookRequest
+	(*GetAddressBookResponse)(nil),        // 55: quorate.v1.GetAddressBookResponse
+	(*Payee)(nil),                         // 56: quorate.v1.Payee
+	(*Asset)(nil),                         // 57: quorate.v1.Asset
+	(*Choice)(nil),                        // 58: quorate.v1.Choice
+	(*Attachment)(nil),                    // 59: quorate.v1.Attachment
+	(*Request)(nil),                       // 60: quorate.v1.Request
+	(BallotState)(0),                      // 61: quorate.v1.BallotState
+	(RequestAct)(0),                       // 62: quorate.v1.RequestAct
+	(FailureEvidence)(0),                  // 63: quorate.v1.FailureEvidence
+	(*Ballot)(nil),                        // 64: quorate.v1.Ballot
+	(*GetAccountStatementRequest)(nil),    // 65: quorate.v1.GetAccountStatementRequest
+	(*GetAccountStatementResponse)(nil),   // 66: quorate.v1.GetAccountStatementResponse
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
-	55, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
-	8,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
-	5,  // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
-	7,  // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
-	6,  // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
-	55, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
-	56, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
-	55, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
-	57, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
-	58, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
-	59, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
-	16, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
-	17, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
-	15, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
-	17, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
-	60, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
-	11, // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
-	56, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
-	13, // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
-	10, // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
-	12, // 20: quorate.v1.CallReview.lines:type_name -> quorate.v1.CallLine
+	58, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
+	9,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
+	6,  // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
+	8,  // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
+	7,  // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
+	58, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
+	59, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
+	58, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
+	60, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
+	61, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
+	62, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
+	17, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
+	18, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
+	16, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
+	18, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
+	63, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
+	12, // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
+	59, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
+	14, // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
+	11, // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
+	13, // 20: quorate.v1.CallReview.lines:type_name -> quorate.v1.CallLine
 	0,  // 21: quorate.v1.CallLine.source:type_name -> quorate.v1.NameSource
-	14, // 22: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
-	55, // 23: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
-	20, // 24: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
-	4,  // 25: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
-	19, // 26: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
-	23, // 27: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
-	19, // 28: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
-	17, // 29: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
-	9,  // 30: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
-	18, // 31: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
-	9,  // 32: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
-	4,  // 33: quorate.v1.MatchRowsRequest.items:type_name -> quorate.v1.RequestItem
-	26, // 34: quorate.v1.MatchRowsResponse.matches:type_name -> quorate.v1.RowMatch
-	4,  // 35: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
-	9,  // 36: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
-	29, // 37: quorate.v1.CreateRequestsResponse.run:type_name -> quorate.v1.RunId
-	4,  // 38: quorate.v1.ExtendRunRequest.items:type_name -> quorate.v1.RequestItem
-	28, // 39: quorate.v1.ExtendRunResponse.requests:type_name -> quorate.v1.CreateRequestsResponse
-	33, // 40: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
-	59, // 41: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
-	32, // 42: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	40, // 43: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	32, // 44: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
-	40, // 45: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
-	32, // 46: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	40, // 47: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	9,  // 48: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
-	18, // 49: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
-	1,  // 50: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	2,  // 51: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	9,  // 52: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	9,  // 53: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
-	3,  // 54: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
-	29, // 55: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
-	9,  // 56: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	45, // 57: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
-	3,  // 58: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
-	1,  // 59: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
-	29, // 60: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
-	48, // 61: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
-	29, // 62: quorate.v1.Run.id:type_name -> quorate.v1.RunId
-	9,  // 63: quorate.v1.Run.first:type_name -> quorate.v1.Payment
-	45, // 64: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
-	9,  // 65: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	61, // 66: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	53, // 67: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	54, // 68: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	21, // 69: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	24, // 70: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
-	27, // 71: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	30, // 72: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
-	34, // 73: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	36, // 74: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	38, // 75: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
-	41, // 76: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	43, // 77: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
-	46, // 78: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
-	49, // 79: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	51, // 80: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	62, // 81: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
-	22, // 82: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	25, // 83: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
-	28, // 84: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	31, // 85: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
-	35, // 86: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	37, // 87: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	39, // 88: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
-	42, // 89: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	44, // 90: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
-	47, // 91: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
-	50, // 92: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	52, // 93: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	63, // 94: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
-	82, // [82:95] is the sub-list for method output_type
-	69, // [69:82] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	15, // 22: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
+	19, // 23: quorate.v1.PolicyRuling.mentions:type_name -> quorate.v1.Mention
+	58, // 24: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
+	19, // 25: quorate.v1.Warning.mentions:type_name -> quorate.v1.Mention
+	20, // 26: quorate.v1.Mention.lookup:type_name -> quorate.v1.PaymentLookup
+	1,  // 27: quorate.v1.Mention.input:type_name -> quorate.v1.InputOption
+	19, // 28: quorate.v1.ItemError.mentions:type_name -> quorate.v1.Mention
+	23, // 29: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
+	5,  // 30: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
+	22, // 31: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
+	26, // 32: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
+	22, // 33: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
+	18, // 34: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
+	10, // 35: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
+	21, // 36: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
+	10, // 37: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
+	5,  // 38: quorate.v1.MatchRowsRequest.items:type_name -> quorate.v1.RequestItem
+	29, // 39: quorate.v1.MatchRowsResponse.matches:type_name -> quorate.v1.RowMatch
+	5,  // 40: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
+	10, // 41: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
+	32, // 42: quorate.v1.CreateRequestsResponse.run:type_name -> quorate.v1.RunId
+	5,  // 43: quorate.v1.ExtendRunRequest.items:type_name -> quorate.v1.RequestItem
+	31, // 44: quorate.v1.ExtendRunResponse.requests:type_name -> quorate.v1.CreateRequestsResponse
+	36, // 45: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
+	62, // 46: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
+	35, // 47: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	43, // 48: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	35, // 49: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
+	43, // 50: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
+	35, // 51: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	43, // 52: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	10, // 53: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
+	21, // 54: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
+	16, // 55: quorate.v1.AnswerResult.hold:type_name -> quorate.v1.PolicyRuling
+	2,  // 56: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	3,  // 57: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	10, // 58: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	10, // 59: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
+	4,  // 60: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
+	32, // 61: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
+	10, // 62: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	48, // 63: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
+	4,  // 64: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
+	2,  // 65: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
+	32, // 66: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
+	51, // 67: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
+	32, // 68: quorate.v1.Run.id:type_name -> quorate.v1.RunId
+	10, // 69: quorate.v1.Run.first:type_name -> quorate.v1.Payment
+	48, // 70: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
+	10, // 71: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	64, // 72: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	56, // 73: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	57, // 74: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	18, // 75: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
+	24, // 76: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	27, // 77: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
+	30, // 78: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	33, // 79: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
+	37, // 80: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	39, // 81: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	41, // 82: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
+	44, // 83: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	46, // 84: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
+	49, // 85: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
+	52, // 86: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	54, // 87: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	65, // 88: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
+	25, // 89: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	28, // 90: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
+	31, // 91: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	34, // 92: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
+	38, // 93: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	40, // 94: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	42, // 95: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
+	45, // 96: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	47, // 97: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
+	50, // 98: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
+	53, // 99: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	55, // 100: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	66, // 101: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
+	89, // [89:102] is the sub-list for method output_type
+	76, // [76:89] is the sub-list for method input_type
+	76, // [76:76] is the sub-list for extension type_name
+	76, // [76:76] is the sub-list for extension extendee
+	0,  // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }
@@ -4872,13 +5378,25 @@ func file_quorate_v1_request_service_proto_init() {
 		(*RequestItem_Calls)(nil),
 		(*RequestItem_Attached)(nil),
 	}
+	file_quorate_v1_request_service_proto_msgTypes[14].OneofWrappers = []any{
+		(*Mention_Call)(nil),
+		(*Mention_Subject)(nil),
+		(*Mention_Status)(nil),
+		(*Mention_Lookup)(nil),
+		(*Mention_Input)(nil),
+		(*Mention_Heading)(nil),
+		(*Mention_Command)(nil),
+		(*Mention_Diagnosis)(nil),
+		(*Mention_DeclineReason)(nil),
+		(*Mention_Address)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_service_proto_rawDesc), len(file_quorate_v1_request_service_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   51,
+			NumEnums:      5,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -817,7 +817,10 @@ type Ballot struct {
 	UndoneMs uint64 `protobuf:"varint,21,opt,name=undone_ms,json=undoneMs,proto3" json:"undone_ms,omitempty"`
 	// If the ballot has failed, was aborted or was undone, human-readable sentences that say what
 	// is known and how the payment may be repeated. They take all tries of the id into account.
-	Advice        string `protobuf:"bytes,22,opt,name=advice,proto3" json:"advice,omitempty"`
+	Advice string `protobuf:"bytes,22,opt,name=advice,proto3" json:"advice,omitempty"`
+	// Whether the advice offers to replace the failed payment. A replacement can pay twice, so read
+	// the advice first.
+	Replaceable   bool `protobuf:"varint,23,opt,name=replaceable,proto3" json:"replaceable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1004,6 +1007,13 @@ func (x *Ballot) GetAdvice() string {
 		return x.Advice
 	}
 	return ""
+}
+
+func (x *Ballot) GetReplaceable() bool {
+	if x != nil {
+		return x.Replaceable
+	}
+	return false
 }
 
 // One state in the history of a ballot.
@@ -2492,7 +2502,7 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\rStatusRequest\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\"<\n" +
 	"\x0eStatusResponse\x12*\n" +
-	"\x06ballot\x18\x01 \x01(\v2\x12.quorate.v1.BallotR\x06ballot\"\xd6\x06\n" +
+	"\x06ballot\x18\x01 \x01(\v2\x12.quorate.v1.BallotR\x06ballot\"\xf8\x06\n" +
 	"\x06Ballot\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12-\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x17.quorate.v1.BallotStateR\x05state\x12\x19\n" +
@@ -2521,7 +2531,8 @@ const file_quorate_v1_vote_service_proto_rawDesc = "" +
 	"\fcontinued_as\x18\x13 \x01(\tR\vcontinuedAs\x125\n" +
 	"\afailure\x18\x14 \x01(\x0e2\x1b.quorate.v1.FailureEvidenceR\afailure\x12\x1b\n" +
 	"\tundone_ms\x18\x15 \x01(\x04R\bundoneMs\x12\x16\n" +
-	"\x06advice\x18\x16 \x01(\tR\x06advice\"c\n" +
+	"\x06advice\x18\x16 \x01(\tR\x06advice\x12 \n" +
+	"\vreplaceable\x18\x17 \x01(\bR\vreplaceable\"c\n" +
 	"\vStatePassed\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.quorate.v1.BallotStateR\x05state\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\x12\x10\n" +

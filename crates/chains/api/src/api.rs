@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use quorate_invoice::Finding;
 use quorate_protocol::Rules;
+use quorate_protocol::message::Message;
 use quorate_protocol::payment::{Address, Token};
 pub use quorate_protocol::settlement::ChainTransaction;
-use quorate_protocol::wire::Warning;
+use quorate_protocol::wire::{Mention, Warning};
 
 pub use self::traits::{Books, Chain, ContractAccount, Monitor, Parts, Preview};
 
@@ -127,19 +128,27 @@ pub struct Doubt {
     pub reason: Finding,
     /// The same in human-readable form.
     pub detail: String,
+    /// The facts that the description mentions.
+    pub mentions: Vec<Mention>,
 }
 
 impl Doubt {
     /// A doubt with this name and this description.
-    pub fn new(reason: Finding, detail: impl ToString) -> Self {
-        let detail = detail.to_string();
-        Self { reason, detail }
+    pub fn new(reason: Finding, detail: impl Into<Message>) -> Self {
+        let Message { text, mentions } = detail.into();
+        Self {
+            reason,
+            detail: text,
+            mentions,
+        }
     }
 }
 
 impl From<Doubt> for Warning {
     fn from(doubt: Doubt) -> Self {
-        doubt.reason.warning(doubt.detail)
+        doubt
+            .reason
+            .warning(Message::new(&doubt.detail, &doubt.mentions))
     }
 }
 

@@ -82,8 +82,8 @@ pub struct Profile {
 pub enum Creation {
     /// It needs no transaction.
     Needless,
-    /// This command creates it once. Its address determines who controls it.
-    Command(&'static str),
+    /// It is a Safe, which `quorate safe create` creates once. Its address determines who controls it.
+    Safe,
     /// [`Starts::create`] creates it for each starting point. Its creator could keep control of it,
     /// so it must get no money until it has been verified.
     Verified,

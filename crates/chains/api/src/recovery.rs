@@ -13,10 +13,18 @@ use crate::api::ChainError;
 use crate::rpc::RpcError;
 
 /// The advice for an endpoint of another chain, if an upgrade can change the chain's id.
-pub const NEW_ID_ADVICE: &str = "Use an endpoint of the cluster's chain. If that chain has announced \
-    an upgrade with a new id, nodes cannot pay any more, but t trustees can move the money with \
-    `quorate chain recover plan --new-chain-id ID`. Each trustee must take the id from that \
-    announcement, and not from an endpoint or a plan. See docs/recover/money.md";
+pub fn new_id_advice(account_name: Option<&str>) -> String {
+    let recover = quorate_protocol::command!(
+        on account_name,
+        "quorate chain recover plan --new-chain-id ID --config FILE --to ADDRESS"
+    );
+    format!(
+        "Use an endpoint of the cluster's chain. If that chain has announced an upgrade with a new \
+         id, nodes cannot pay any more, but t trustees can move the money with {recover}. Each \
+         trustee must take the id from that announcement, and not from an endpoint or a plan. See \
+         docs/recover/money.md"
+    )
+}
 
 /// What a recovery moves. Trustees get it from each other, so it holds no bytes to sign.
 #[derive(Clone, Debug)]
@@ -240,6 +248,8 @@ pub enum RecoveryError {
         found: String,
         /// The id in the rules, or the one that the user has named.
         expected: String,
+        /// The account's name, for [`new_id_advice`].
+        account_name: Option<String>,
     },
     /// Neither the plan nor an endpoint proves what a signature would cost.
     #[error("nothing was signed, because {0}")]

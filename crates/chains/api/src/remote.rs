@@ -86,6 +86,11 @@ impl GasWallet {
 }
 
 impl Remote {
+    /// The name that advised commands give to `--account`, if the trustee has several accounts.
+    pub fn account_name(&self) -> Option<&str> {
+        self.settings.text("accounts.name")
+    }
+
     /// The shared keys, followed by a chain's own.
     ///
     /// # Panics

@@ -1,18 +1,39 @@
 //! Encrypts and decrypts through a pipe to the `age` program, so that no secret is written to a
 //! temporary file.
 
+use std::fmt;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
+
+/// The failures of `age` that need advice of their own.
+#[derive(Debug)]
+pub(crate) enum AgeError {
+    CannotRun,
+    /// The program has complained about a recipient, in these words.
+    Recipient(String),
+}
+
+impl fmt::Display for AgeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::CannotRun => {
+                "cannot run the program `age`, which encrypted backups need. Install it, on Debian \
+                 with `apt install age`"
+            }
+            Self::Recipient(complaint) => complaint,
+        })
+    }
+}
 
 fn start(command: &mut Command) -> Result<Child> {
-    command.stderr(Stdio::piped()).spawn().context(
-        "cannot run the program `age`, which encrypted backups need. Install it, on Debian with \
-         `apt install age`",
-    )
+    command
+        .stderr(Stdio::piped())
+        .spawn()
+        .context(AgeError::CannotRun)
 }
 
 /// A complaint of age comes first, because it is the cause of a broken pipe or a short archive.
@@ -24,12 +45,14 @@ fn finish<T>(child: Child, result: Result<T>) -> Result<T> {
         !said.contains("payload chunk"),
         "it is damaged or incomplete, because age failed to decrypt a part of it. Copy it again, or use another backup"
     );
-    ensure!(
-        ended.status.success(),
-        "{}",
-        complaint.unwrap_or("age has failed")
-    );
-    result
+    if ended.status.success() {
+        return result;
+    }
+    match complaint {
+        Some(line) if line.contains("recipient") => bail!(AgeError::Recipient(line.to_owned())),
+        Some(line) => bail!("{line}"),
+        None => bail!("age has failed"),
+    }
 }
 
 /// Whether the file begins as age's output does.

@@ -242,7 +242,8 @@ impl Staged {
             );
         }
         let (node_id, cluster_id) = (manifest.node_id.parse()?, manifest.cluster_id.parse()?);
-        let earlier = mark_as_restored(dir, &node_id, &cluster_id, clock_ms())?;
+        let account = manifest.account.as_deref();
+        let earlier = mark_as_restored(dir, &node_id, &cluster_id, account, clock_ms())?;
         Ok(earlier.map(|it| format!("{} ({})", it.client, it.reason)))
     }
 
@@ -288,7 +289,7 @@ impl Staged {
             self.manifest.record_time()?;
         }
         let private = Place::of(data_dir)?.with_mode(0o600);
-        // A node needs this directory, which the release e47e296 left out of its backups.
+        // A node needs this directory, which the release 0.1.0-p9 left out of its backups.
         let claims_dir = self.setting::<PathBuf>("accounts", "claims_dir");
         let dir = config.with_file_name("accounts");
         if claims_dir.is_some_and(|it| whole(&it) == dir) && !dir.exists() {

@@ -8,14 +8,16 @@ use quorate_audit::fork::Losses;
 use quorate_audit::postgres::{Options, PostgresAudit};
 use quorate_audit::verify::{Finding, Report};
 use quorate_audit::{AuditError, VerifyError};
-use quorate_console::configs::ConfigFlags;
+use quorate_console::configs::{self, ReadingFlags};
 use quorate_node::offline::audit::{ChainCheck, CheckError, Checked, check_record, last_seen};
 use quorate_node::{Config, StartError};
 use serde_json::json;
 
 use super::reconcile;
+use crate::accounts::in_sections;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, Tone};
+use crate::scope::Scope;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -39,7 +41,7 @@ The exit code is 1 in these cases:
 
 Rows that were quarantined are listed as lost, and do not cause exit code 1. A row is
 quarantined when it contradicted the replicated log, or when its branch of the log was given up
-with `quorate reconcile --accept-loss`.";
+with `reconcile --accept-loss`.";
 
 const MIGRATE_EXAMPLES: &str = "\
 Examples:
@@ -72,7 +74,7 @@ enum Command {
 #[command(after_help = VERIFY_EXAMPLES)]
 struct VerifyArgs {
     #[command(flatten)]
-    config: ConfigFlags,
+    config: ReadingFlags,
 }
 
 /// Create or upgrade the tables on PostgreSQL as their owner, when the nodes' role is not allowed
@@ -100,6 +102,15 @@ struct MigrateArgs {
     node_role: Option<String>,
 }
 
+impl AuditArgs {
+    pub(crate) fn scope(&self) -> Scope {
+        match self.command {
+            Command::Verify(_) => Scope::AllAccounts,
+            Command::Migrate(_) => Scope::NoAccount,
+        }
+    }
+}
+
 pub(crate) async fn run(args: AuditArgs, out: Out) -> Outcome {
     match args.command {
         Command::Verify(args) => verify(args, out).await,
@@ -108,7 +119,17 @@ pub(crate) async fn run(args: AuditArgs, out: Out) -> Outcome {
 }
 
 async fn verify(args: VerifyArgs, out: Out) -> Outcome {
-    let config = Config::load(Some(&args.config.only(out)?), &[]).map_err(Failure::bad_config)?;
+    let accounts = args.config.accounts_to_cover()?;
+    if accounts.is_empty() {
+        return verify_one(&args.config.only(out)?, out).await;
+    }
+    let verify_named =
+        async |name: &str| verify_one(&configs::select(None, Some(name))?, out).await;
+    in_sections(&accounts, out, verify_named).await
+}
+
+async fn verify_one(config: &Path, out: Out) -> Outcome {
+    let config = Config::load(Some(config), &[]).map_err(Failure::bad_config)?;
     // Read this before the record, because a running node sees the record grow in the meantime.
     let seen = last_seen(&config).await.map_err(Failure::failed)?;
     let Checked { report, chain } = check_record(config)

@@ -14,6 +14,7 @@ use quorate_node::offline::backup::{Backup, DATABASES, back_up};
 use serde_json::{Value, json};
 
 use crate::accounts::Results;
+use crate::archive::age::AgeError;
 use crate::archive::gather::{gather, whole};
 use crate::archive::{MANIFEST, Manifest, age, digest_of, dir_of, summary};
 use crate::doctor::upkeep::last_backup;
@@ -186,19 +187,18 @@ fn read(args: &BackupArgs, accounts: &[Account], out: Out) -> Outcome<Vec<Part>>
 }
 
 fn not_made(error: anyhow::Error) -> Failure {
-    let failure = Failure::from(error);
-    let said = failure.message();
-    if said.starts_with("age: ") && said.contains("recipient") {
-        return failure.hint("give --encrypt-to the public key that `age-keygen -y FILE` prints");
-    }
-    // This message has its own advice.
-    if said.starts_with("cannot run the program") {
-        return failure;
-    }
-    failure.hint(
-        "give a path that does not exist yet, in a directory that has free space, as a user who \
-         can read the trustee's files. The node must have run at least once",
-    )
+    let hint = match error.downcast_ref::<AgeError>() {
+        // This message has its own advice.
+        Some(AgeError::CannotRun) => return error.into(),
+        Some(AgeError::Recipient(_)) => {
+            "give --encrypt-to the public key that `age-keygen -y FILE` prints"
+        }
+        None => {
+            "give a path that does not exist yet, in a directory that has free space, as a user \
+             who can read the trustee's files. The node must have run at least once"
+        }
+    };
+    Failure::from(error).hint(hint)
 }
 
 /// Makes one backup of these accounts, of which there is at least one.
@@ -323,4 +323,22 @@ fn recipient(text: &str) -> Result<String, &'static str> {
     (text.starts_with("age1") || text.starts_with("ssh-") || text.contains("AGE-SECRET-KEY"))
         .then(|| text.to_owned())
         .ok_or("the recipient must be the public key itself (age1…), which `age-keygen -y FILE` prints")
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::anyhow;
+
+    use super::{AgeError, not_made};
+
+    #[test]
+    fn the_advice_follows_the_cause_and_not_its_wording() {
+        let advice = |error| not_made(error).advice().unwrap_or_default().to_owned();
+        assert_eq!(
+            advice(anyhow!("not found").context(AgeError::CannotRun)),
+            ""
+        );
+        assert!(advice(anyhow!(AgeError::Recipient("no".into()))).contains("--encrypt-to"));
+        assert!(advice(anyhow!("age: recipient already exists")).contains("give a path"));
+    }
 }

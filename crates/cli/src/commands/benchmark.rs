@@ -18,7 +18,7 @@ Examples:
   quorate benchmark                                1,000 ballots, 64 at a time, until CONFIRMED
   quorate benchmark --ballots 20000 --in-flight 256
   quorate benchmark --rate 200 --seconds 60        start 200 ballots per second for a minute
-  quorate benchmark --node node1,node2,node3,node4 leave the fifth trustee out
+  quorate benchmark --node node1,node2,node3,node4  leave the fifth trustee out
   quorate benchmark --iterations 1000000           measure serialisation, without a cluster
 
 The benchmark votes at every node whose context belongs to the same cluster as the current

@@ -4,13 +4,16 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use quorate_console::configs;
 use quorate_console::proofs::{proof_of, save_evidence, save_proof, word};
 use quorate_node::Config;
 use quorate_node::offline::proofs::{Found, from_journal};
 use quorate_protocol::TxId;
+use quorate_protocol::command;
 use quorate_wire::v1::{Ballot, BallotState, GetCertificateResponse, ListRequest};
 use serde_json::json;
 
+use crate::accounts::{own_dir, proof_file, read_each};
 use crate::args::TxArg;
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
@@ -27,7 +30,7 @@ Examples:
   quorate certificate invoice-17 --transaction --config node.toml      the same while no node runs
 
 Each file holds one quorate.v1.Proof, which anybody can verify offline:
-  quorate verify tx_001.proof --cluster-id <64 hex digits>
+  quorate verify tx_001.proof --cluster-id HEX
 On Ethereum a decision certificate makes the payment, whoever sends it. Nodes that have a gas wallet
 send it themselves, so you need --transaction only when none of them can.";
 
@@ -96,6 +99,16 @@ fn offer_journal(failure: Failure) -> Failure {
 
 pub(crate) async fn run(mut args: CertificateArgs, out: Out) -> Outcome {
     args.remote.pair(&mut args.config)?;
+    if args.config.is_some() {
+        return show(&args, &args.remote, out).await;
+    }
+    read_each(&args.remote, out, async |remote| {
+        show(&args, remote, out).await
+    })
+    .await
+}
+
+async fn show(args: &CertificateArgs, remote: &RemoteArgs, out: Out) -> Outcome {
     let tx_id = args.tx.tx_id();
     let endpoint = args
         .transaction
@@ -104,7 +117,7 @@ pub(crate) async fn run(mut args: CertificateArgs, out: Out) -> Outcome {
         .flatten();
     let source = match &args.config {
         Some(config) => Source::Journal(Box::new(read_journal(config, &tx_id, out).await?)),
-        None => Source::Node(Box::new(Client::connect(&args.remote.target()?)?)),
+        None => Source::Node(Box::new(Client::connect(&remote.target()?)?)),
     };
     let (answer, client) = match &source {
         Source::Journal(found) => (found.proofs.clone(), None),
@@ -113,17 +126,24 @@ pub(crate) async fn run(mut args: CertificateArgs, out: Out) -> Outcome {
             (answer, Some(client))
         }
     };
+    let configured = args.config.as_deref().and_then(configs::account_of);
+    let account = client.map_or(configured.as_deref(), |client| client.account());
     let mut files = Vec::new();
     if let Some(file) = &args.output {
-        let what = save_proof(&tx_id, &answer, file)?;
+        let file = match client {
+            Some(client) => proof_file(file, client, &tx_id, out).await?,
+            None => file.clone(),
+        };
+        let what = save_proof(&tx_id, &answer, &file, account)?;
         out.line(format!("{what} saved to {}", file.display()));
         out.line(format!(
-            "The proof does not show whether the payment was made: see `quorate status {tx_id}`."
+            "The proof does not show whether the payment was made: see {}.",
+            command!(on account, "quorate status {}", tx_id)
         ));
-        files.push(file.clone());
+        files.push(file);
     }
     if let Some(dir) = &args.evidence_dir {
-        for file in save_evidence(&tx_id, &answer, dir)? {
+        for file in save_evidence(&tx_id, &answer, &own_dir(dir, out))? {
             out.line(format!("evidence saved to {}", file.display()));
             files.push(file);
         }
@@ -131,7 +151,7 @@ pub(crate) async fn run(mut args: CertificateArgs, out: Out) -> Outcome {
     let mut json = message_json("GetCertificateResponse", &answer);
     json["files"] = json!(files);
     if args.transaction {
-        let (mut sendable, before) = sendable(&source, &tx_id, &answer).await?;
+        let (mut sendable, before) = sendable(&source, &tx_id, &answer, account).await?;
         sendable
             .measure(endpoint, client.map(Box::as_ref), out)
             .await;
@@ -145,8 +165,9 @@ pub(crate) async fn run(mut args: CertificateArgs, out: Out) -> Outcome {
         out.line(summary(&tx_id, &answer));
     } else {
         out.line(format!(
-            "check it: quorate verify {} --cluster-id <id from `quorate rules show`>",
-            files[0].display()
+            "check it with the cluster id from {}: {}",
+            command!(on account, "quorate rules show"),
+            command!("quorate verify {} --cluster-id HEX", files[0]).line()
         ));
     }
     Ok(())
@@ -157,8 +178,9 @@ async fn sendable(
     source: &Source,
     tx_id: &str,
     answer: &GetCertificateResponse,
+    account: Option<&str>,
 ) -> Outcome<(Sendable, Vec<String>)> {
-    let proof = proof_of(tx_id, answer)?;
+    let proof = proof_of(tx_id, answer, account)?;
     let (rules, submitted) = match source {
         Source::Journal(found) => (found.rules.clone(), found.submitted.clone()),
         Source::Node(client) => (current(&client.rules().await?)?, submitted(client).await?),

@@ -10,6 +10,7 @@ use std::time::SystemTime;
 
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_protocol::NodeId;
+use quorate_protocol::command;
 use quorate_tls::Role;
 use quorate_tls::identity::PersonRole;
 use quorate_tls::pki::{
@@ -195,7 +196,7 @@ pub(crate) async fn run(args: CertsArgs, out: Out) -> Outcome {
         CertsCommand::Show(args) => {
             let facts = pki::show(&files::read(&args.file)?).map_err(|e| {
                 Failure::usage(format!("{}: {e}", args.file.display()))
-                    .hint("give a certificate in PEM format, as `quorate certs` writes it")
+                    .hint("give a certificate in PEM format, as the `certs` commands write it")
             })?;
             print_facts(out, &facts);
             Ok(())
@@ -215,19 +216,22 @@ fn init(args: InitArgs, out: Out) -> Outcome {
     out.json_pretty(&json!({ "cert": cert, "key": key }));
     print_files(out, &[("cluster CA", &cert), ("its key", &key)]);
     out.line(format!(
-        "Next: give {} to every trustee. Each trustee then runs\n  \
-         quorate certs request --cluster {} --node-id <its id>",
+        "Next: give {} to every trustee. Each trustee then runs this with its own id:\n  {}",
         cert.display(),
-        args.cluster
+        command!(
+            "quorate certs request --cluster {} --node-id ID",
+            args.cluster
+        )
+        .line()
     ));
     Ok(())
 }
 
-/// The `--san` flags that `certs sign` needs for a request with these names.
-fn san_flags(node_id: &NodeId, names: &[String]) -> String {
+/// Those names of a request that `certs sign` accepts only with `--san`.
+fn extra_sans(node_id: &NodeId, names: &[String]) -> Vec<String> {
     let usual = pki::default_sans(node_id);
     let others = names.iter().filter(|name| !usual.contains(name));
-    others.flat_map(|name| [" --san ", name]).collect()
+    others.cloned().collect()
 }
 
 fn sign(args: SignArgs, out: Out) -> Outcome {
@@ -278,11 +282,15 @@ fn issue(args: IssueArgs, out: Out) -> Outcome {
             ("its key (secret)", &issued.key),
         ],
     );
+    let list = command!(
+        "quorate list --endpoint HOST:PORT --cacert FILE --cert {} --key {}",
+        issued.cert,
+        issued.key
+    );
     out.line(format!(
-        "Next: quorate list --endpoint <host:port of {}> --cacert <cluster ca.crt> --cert {} --key {}",
+        "Next: try it with the address of {} and the cluster's ca.crt:\n  {}",
         args.node_id,
-        issued.cert.display(),
-        issued.key.display()
+        list.line()
     ));
     Ok(())
 }

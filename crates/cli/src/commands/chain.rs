@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use quorate_chain::Finding;
-use quorate_console::configs::{self, ConfigFlags};
+use quorate_console::configs::{self, ConfigFlags, ReadingFlags};
 use quorate_node::run::rules::configured_rules;
 use quorate_node::{Config, with_wallet};
 use quorate_protocol::Rules;
@@ -19,6 +19,7 @@ use crate::chains::{creation_step, failure, needs_verified_creation};
 use crate::doctor::Findings;
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;
+use crate::scope::Scope;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -49,7 +50,7 @@ enum ChainCommand {
     #[command(after_help = EXAMPLES)]
     Check {
         #[command(flatten)]
-        config: ConfigFlags,
+        config: ReadingFlags,
 
         /// Check each of the trustee's accounts that pays on a chain
         #[arg(long, conflicts_with = "account")]
@@ -71,13 +72,27 @@ enum ChainCommand {
     Recover(Box<recover::RecoverArgs>),
 }
 
+impl ChainArgs {
+    pub(crate) fn scope(&self) -> Scope {
+        match self.command {
+            ChainCommand::Check { .. } => Scope::AllAccounts,
+            ChainCommand::Create { .. } | ChainCommand::Repair(_) => Scope::OneAccount,
+            ChainCommand::Recover(_) => Scope::NoAccount,
+        }
+    }
+}
+
 pub(crate) async fn run(args: ChainArgs, out: Out) -> Outcome {
     let config = match args.command {
         ChainCommand::Check {
             config,
-            all_accounts: true,
-        } => return check_all(&config.path()?, out).await,
-        ChainCommand::Check { config, .. } => config.only(out)?,
+            all_accounts,
+        } => {
+            if all_accounts || !config.accounts_to_cover()?.is_empty() {
+                return check_all(&config.config.map_or_else(configs::first, Ok)?, out).await;
+            }
+            config.only(out)?
+        }
         ChainCommand::Create { config, token } => {
             return create(&config.path()?, &token, out).await;
         }
@@ -118,9 +133,9 @@ async fn create(path: &Path, tokens: &[String], out: Out) -> Outcome {
             "this command creates no account {}",
             rules.settlement().place()
         );
-        let hint = creation_step(&rules, &path.display())
-            .map_or("the account needs no creation".into(), |it| {
-                format!("run `{it}`")
+        let hint = creation_step(&rules, path)
+            .map_or("the account needs no creation".into(), |step| {
+                format!("run {step}")
             });
         return Err(Failure::usage(message).hint(hint));
     }

@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use quorate_protocol::command;
 use serde_json::json;
 
 use super::config_check::{self, CheckArgs};
@@ -170,8 +171,8 @@ fn set(contexts: &mut Contexts, mut args: SetContextArgs) -> Outcome {
                 "the account that this context already has needs a name first",
             )
             .hint(format!(
-                "run `quorate config set-context {} --account NAME` with that account's name",
-                args.name
+                "run {} with that account's name",
+                command!("quorate config set-context {} --account NAME", args.name)
             )));
         }
     }
@@ -237,7 +238,8 @@ fn print(out: Out, path: &std::path::Path, contexts: &Contexts) {
     out.json_pretty(&json!({ "file": path, "current": contexts.current, "contexts": all }));
     if contexts.contexts.is_empty() {
         out.line(format!(
-            "there are no contexts in {}. Create one with `quorate config set-context`, or start \
+            "there are no contexts in {}. Create one with `quorate config set-context NAME \
+             --endpoint HOST:PORT --cacert FILE --cert FILE --key FILE`, or start \
              a local cluster with `quorate dev`",
             path.display()
         ));

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use quorate_console::configs;
 
-use crate::doctor::{Findings, Level, accounts, machine, nodes};
+use crate::doctor::{Findings, Level, accounts, certificates, machine, nodes};
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
 use crate::output::Out;
@@ -86,6 +86,7 @@ pub(crate) async fn run(mut args: DoctorArgs, out: Out) -> Outcome {
     if named || args.config.is_none() {
         args.operator.all |= !named;
         let trustees = args.operator.nodes()?;
+        certificates::examine(&trustees, &mut findings);
         let mut by_account = BTreeMap::<_, Vec<_>>::new();
         for target in args.operator.remote.on_every_account(trustees.clone())? {
             by_account

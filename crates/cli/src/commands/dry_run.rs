@@ -15,6 +15,7 @@ use quorate_chain::Finding;
 use quorate_crypto::file;
 use quorate_http::Endpoint;
 use quorate_protocol::Rules;
+use quorate_protocol::command;
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
@@ -365,10 +366,7 @@ impl Run {
             self.quorate("chain create --config alice.toml", &[])
                 .await?;
         }
-        let signers = match self.chain {
-            Chain::Solana => " --signers alice,bob",
-            _ => "",
-        };
+        let signers = (self.chain == Chain::Solana).then_some("alice,bob");
         findings(check(&config, &rules).await?).print(self.out, true);
         // On Bitcoin, the root was the deposit.
         if self.chain != Chain::Bitcoin {
@@ -377,13 +375,19 @@ impl Run {
                 rules.chain().account
             ));
         }
+        let plan = command!(
+            "quorate chain recover plan --config alice.toml --to {} --signers {}",
+            payee,
+            signers
+        );
         self.out.line(format!(
             "To get the rest of your deposit back after this run, run these commands in {}:\n  \
-             quorate chain recover plan --config alice.toml --to {payee}{signers}\n  \
+             {}\n  \
              quorate chain recover sign recovery.plan --config alice.toml\n  \
              quorate chain recover sign recovery.plan --config bob.toml\n  \
              quorate chain recover send recovery.plan --config alice.toml",
-            self.dir.display()
+            self.dir.display(),
+            plan.line()
         ));
         Ok(format!("--pay {payee} --amount {amount}"))
     }
@@ -493,7 +497,7 @@ impl Run {
             .unwrap_or_default();
         let why = error["error"]["message"].as_str().unwrap_or(said.trim());
         let name: Vec<_> = words.split(' ').take(2).collect();
-        let mut message = format!("`quorate {}` failed: {why}", name.join(" "));
+        let mut message = format!("`{}` failed: {why}", name.join(" "));
         let report: Value = serde_json::from_slice(&ended.stdout).unwrap_or_default();
         let found = report["findings"].as_array().into_iter().flatten();
         for it in found.filter(|it| it["level"] != "good") {

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use quorate_console::ui::{JaegerArg, accounts};
 use quorate_crypto::file::read_secret_text;
 use quorate_gateway::{Access, Gateway, Tls};
 use quorate_telemetry::LogSettings;
+use quorate_ui::{JaegerArg, accounts};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::net::TcpListener;
@@ -92,6 +92,7 @@ impl Config {
         for (name, caller) in self.callers.iter().flatten() {
             let mut target = Target {
                 name: caller.context.clone(),
+                trustee_name: None,
                 context: contexts.named(&caller.context)?.clone(),
                 timeout: Duration::ZERO,
             };

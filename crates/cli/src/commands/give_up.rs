@@ -6,6 +6,8 @@ use std::sync::OnceLock;
 
 use clap::{Args, ValueEnum};
 use quorate_protocol::TxId;
+use quorate_protocol::advice::Command;
+use quorate_protocol::command;
 use quorate_protocol::words::relation;
 use quorate_wire::v1::{
     GiveUpRequest, GiveUpResponse, RelatedChoice, RelatedPayment, ResolveRelatedRequest,
@@ -13,13 +15,16 @@ use quorate_wire::v1::{
 };
 use serde_json::json;
 
+use crate::accounts::read_each_as_operator;
 use crate::args::TxArg;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
-use crate::output::{Out, Tone, on_account};
+use crate::output::{Out, Tone};
+use crate::reasons;
 use crate::remote::Target;
 use crate::rounds::each;
+use crate::scope::Scope;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -41,10 +46,15 @@ that are already signed are listed too, because they are sent even during a paus
 
 It is safe to repeat the command. You cannot withdraw the request.";
 
-const OLD_NODE: &str = "nothing was given up at this node. To cancel now, run `quorate give-up TX` \
-    for each unwanted payment, although a cancellation can make the others arrive sooner. On \
-    Ethereum and Cosmos, give up a stuck payment last, because it holds back the signed payments \
-    after it. To list or choose related payments, upgrade the node";
+fn advice_for_old_node(account: Option<&str>) -> String {
+    format!(
+        "nothing was given up at this node. To cancel now, run {} for each unwanted payment, \
+         although a cancellation can make the others arrive sooner. On Ethereum and Cosmos, give \
+         up a stuck payment last, because it holds back the signed payments after it. To list or \
+         choose related payments, upgrade the node",
+        command!(on account, "quorate give-up TX")
+    )
+}
 
 /// Ask to cancel a submitted payment. It takes t trustees, and the payment may still be made first
 #[derive(Debug, Args)]
@@ -103,7 +113,7 @@ async fn resolve(args: &GiveUpArgs, target: &Target) -> Outcome<ResolveRelatedRe
     let mut request = without_choice(args);
     let listed = client.resolve_related(request.clone()).await;
     let mut listed = listed.map_err(|it| match it.code() {
-        Some(tonic::Code::Unimplemented) => it.hint(on_account(OLD_NODE, client.account())),
+        Some(tonic::Code::Unimplemented) => it.hint(advice_for_old_node(client.account())),
         _ => it,
     })?;
     [request.give_up, request.let_pay] = [&args.also, &args.let_pay]
@@ -151,11 +161,21 @@ fn show_related<'a>(out: Out, all: impl Iterator<Item = &'a RelatedPayment>) {
     }
 }
 
-async fn list(args: &GiveUpArgs, out: Out) -> Outcome {
-    let round = each(args.operator.targets()?, async |it: &Target| {
+async fn list(args: &GiveUpArgs, operator: &OperatorArgs, out: Out) -> Outcome {
+    let round = each(operator.targets()?, async |it: &Target| {
         resolve(args, it).await
     })
     .await;
+    // Among several accounts, one that lacks the payment prints nothing.
+    if out.section_account().is_some()
+        && round
+            .answers
+            .iter()
+            .all(|(_, answer)| matches!(answer, Err(failure) if failure.is_absence()))
+        && let Some((_, Err(failure))) = round.answers.first()
+    {
+        return Err(failure.clone());
+    }
     out.json_pretty(
         &json!({ "tx_id": args.tx.tx_id(), "nodes": round.json("ResolveRelatedResponse") }),
     );
@@ -168,16 +188,26 @@ async fn list(args: &GiveUpArgs, out: Out) -> Outcome {
     })
 }
 
+impl GiveUpArgs {
+    pub(crate) fn scope(&self) -> Scope {
+        Scope::all_unless(!self.dry_run)
+    }
+}
+
 pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
     if args.dry_run {
-        return list(&args, out).await;
+        let list_one = async |operator: &OperatorArgs| list(&args, operator, out).await;
+        return read_each_as_operator(&args.operator, out, list_one).await;
     }
     let tx_id = args.tx.tx_id();
     let (unknown, old_node) = (OnceLock::new(), OnceLock::new());
     let has_choice = args.related.is_some() || !args.also.is_empty() || !args.let_pay.is_empty();
     let targets = args.operator.targets()?;
-    let account = targets.first().and_then(|it| it.context.account.as_ref());
-    let named = account.map_or(tx_id.clone(), |it| format!("{tx_id} --account {it}"));
+    let account = targets
+        .first()
+        .and_then(|target| target.context.account.clone());
+    let account = account.as_deref();
+    let status = command!(on account, "quorate status {}", tx_id);
     let act = async |target: &Target| {
         let tx_id = tx_id.clone();
         let request = GiveUpRequest { tx_id };
@@ -201,7 +231,7 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         .await;
         if answer
             .as_ref()
-            .is_err_and(|it| it.reason() == Some("UNKNOWN_TRANSACTION"))
+            .is_err_and(|it| it.reason() == Some(reasons::UNKNOWN_TRANSACTION))
         {
             unknown.get_or_init(|| ());
         }
@@ -228,7 +258,7 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
     let shown = round.shown_until(
         |answer| answer.given_up && !has_choice,
         out,
-        |it| told(it, &named),
+        |answer| told(answer, &status),
     );
     if is_imminent {
         out.line(format!(
@@ -243,20 +273,21 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
     }
     if is_said {
         out.line(format!(
-            "the payment may still be made until {tx_id} is FAILED. Follow it with `quorate \
-             watch {named} --until-final`"
+            "the payment may still be made until {tx_id} is FAILED. Follow it with {}",
+            command!(on account, "quorate watch {} --until-final", tx_id)
         ));
     } else if unknown.get().is_some() {
         let hint = format!(
-            "only a SUBMITTED payment can be given up. If `quorate status {named}` shows a request \
-             that still waits, each trustee that has approved it can run `quorate withdraw {named}`"
+            "only a SUBMITTED payment can be given up. If {status} shows a request \
+             that still waits, each trustee that has approved it can run {}",
+            command!(on account, "quorate withdraw {}", tx_id)
         );
         return shown.map_err(|it| it.hint(hint));
     }
     shown
 }
 
-fn told(answer: &GiveUpResponse, named: &str) -> String {
+fn told(answer: &GiveUpResponse, status: &Command) -> String {
     let count = format!(
         "{} of {} trustees have asked to cancel: {}",
         answer.acts_by.len(),
@@ -264,9 +295,9 @@ fn told(answer: &GiveUpResponse, named: &str) -> String {
         answer.acts_by.join(", ")
     );
     match answer.given_up {
-        true => format!(
-            "{count}; the cancellation is approved, and `quorate status {named}` shows what it waits for"
-        ),
+        true => {
+            format!("{count}; the cancellation is approved, and {status} shows what it waits for")
+        }
         false => format!("request recorded; {count}"),
     }
 }

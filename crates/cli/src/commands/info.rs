@@ -5,6 +5,7 @@ use quorate_invoice::amount::ether;
 use quorate_wire::v1::{ChainStatus, InfoRequest, InfoResponse};
 use serde_json::json;
 
+use crate::accounts::read_each_as_operator;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::OperatorArgs;
@@ -27,8 +28,15 @@ pub(crate) struct InfoArgs {
 }
 
 pub(crate) async fn run(args: InfoArgs, out: Out) -> Outcome {
+    read_each_as_operator(&args.operator, out, async |operator| {
+        show(operator, out).await
+    })
+    .await
+}
+
+async fn show(operator: &OperatorArgs, out: Out) -> Outcome {
     let ask = async |target: &Target| Client::connect(target)?.info(InfoRequest {}).await;
-    let round = each(args.operator.targets()?, ask).await;
+    let round = each(operator.targets()?, ask).await;
     out.json_pretty(&json!({ "nodes": round.json("InfoResponse") }));
     match round.answers.as_slice() {
         [(_, Ok(info))] => print(info, out),

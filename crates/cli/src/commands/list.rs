@@ -2,12 +2,15 @@
 
 use clap::{Args, ValueEnum};
 use comfy_table::ColumnConstraint;
+use quorate_protocol::command;
 use quorate_wire::v1::{Ballot, BallotState, ListRequest, ListResponse, Standing};
 
+use crate::accounts::read_each;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::output::{Out, Tone, ago, choice_text, clock_ms, encoding_of, message_json, state_word};
 use crate::remote::RemoteArgs;
+use crate::scope::Scope;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -76,16 +79,35 @@ impl From<State> for BallotState {
     }
 }
 
+impl ListArgs {
+    /// A page token belongs to the list of one account.
+    pub(crate) fn scope(&self) -> Scope {
+        Scope::all_unless(!self.page_token.is_empty())
+    }
+}
+
 pub(crate) async fn run(args: ListArgs, out: Out) -> Outcome {
-    let client = Client::connect(&args.remote.target()?)?;
+    if args.scope() == Scope::OneAccount {
+        return show(&args, &args.remote, out).await;
+    }
+    read_each(&args.remote, out, async |remote| {
+        show(&args, remote, out).await
+    })
+    .await
+}
+
+async fn show(args: &ListArgs, remote: &RemoteArgs, out: Out) -> Outcome {
+    let client = Client::connect(&remote.target()?)?;
     let own = client.rules().await?.node_id;
-    let page = fetch(&client, &args, &own).await?;
+    let page = fetch(&client, args, &own).await?;
     out.json_pretty(&message_json("ListResponse", &page));
+    let account = client.account();
     if page.ballots.is_empty() {
+        let vote = command!(on account, "quorate vote tx_001 --value 42");
         out.line(match (args.unvoted, args.state.is_empty()) {
-            (true, _) => "no open ballot lacks this trustee's vote",
-            (_, true) => "there are no ballots: open one with `quorate vote tx_001 --value 42`",
-            (_, false) => "no ballots are in such a state",
+            (true, _) => "no open ballot lacks this trustee's vote".to_owned(),
+            (_, true) => format!("there are no ballots: open one with {vote}"),
+            (_, false) => "no ballots are in such a state".to_owned(),
         });
         return Ok(());
     }
@@ -122,11 +144,14 @@ pub(crate) async fn run(args: ListArgs, out: Out) -> Outcome {
     }
     out.line(table);
     if !page.next_page_token.is_empty() {
-        out.line(format!(
-            "more: quorate list {}--page-token {}",
-            if args.unvoted { "--unvoted " } else { "" },
-            page.next_page_token
-        ));
+        let token = &page.next_page_token;
+        let states = args.state.iter().filter_map(State::to_possible_value);
+        let states = Vec::from_iter(states.map(|state| state.get_name().to_owned()));
+        let more = match args.unvoted {
+            true => command!(on account, "quorate list --unvoted --page-token {}", token),
+            false => command!(on account, "quorate list --state {} --page-token {}", states, token),
+        };
+        out.line(format!("more: {}", more.line()));
     }
     Ok(())
 }

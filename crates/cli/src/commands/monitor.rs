@@ -5,6 +5,7 @@ use std::io::Read as _;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::join_all;
 use quorate_wire::v1::{
     Ballot, InfoRequest, InfoResponse, ListRequest, PeerNode, PeersRequest, ReputationRequest,
     TrusteeReputation,
@@ -14,6 +15,7 @@ use tokio::sync::oneshot;
 
 use super::info::{how_it_is, or_dash};
 use super::reputation::{reputation_text, reputation_tone, standing};
+use crate::accounts::{AccountsArgs, Results};
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::as_operator;
@@ -21,7 +23,7 @@ use crate::output::{
     Out, Tone, ago, choice_text, clock, clock_ms, encoding_of, message_json, state_word,
     stream_word,
 };
-use crate::remote::RemoteArgs;
+use crate::remote::{RemoteArgs, Target};
 use crate::screen::Screen;
 use crate::signals;
 
@@ -33,7 +35,10 @@ Examples:
   quorate monitor --interval 60 >> node1.log     one line a minute
 
 On a terminal, the view is redrawn at every update. Press q or Ctrl-C to quit. When the output
-is not a terminal, each update is one line, or one JSON object with --json.";
+is not a terminal, each update is one line, or one JSON object with --json.
+
+If the command covers several accounts, each has its own line or JSON object, and the view shows
+a summary of each. Name one with --account to see its trustees and ballots.";
 
 /// Ballots in the view.
 const BALLOTS: u32 = 12;
@@ -63,10 +68,29 @@ struct Look {
 }
 
 pub(crate) async fn run(args: MonitorArgs, out: Out) -> Outcome {
-    let target = as_operator(args.remote.target()?)?;
-    let (operator, client) = (Client::connect(&target)?, Client::connect(&target)?);
+    let targets = AccountsArgs::from(args.remote).targets(out).await?;
+    let targets = targets
+        .into_iter()
+        .map(as_operator)
+        .collect::<Outcome<Vec<_>>>()?;
+    let clients = targets
+        .iter()
+        .map(Client::connect)
+        .collect::<Outcome<Vec<_>>>()?;
+    let mut looks = join_all(clients.iter().map(look)).await;
     // If the first poll fails, the command fails. Later failures are only displayed.
-    let mut look = Ok(look(&operator, &client).await?);
+    if let [Err(failure)] = looks.as_slice() {
+        return Err(failure.clone());
+    }
+    let mut first_poll = Results::new(true);
+    for (target, look) in targets.iter().zip(&looks) {
+        if let Err(failure) = look {
+            first_poll.fail(target.account(), failure.clone());
+        }
+    }
+    if looks.iter().all(Result::is_err) {
+        return first_poll.outcome();
+    }
     let screen = match out.is_live() {
         true => Some(Screen::enter()?),
         false => None,
@@ -77,26 +101,33 @@ pub(crate) async fn run(args: MonitorArgs, out: Out) -> Outcome {
         true => Keys::read(),
         false => Keys(None),
     };
-    let mut looks = 1;
-    loop {
-        match &screen {
-            Some(screen) => screen.draw(&view(&target.name, &look, args.interval, out))?,
-            None => print(&target.name, &look, out),
+    for update in 1.. {
+        match (&screen, looks.as_slice()) {
+            (Some(screen), [look]) => {
+                screen.draw(&view(&targets[0].name, look, args.interval, out))?
+            }
+            (Some(screen), _) => screen.draw(&overview(&targets, &looks, args.interval, out))?,
+            (None, [look]) => print(&targets[0].name, None, look, out),
+            (None, _) => {
+                for (target, look) in targets.iter().zip(&looks) {
+                    print(&target.name, target.account(), look, out);
+                }
+            }
         }
-        if args.count.is_some_and(|count| looks >= count) || crate::output::is_closed() {
-            return Ok(());
+        if args.count == Some(update) || crate::output::is_closed() {
+            break;
         }
         tokio::select! {
             () = tokio::time::sleep(Duration::from_secs(args.interval)) => {}
-            _ = &mut told_to_stop => return Ok(()),
-            () = keys.until_end() => return Ok(()),
+            _ = &mut told_to_stop => break,
+            () = keys.until_end() => break,
         }
-        look = self::look(&operator, &client).await;
-        looks += 1;
+        looks = join_all(clients.iter().map(look)).await;
     }
+    first_poll.outcome()
 }
 
-async fn look(operator: &Client, client: &Client) -> Outcome<Look> {
+async fn look(operator: &Client) -> Outcome<Look> {
     let list = ListRequest {
         page_size: BALLOTS,
         ..ListRequest::default()
@@ -105,7 +136,7 @@ async fn look(operator: &Client, client: &Client) -> Outcome<Look> {
         operator.info(InfoRequest {}),
         operator.peers(PeersRequest {}),
         operator.reputation(ReputationRequest::default()),
-        client.list(list),
+        operator.list(list),
     )?;
     Ok(Look {
         info,
@@ -146,18 +177,42 @@ impl Keys {
     }
 }
 
-fn print(name: &str, look: &Outcome<Look>, out: Out) {
-    match look {
-        Ok(look) => {
-            out.line(line(look));
-            out.json(&object(name, look));
-        }
+/// Prints one update. `label` is the account's name, if several accounts share the output.
+fn print(name: &str, label: Option<&str>, look: &Outcome<Look>, out: Out) {
+    let (line, json) = match look {
+        Ok(look) => (line(look), object(name, look)),
         Err(failure) => {
             let time_ms = clock_ms();
-            out.line(format!("{}  {name}  {failure}", clock(time_ms)));
-            out.json(&json!({ "time_ms": time_ms, "node": name, "error": failure.to_json() }));
+            (
+                format!("{}  {name}  {failure}", clock(time_ms)),
+                json!({ "time_ms": time_ms, "node": name, "error": failure.to_json() }),
+            )
         }
+    };
+    out.stream_entry(label, line, json);
+}
+
+/// Summarises each account in a few lines, because their full views would not fit on one screen.
+fn overview(targets: &[Target], looks: &[Outcome<Look>], interval: u64, out: Out) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (target, look) in targets.iter().zip(looks) {
+        lines.push(out.bold(&target.name));
+        match look {
+            Ok(look) => {
+                lines.push(line(look));
+                for cause in &look.info.causes {
+                    lines.push(
+                        out.paint(Tone::Warn, format!("  {}: {}", cause.cause, cause.detail)),
+                    );
+                }
+            }
+            Err(failure) => lines.push(out.paint(Tone::Bad, failure)),
+        }
+        lines.push(String::new());
     }
+    let foot = format!("updates every {interval} s; --account shows details; press q to quit");
+    lines.push(out.paint(Tone::Faint, foot));
+    lines
 }
 
 fn object(name: &str, look: &Look) -> Value {

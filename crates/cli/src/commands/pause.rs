@@ -22,6 +22,7 @@ use crate::operator::OperatorArgs;
 use crate::output::{Out, clock};
 use crate::remote::{RemoteArgs, Target};
 use crate::rounds::{Round, each};
+use crate::scope::Scope;
 
 /// How long a node that stalls after its pause may delay the results.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -87,6 +88,12 @@ pub(crate) struct ResumeArgs {
 
     #[command(flatten)]
     operator: OperatorArgs,
+}
+
+impl ResumeArgs {
+    pub(crate) fn scope(&self) -> Scope {
+        Scope::all_unless(!self.all_accounts)
+    }
 }
 
 pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {

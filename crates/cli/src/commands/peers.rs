@@ -3,6 +3,7 @@
 use clap::Args;
 use quorate_wire::v1::{PeerNode, PeersRequest};
 
+use crate::accounts::read_each;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::as_operator;
@@ -24,7 +25,11 @@ pub(crate) struct PeersArgs {
 }
 
 pub(crate) async fn run(args: PeersArgs, out: Out) -> Outcome {
-    let target = as_operator(args.remote.target()?)?;
+    read_each(&args.remote, out, async |remote| show(remote, out).await).await
+}
+
+async fn show(remote: &RemoteArgs, out: Out) -> Outcome {
+    let target = as_operator(remote.target()?)?;
     let seen = Client::connect(&target)?.peers(PeersRequest {}).await?;
     out.json_pretty(&message_json("PeersResponse", &seen));
     let mut table = out.table(&["node", "stream", "address", "generation", "peer id"]);

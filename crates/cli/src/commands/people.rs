@@ -1,6 +1,7 @@
 //! `quorate people` manages the people who sign in to a trustee's pages with passkeys.
 
 use clap::{Args, Subcommand};
+use quorate_protocol::command;
 use quorate_wire::v1::{
     ActivatePersonRequest, AddPasskeyRequest, EndSessionsRequest, InvitePersonRequest,
     InvitePersonResponse, ListPeopleRequest, Person, PersonState, RemovePasskeyRequest,
@@ -185,10 +186,10 @@ fn print_link(name: &str, invited: &InvitePersonResponse, out: Out) {
     out.json_pretty(&message_json("InvitePersonResponse", invited));
     out.line(format!(
         "Send this link to {name}. It works once, until {}:\n  {}\n\
-         {name} then sees a code. Get it in person or on a call, and run:\n  \
-         quorate people activate {name} --code CODE",
+         {name} then sees a code. Get it in person or on a call, and run:\n  {}",
         clock(invited.expires_ms),
-        invited.link
+        invited.link,
+        command!("quorate people activate {} --code CODE", name).line()
     ));
 }
 
@@ -212,7 +213,7 @@ fn list(people: &[Person], out: Out) {
     for (it, state, since_ms, code) in rows {
         let state = match state {
             PersonState::Active => "active",
-            PersonState::Registered => "waits for `quorate people activate`",
+            PersonState::Registered => "waits for `people activate`",
             PersonState::Expired => "the invitation has expired",
             _ => "invited",
         };

@@ -12,7 +12,7 @@ use clap::{Args, Subcommand};
 use quorate_chains::payment_format;
 use quorate_console::configs;
 use quorate_engine::policy::{Action, Case, Kind, Policy, Verdict};
-use quorate_node::policy::{Loaded, load};
+use quorate_node::policy::{Loaded, fingerprint, load};
 use quorate_protocol::Rules;
 use quorate_wire::v1::{PayeeProposal, PayeeState};
 use serde_json::json;
@@ -22,8 +22,11 @@ use super::chain::configured;
 use super::requests::count;
 use crate::client::{Client, current};
 use crate::failure::{Failure, Outcome};
+use crate::files;
 use crate::output::{Out, Tone, clock_ms};
+use crate::reasons;
 use crate::remote::RemoteArgs;
+use crate::scope::Scope;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -109,6 +112,33 @@ struct FileArgs {
 }
 
 impl FileArgs {
+    /// Fails unless the policy is known to be this account's: it names the account's cluster id,
+    /// or it is in force there. On any other account, every deposit would look unpaid, and the
+    /// advice would be to pay it again.
+    async fn check_account(&self, remote: &RemoteArgs) -> Outcome {
+        let client = Client::connect(&remote.target()?)?;
+        let text = files::read_text(&self.file)?;
+        let in_force = client.get_policy(Default::default()).await?;
+        let own_id = hex::encode(client.rules().await?.cluster_id);
+        if in_force.fingerprint == fingerprint(&text)
+            || install::written_for(&text).any(|id| id.eq_ignore_ascii_case(&own_id))
+        {
+            return Ok(());
+        }
+        let message = format!(
+            "{} is in force on no account, and names no account's cluster id",
+            self.file.display()
+        );
+        Err(Failure::named(reasons::ACCOUNT_REQUIRED, message)
+            .hint("name the policy's account with --account")
+            .for_another_account())
+    }
+
+    /// Whether the policy says for which cluster id it was written.
+    fn names_its_account(&self) -> bool {
+        files::read_text(&self.file).is_ok_and(|text| install::written_for(&text).next().is_some())
+    }
+
     /// Loads the policy in the notation of a node's chain. A failure to reach the node is returned
     /// beside the policy, so that mistakes in the files are reported first.
     async fn load_for(
@@ -160,12 +190,11 @@ impl FileArgs {
         });
         let mut loaded =
             load(&self.file, &book, payment_format(rules), added).map_err(|error| {
-                let is_of_book = error.cause.contains("address book");
-                let hint = missing.as_deref().filter(|_| is_of_book);
-                let mut hint = hint
-                    .unwrap_or("docs/operate/policy.md describes every key")
-                    .to_owned();
-                if is_of_book && rules.is_none() {
+                let mut hint = "docs/operate/policy.md describes every key".to_owned();
+                if let Some(missing) = &missing {
+                    hint += &format!(". Note that {missing}");
+                }
+                if rules.is_none() {
                     hint +=
                         ". If the cluster does not pay on Ethereum, name its rules with --rules";
                 }
@@ -194,6 +223,16 @@ fn about_rules(policy: &Policy) -> Option<String> {
 fn warn(out: Out, loaded: &Loaded) {
     for warning in &loaded.warnings {
         out.line(out.paint(Tone::Warn, format!("warning: {warning}")));
+    }
+}
+
+impl PolicyArgs {
+    pub(crate) fn scope(&self) -> Scope {
+        match self.command {
+            Command::Init { .. } | Command::Check { .. } => Scope::NoAccount,
+            Command::Apply(_) => Scope::OneAccount,
+            Command::Explain(_) | Command::Replay(_) | Command::Unpaid(_) => Scope::AllAccounts,
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use quorate_protocol::NodeId;
 use quorate_protocol::words::violation_word;
 use quorate_wire::v1::{ReputationRequest, TrusteeReputation};
 
+use crate::accounts::read_each;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::as_operator;
@@ -31,9 +32,20 @@ pub(crate) struct ReputationArgs {
 }
 
 pub(crate) async fn run(args: ReputationArgs, out: Out) -> Outcome {
-    let target = as_operator(args.remote.target()?)?;
+    read_each(&args.remote, out, async |remote| {
+        show(&args, remote, out).await
+    })
+    .await
+}
+
+async fn show(args: &ReputationArgs, remote: &RemoteArgs, out: Out) -> Outcome {
+    let target = as_operator(remote.target()?)?;
     let request = ReputationRequest {
-        node_id: args.trustee.map(|id| id.to_string()).unwrap_or_default(),
+        node_id: args
+            .trustee
+            .as_ref()
+            .map(|id| id.to_string())
+            .unwrap_or_default(),
     };
     let said = Client::connect(&target)?.reputation(request).await?;
     out.json_pretty(&message_json("ReputationResponse", &said));

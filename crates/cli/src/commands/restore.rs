@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use quorate_console::configs;
 use quorate_node::Config;
+use quorate_protocol::command;
 use serde_json::{Value, json};
 
 use crate::archive::staged::Staged;
@@ -130,22 +131,28 @@ pub(crate) fn run(args: &RestoreArgs, out: Out) -> Outcome {
 fn next_steps(chosen: &[Staged], is_whole: bool) -> String {
     let config = &chosen[0].manifest.config;
     let start = crate::shell::start(chosen.iter().map(|it| &*it.manifest.config));
+    let resume = if chosen.len() > 1 {
+        command!(
+            "quorate resume --config {} --all-accounts --revocations-checked --policy-checked",
+            config
+        )
+    } else {
+        command!(
+            "quorate resume --config {} --revocations-checked --policy-checked",
+            config
+        )
+    };
     format!(
         "The {} is restored, and paused. Next, as docs/recover/data.md describes:\n  \
          1. Repeat every revocation, and every change of the rules file, the policy, the \
          address book and the gateway's tokens, since the backup.\n  \
          2. Add any secret that is listed as missing, and start with {start}. A restored node is \
          in quarantine, for 7 minutes by default. Do not restart it, because the wait would begin again.\n  \
-         3. Check `quorate addresses --proposed`, because payees that were removed since the backup \
-         are back. If `quorate status` shows that somebody has paused an account, wait until their \
-         reason is gone, because this ends their pause too. Confirm: quorate resume --config {}{} --revocations-checked --policy-checked",
+         3. Check `quorate addresses --proposed --all-accounts`, because payees that were removed \
+         since the backup are back. If `quorate status` shows that somebody has paused an account, \
+         wait until their reason is gone, because this ends their pause too. Confirm: {}",
         if is_whole { "trustee" } else { "account" },
-        crate::shell::word(config),
-        if chosen.len() > 1 {
-            " --all-accounts"
-        } else {
-            ""
-        },
+        resume.line(),
     )
 }
 
@@ -301,7 +308,7 @@ impl Reader<'_> {
             let mut archive = tar::Archive::new(plain);
             let mut entries = archive.entries()?;
             let first = entries.next().and_then(Result::ok);
-            let manifest = parse(first.context("`quorate backup` did not make it")?)?;
+            let manifest = parse(first.context("the command `backup` did not make it")?)?;
             let mut further = manifest.further.clone().into_iter().peekable();
             let (mut staged, mut within) = (self.begin(manifest, name)?, PathBuf::new());
             for entry in entries {

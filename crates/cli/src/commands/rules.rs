@@ -15,25 +15,28 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use quorate_bitcoin_commands::{descriptor, root_steps};
 use quorate_chains::genesis::read_rules;
+use quorate_protocol::command;
 use quorate_protocol::{ClusterId, Rules};
 use quorate_wire::v1::GetRulesResponse;
 use serde_json::{Value, json};
 
 pub(super) use self::change::review_direct;
+use crate::accounts::read_each;
 use crate::chains::{creation_step, deposit_address};
 use crate::client::{Client, current};
 use crate::config_file;
 use crate::failure::{Failure, Outcome};
 use crate::handover;
-use crate::output::{Out, Tone, message_json, on_account, short_hex};
+use crate::output::{Out, Tone, message_json, short_hex};
 use crate::remote::RemoteArgs;
+use crate::scope::Scope;
 
 const EXAMPLES: &str = "\
 Examples:
   quorate rules init --cluster bridge --threshold 4 --members members/ -o genesis.rules \\
     --protocol latest
   quorate rules init --help                see how to create rules for Ethereum or Bitcoin
-  quorate rules accept genesis.rules --cluster-id <64 hex digits> --config node1/config.toml
+  quorate rules accept genesis.rules --cluster-id HEX --config node1/config.toml
   quorate rules show                       show a node's current rules
   quorate rules show genesis.rules         show the rules in a file
   quorate rules propose --add node6.member --threshold 5
@@ -64,7 +67,7 @@ enum RulesCommand {
 /// Check a rules file against the agreed cluster id, and pin both in a node's configuration
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
-  quorate rules accept genesis.rules --cluster-id <64 hex digits> --config node1/config.toml
+  quorate rules accept genesis.rules --cluster-id HEX --config node1/config.toml
 
 Get the cluster id from the other trustees, over a channel that you trust. Do not copy it from
 the rules file, because the purpose of this command is to check the file against the id.")]
@@ -103,6 +106,21 @@ struct ShowArgs {
     remote: RemoteArgs,
 }
 
+impl RulesArgs {
+    pub(crate) fn scope(&self) -> Scope {
+        match self.command {
+            RulesCommand::Init(_)
+            | RulesCommand::Accept(_)
+            | RulesCommand::Show(ShowArgs { file: Some(_), .. }) => Scope::NoAccount,
+            RulesCommand::Propose(_) | RulesCommand::Vote(_) => Scope::OneAccount,
+            RulesCommand::Show(_)
+            | RulesCommand::Diff(_)
+            | RulesCommand::Export(_)
+            | RulesCommand::Change(_) => Scope::AllAccounts,
+        }
+    }
+}
+
 pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
     match args.command {
         RulesCommand::Init(args) => init::init(*args, out).await,
@@ -112,22 +130,18 @@ pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
         RulesCommand::Diff(args) => change::diff(args, out).await,
         RulesCommand::Vote(args) => change::vote(args, out).await,
         RulesCommand::Export(args) => history::export(args, out).await,
-        RulesCommand::Show(args) if args.history => {
-            let rules = match &args.file {
-                Some(file) => read(file)?,
-                None => with_segments(&Client::connect(&args.remote.target()?)?.rules().await?)?,
+        RulesCommand::Show(args) => {
+            let Some(file) = &args.file else {
+                let show_one = async |remote: &RemoteArgs| show(remote, args.history, out).await;
+                return read_each(&args.remote, out, show_one).await;
             };
-            history::show(&rules, out);
+            let rules = read(file)?;
+            match args.history {
+                true => history::show(&rules, out),
+                false => print_rules(out, &rules),
+            }
             Ok(())
         }
-        RulesCommand::Show(args) => match &args.file {
-            Some(file) => {
-                let rules = read(file)?;
-                print_rules(out, &rules);
-                Ok(())
-            }
-            None => show(&args.remote, out).await,
-        },
     }
 }
 
@@ -162,7 +176,7 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
     }
     print_rules(out, &rules);
     if rules.handover_segment().is_some() {
-        out.line(handover::COMPARE);
+        out.line(handover::comparison(None));
     }
     let settings = [
         config_file::text("consensus.cluster_id", rules.cluster_id()),
@@ -175,27 +189,35 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
         return Ok(());
     };
     config_file::set(config, &settings)?;
+    let start = command!("quorate run --config {}", config)
+        .line()
+        .to_owned();
+    let check = command!("quorate chain check --config {}", config)
+        .line()
+        .to_owned();
+    let create = creation_step(&rules, config).map(|step| step.line().to_owned());
+    let root_steps = root_steps(&rules, config);
     let config = config.display();
     out.line(
         match (
             deposit_address(&rules).filter(|_| rules.epoch() == 1),
-            creation_step(&rules, &config),
+            create,
         ) {
-            (None, _) => format!("pinned in {config}. Next: quorate run --config {config}"),
+            (None, _) => format!("pinned in {config}. Next: {start}"),
             (Some(account), None) => format!(
                 "pinned in {config}. Next, each trustee starts its node, and checks the chain:\n  \
-                 quorate run --config {config}\n  \
-                 quorate chain check --config {config}\n\
+                 {start}\n  \
+                 {check}\n\
                  {}Only when the check passes for every trustee, send money to {account}",
-                String::from_iter(root_steps(&rules, &config).into_iter().map(|it| it + "\n"))
+                String::from_iter(root_steps.into_iter().map(|step| step + "\n"))
             ),
             (Some(account), Some(create)) => format!(
                 "pinned in {config}. Next, one trustee creates the account (it is safe to repeat \
              this):\n  \
              {create}\n\
              Then each trustee starts its node, and checks the account and the chain:\n  \
-             quorate run --config {config}\n  \
-             quorate chain check --config {config}\n\
+             {start}\n  \
+             {check}\n\
              Only when the check passes for every trustee, send money to {account}"
             ),
         },
@@ -203,11 +225,19 @@ fn accept(args: AcceptArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-async fn show(remote: &RemoteArgs, out: Out) -> Outcome {
+async fn show(remote: &RemoteArgs, with_history: bool, out: Out) -> Outcome {
     let target = remote.target()?;
     let answer = Client::connect(&target)?.rules().await?;
     let rules = with_segments(&answer)?;
+    if with_history {
+        history::show(&rules, out);
+        return Ok(());
+    }
     let mut json = rules_json(&rules);
+    // In a list of accounts, the field `account` is taken by the account's name.
+    if out.section_account().is_some() {
+        json["address"] = json["account"].take();
+    }
     json["node_id"] = json!(answer.node_id);
     json["peer_id"] = json!(hex::encode(&answer.peer_id));
     json["server_time_ms"] = json!(answer.server_time_ms);

@@ -164,7 +164,7 @@ fn not_started(error: &StartError) -> Failure {
         | StartError::Rules { .. }
         | StartError::Signer(OpenError::Key(_) | OpenError::Settings(_))
         | StartError::WrongKey { .. }
-        | StartError::NotAMember(_)
+        | StartError::NotAMember { .. }
         | StartError::Tls(_)
         | StartError::Notify(_)
         | StartError::Policy(_)

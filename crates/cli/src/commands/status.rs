@@ -8,16 +8,18 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_console::proofs::save_proof;
+use quorate_invoice::Status;
 use quorate_protocol::TxId;
 use quorate_wire::v1::{Ballot, BallotState, GetPaymentResponse};
 use serde_json::{Value, json};
 use tonic::Code;
 
 use super::requests::{payments_json, print_request};
+use crate::accounts::{proof_file, read_each};
 use crate::args::OptionalTxArg;
 use crate::client::Client;
 use crate::failure::Outcome;
-use crate::output::{Out, message_json, on_account, print_advice, print_ballot};
+use crate::output::{Out, message_json, print_advice, print_ballot};
 use crate::remote::RemoteArgs;
 use crate::repeats::{Failed, with_markers};
 
@@ -67,29 +69,36 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
     let Some(tx_id) = args.tx.tx_id() else {
         return Box::pin(trustee::run(&args.remote, out)).await;
     };
-    let targets = args.remote.targets()?;
+    read_each(&args.remote, out, async |remote| {
+        show(&args, &tx_id, remote, out).await
+    })
+    .await
+}
+
+async fn show(args: &StatusArgs, tx_id: &str, remote: &RemoteArgs, out: Out) -> Outcome {
+    let targets = remote.targets()?;
     let mut found = Vec::new();
     let mut ballot_id = None;
     for target in &targets {
         let client = Client::connect(target)?;
-        let (ballot, known) = fetch(&client, &tx_id, out).await?;
+        let (ballot, known) = fetch(&client, tx_id, out).await?;
         if targets.len() > 1 {
             out.line(out.bold(format!("according to {}:", target.name)));
         }
         for payment in &known.payments {
-            print_request(out, payment, &known.ballots, client.account());
+            print_request(out, payment, &known.ballots);
             if payment.undone_ms > 0
                 && ballot
                     .as_ref()
                     .is_none_or(|it| it.tx_id != payment.ballot_id)
             {
-                print_advice(out, &payment.advice, client.account());
+                print_advice(out, &payment.advice);
             }
         }
         if let Some(ballot) = &ballot {
             print_ballot(out, ballot, client.account());
             if ballot.state() == BallotState::Failed
-                && let Err(failure) = print_sequel(&client, &tx_id, &ballot.advice, out).await
+                && let Err(failure) = print_sequel(&client, tx_id, out).await
             {
                 out.note(format!(
                     "warning: later attempts could not be read: {failure}"
@@ -97,7 +106,7 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
             }
         }
         let ballot = ballot.unwrap_or_else(|| Ballot {
-            tx_id: tx_id.clone(),
+            tx_id: tx_id.to_owned(),
             ..Ballot::default()
         });
         let mut json = message_json("Ballot", &ballot);
@@ -117,23 +126,26 @@ pub(crate) async fn run(args: StatusArgs, out: Out) -> Outcome {
         }
     }
     if let (Some(file), Some(target)) = (&args.save_certificate, targets.first()) {
-        let tx_id = ballot_id.unwrap_or(tx_id);
-        let answer = Client::connect(target)?.certificate(&tx_id).await?;
-        let saved = save_proof(&tx_id, &answer, file)?;
+        let ballot_id = ballot_id.as_deref().unwrap_or(tx_id);
+        let client = Client::connect(target)?;
+        let answer = client.certificate(ballot_id).await?;
+        let file = proof_file(file, &client, tx_id, out).await?;
+        let saved = save_proof(ballot_id, &answer, &file, client.account())?;
         out.line(format!("{saved} saved to {}", file.display()));
     }
     Ok(())
 }
 
 /// Names the attempt that repeats a failed payment, so that nobody pays it under a third id.
-async fn print_sequel(client: &Client, tx_id: &str, advice: &str, out: Out) -> Outcome {
+/// The node's own advice names such an attempt only once it is submitted.
+async fn print_sequel(client: &Client, tx_id: &str, out: Out) -> Outcome {
     if let Some(rules) = with_markers(client).await?
         && let Ok(tx_id) = TxId::new(tx_id)
         && let Some(failed) = Failed::find(client, &rules, &tx_id).await?
-        && let Some((_, sequel)) = failed.sequel(client).await?
-        && !advice.contains(&sequel)
+        && let Some(sequel) = failed.sequel(client).await?
+        && !matches!(sequel.status, Status::Submitted | Status::Confirmed)
     {
-        out.line(on_account(&sequel, client.account()));
+        out.line(sequel.advice);
     }
     Ok(())
 }

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use tokio_stream::StreamExt;
 
 use super::audit::{not_opened, of_store};
+use crate::accounts::read_each;
 use crate::args::TxArg;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
@@ -77,15 +78,26 @@ struct Story {
 
 pub(crate) async fn run(mut args: TraceArgs, out: Out) -> Outcome {
     args.remote.pair(&mut args.config)?;
+    if args.config.is_some() {
+        return show(&args, &args.remote, out).await;
+    }
+    read_each(&args.remote, out, async |remote| {
+        show(&args, remote, out).await
+    })
+    .await
+}
+
+async fn show(args: &TraceArgs, remote: &RemoteArgs, out: Out) -> Outcome {
     let tx_id = TxId::new(&args.tx.tx_id()).map_err(Failure::usage)?;
     let story = match &args.config {
         Some(config) => from_record(config.clone(), &tx_id).await?,
-        None => from_node(&args.remote.target()?, &tx_id).await?,
+        None => from_node(&remote.target()?, &tx_id).await?,
     };
     let context = TraceContext::decision(&story.cluster_id, &tx_id);
     let trace_id = context.trace_id.to_string();
     let link = args
         .jaeger_url
+        .as_ref()
         .filter(|url| !url.is_empty())
         .map(|url| format!("{}/trace/{trace_id}", url.trim_end_matches('/')));
     out.line(format!("{}  {}", out.bold(&tx_id), story.state));
@@ -155,8 +167,9 @@ async fn from_node(target: &Target, tx_id: &TxId) -> Outcome<Story> {
                 break;
             }
         };
-        let answer =
-            answer.map_err(|status| Failure::from_status(&status, &target.context.endpoint))?;
+        let answer = answer.map_err(|status| {
+            Failure::from_status_on(&status, &target.context.endpoint, target.account())
+        })?;
         happened.extend(answer.event.map(|event| told(encoding, &event)));
     }
     Ok(Story {

@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 use clap::Args;
-use quorate_console::ui::{JaegerArg, Ui};
+use quorate_ui::{JaegerArg, Ui};
 
 use crate::failure::Outcome;
 use crate::output::Out;

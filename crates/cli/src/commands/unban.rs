@@ -4,6 +4,7 @@
 use clap::Args;
 use prost::Message as _;
 use quorate_protocol::NodeId;
+use quorate_protocol::command;
 use quorate_wire::v1::{SignedStatement, UnbanRequest, UnbanResponse};
 use serde_json::json;
 
@@ -18,7 +19,7 @@ const EXAMPLES: &str = "\
 Examples:
   quorate unban node3                    sign for the trustee of the current context
   quorate unban node3 --all              sign for every trustee whose operator certificate is here
-  quorate unban node3 --pardon <digest>  sign only if the ban rests on this proof
+  quorate unban node3 --pardon DIGEST    sign only if the ban rests on this proof
 
 Each of t trustees runs this command on its own host. Banned trustees count too, also for their
 own ban. A pardoned proof cannot cause a ban again. `quorate violations` shows a ban's digest.";
@@ -58,14 +59,15 @@ fn parse_act(text: &str) -> Result<SignedStatement, String> {
     let act = hex::decode(text.trim())
         .ok()
         .and_then(|bytes| SignedStatement::decode(&*bytes).ok());
-    act.ok_or_else(|| "it is not a signed act. Copy all of what `quorate unban` printed".into())
+    act.ok_or_else(|| "it is not a signed act. Copy all of what `unban` printed".into())
 }
 
 /// The command with which a colleague passes on an act that reached no other node.
-fn to_hand_on(answer: &UnbanResponse) -> Option<String> {
+fn to_hand_on(answer: &UnbanResponse, account: Option<&str>) -> Option<String> {
     let act = answer.act.as_ref().filter(|_| answer.undelivered)?;
     let act = hex::encode(act.encode_to_vec());
-    Some(format!("quorate unban {} --act {act}", answer.node_id))
+    let unban = command!(on account, "quorate unban {} --act {}", answer.node_id, act);
+    Some(unban.line().to_owned())
 }
 
 pub(crate) async fn run(args: UnbanArgs, out: Out) -> Outcome {
@@ -79,7 +81,7 @@ pub(crate) async fn run(args: UnbanArgs, out: Out) -> Outcome {
         };
         let answer = Client::connect(target)?.unban(request).await?;
         acts.extend(answer.act.clone());
-        hand_on.extend(to_hand_on(&answer));
+        hand_on.extend(to_hand_on(&answer, target.account()));
         Ok(answer)
     };
     let round = in_turn(args.operator.targets()?, act).await;

@@ -6,6 +6,7 @@ use clap::Args;
 use prost::Message;
 use quorate_chains::CHAINS;
 use quorate_crypto::Ed25519Verifier;
+use quorate_protocol::command;
 use quorate_protocol::proof::{self, Fact, Verified};
 use quorate_protocol::words::{abort_word, violation_word};
 use quorate_protocol::{ClusterId, rules::digest_of};
@@ -19,10 +20,10 @@ use quorate_ethereum_commands::calls::{RpcArgs, Sendable};
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate verify tx_001.proof --cluster-id <64 hex digits>
-  quorate verify lies/tx_002.evidence-1.proof --cluster-id <64 hex digits>
-  quorate verify tx_001.proof --cluster-id <64 hex digits> --min-epoch 3
-  quorate verify invoice-17.proof --cluster-id <64 hex digits> --transaction
+  quorate verify tx_001.proof --cluster-id HEX
+  quorate verify lies/tx_002.evidence-1.proof --cluster-id HEX
+  quorate verify tx_001.proof --cluster-id HEX --min-epoch 3
+  quorate verify invoice-17.proof --cluster-id HEX --transaction
 
 The command contacts no node and reads no other file. It uses the network only to measure the
 gas, when you give --transaction with --rpc-url.
@@ -213,9 +214,10 @@ fn tell(verified: &Verified) -> (&'static str, String, Value) {
                 .collect();
             let sentence = format!(
                 "{tx_id} is aborted for good: {} members will never sign a decision for it. The \
-                 proof does not cover other tries, so run `quorate status {tx_id}` before you \
+                 proof does not cover other tries, so run {} before you \
                  repeat the payment",
-                said.len()
+                said.len(),
+                command!("quorate status {}", tx_id)
             );
             (
                 "abort",

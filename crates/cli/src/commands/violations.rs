@@ -9,6 +9,7 @@ use quorate_protocol::words::{accusation_word, violation_word};
 use quorate_wire::v1::{Proof, ViolationsRequest, ViolationsResponse};
 
 use super::info::or_dash;
+use crate::accounts::{own_dir, read_each};
 use crate::args::OptionalTxArg;
 use crate::client::Client;
 use crate::failure::Outcome;
@@ -22,9 +23,9 @@ Examples:
   quorate violations
   quorate violations --trustee node3
   quorate violations tx_001 --save evidence     save each proof to a file
-  quorate verify evidence/node3-DOUBLE_VOTING-tx_001.proof --cluster-id <64 hex digits>
+  quorate verify evidence/node3-DOUBLE_VOTING-tx_001.proof --cluster-id HEX
 
-The digest that is shown for a ban is the value to give to `quorate unban --pardon`.";
+The digest that is shown for a ban is the value to give to `unban --pardon`.";
 
 /// Show violations with their evidence, accusations, and bans
 #[derive(Debug, Args)]
@@ -51,15 +52,26 @@ pub(crate) struct ViolationsArgs {
 }
 
 pub(crate) async fn run(args: ViolationsArgs, out: Out) -> Outcome {
-    let target = as_operator(args.remote.target()?)?;
+    read_each(&args.remote, out, async |remote| {
+        show(&args, remote, out).await
+    })
+    .await
+}
+
+async fn show(args: &ViolationsArgs, remote: &RemoteArgs, out: Out) -> Outcome {
+    let target = as_operator(remote.target()?)?;
     let request = ViolationsRequest {
-        node_id: args.trustee.map(|id| id.to_string()).unwrap_or_default(),
+        node_id: args
+            .trustee
+            .as_ref()
+            .map(|id| id.to_string())
+            .unwrap_or_default(),
         tx_id: args.tx.tx_id().unwrap_or_default(),
         limit: args.limit,
     };
     let found = Client::connect(&target)?.violations(request).await?;
     if let Some(dir) = &args.save {
-        save(dir, &found, out)?;
+        save(&own_dir(dir, out), &found, out)?;
     }
     out.json_pretty(&message_json("ViolationsResponse", &found));
     print(&found, out);

@@ -5,8 +5,8 @@ mod pay;
 use clap::{ArgGroup, Args, ValueEnum};
 use futures_util::future::join_all;
 use quorate_console::doubts::first_rules;
-use quorate_protocol::TxId;
 use quorate_protocol::choice::MAX_DATA_LEN;
+use quorate_protocol::{TxId, command};
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{self, SubmitRequest, SubmitResponse, WaitFor};
 use serde_json::json;
@@ -220,10 +220,13 @@ pub(crate) async fn run(args: VoteArgs, out: Out) -> Outcome {
         None => Ok(()),
         Some(ballot) => {
             let (tx_id, (state, _)) = (&ballot.tx_id, state_word(ballot.state()));
+            let mut contexts = targets.iter().map(|target| &target.context);
+            let with_several = contexts.find(|context| !context.accounts.is_empty());
+            let account = with_several.and_then(|context| context.account.as_deref());
+            let status = command!(on account, "quorate status {}", tx_id);
             Err(
-                Failure::failed(format!("{tx_id} is {state}: {}", ballot.reason)).hint(format!(
-                    "run `quorate status {tx_id}` for details. The vote is recorded"
-                )),
+                Failure::failed(format!("{tx_id} is {state}: {}", ballot.reason))
+                    .hint(format!("run {status} for details. The vote is recorded")),
             )
         }
     }

@@ -1,19 +1,24 @@
 //! `quorate watch` streams the events of the replicated log as they happen.
 
 use clap::Args;
+use futures_util::future::join_all;
 use quorate_protocol::ballot::is_final;
+use quorate_protocol::command;
 use quorate_wire::v1::board_event::Event;
 use quorate_wire::v1::{BoardEvent, WatchRequest};
 use serde_json::json;
+use tokio::sync::watch;
 use tokio_stream::StreamExt;
 
+use crate::accounts::{AccountsArgs, Results};
 use crate::args::OptionalTxArg;
 use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{
     Out, event_line, is_closed, message_json, message_json_as, message_line, print_advice,
 };
-use crate::remote::RemoteArgs;
+use crate::remote::{RemoteArgs, Target};
+use crate::scope::Scope;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -27,7 +32,9 @@ node with `quorate send`. With --json, each message is an object with the single
 \"message\".
 
 The command runs until you press Ctrl-C, regardless of --timeout. If nobody has voted on the
-named transaction yet, it waits.";
+named transaction yet, it waits.
+
+If the command covers several accounts, each line and each JSON object names its account.";
 
 /// Show the events of the replicated log as they happen
 #[derive(Debug, Args)]
@@ -53,34 +60,124 @@ pub(crate) struct WatchArgs {
     remote: RemoteArgs,
 }
 
+impl WatchArgs {
+    /// Each account counts its own revisions, so only the first means the same on all of them.
+    pub(crate) fn scope(&self) -> Scope {
+        Scope::all_unless(self.from > 1)
+    }
+}
+
 pub(crate) async fn run(args: WatchArgs, out: Out) -> Outcome {
     let tx_id = args.tx.tx_id();
     if args.until_final && tx_id.is_none() {
         return Err(Failure::usage("--until-final needs a transaction")
             .hint("give a transaction id, as in `quorate watch tx_001 --until-final`"));
     }
-    let target = args.remote.target()?;
+    let nodes = AccountsArgs::from(args.remote.clone());
+    if args.scope() == Scope::AllAccounts && nodes.covers_all() {
+        return follow_all(&args, &nodes.targets(out).await?, out).await;
+    }
+    follow(&args, &args.remote.target()?, None, out).await
+}
+
+/// Follows every account. An account that fails is named at once, and the others go on.
+async fn follow_all(args: &WatchArgs, targets: &[Target], out: Out) -> Outcome {
+    let is_ending = watch::Sender::new(false);
+    let follow_one = async |target: &Target| {
+        let outcome = tokio::select! {
+            outcome = follow(args, target, target.account(), out) => outcome,
+            outcome = until_needless(args, target, is_ending.subscribe(), out) => outcome,
+        };
+        if let Err(failure) = &outcome {
+            out.line(format!("{} is not watched: {failure}", target.name));
+            out.json(&json!({ "account": target.account(), "error": failure.to_json() }));
+        }
+        // A failure counts too, because the awaited ballot may be on the account that has failed.
+        if args.until_final || is_closed() {
+            is_ending.send_replace(true);
+        }
+        outcome
+    };
+    let outcomes = join_all(targets.iter().map(|target| Box::pin(follow_one(target)))).await;
+    let mut results = Results::new(true);
+    for (target, outcome) in targets.iter().zip(outcomes) {
+        if let Err(failure) = outcome {
+            results.fail(target.account(), failure);
+        }
+    }
+    results.outcome()
+}
+
+/// Returns when the watch has ended on another account, unless this account has the ballot too.
+/// An id that was aborted on one account may still be paid on another.
+async fn until_needless(
+    args: &WatchArgs,
+    target: &Target,
+    mut is_ending: watch::Receiver<bool>,
+    out: Out,
+) -> Outcome {
+    is_ending
+        .wait_for(|is_ending| *is_ending)
+        .await
+        .map_err(Failure::failed)?;
+    if is_closed() {
+        return Ok(());
+    }
+    let tx_id = args.tx.tx_id().unwrap_or_default();
+    let client = Client::connect(target)?;
+    match client.status(&tx_id).await {
+        Ok(_) => std::future::pending().await,
+        Err(failure) if failure.is_absence() => warn_of_open_request(&client, &tx_id, out).await,
+        Err(failure) => Err(failure),
+    }
+}
+
+/// An open request is named but not awaited, because it may be a duplicate that nobody approves.
+async fn warn_of_open_request(client: &Client, tx_id: &str, out: Out) -> Outcome {
+    match client.get_compared_payment(tx_id).await {
+        Ok(known) if known.payments.iter().any(quorate_review::is_open) => {
+            out.note(format!(
+                "warning: {tx_id} also has an open request on another account, so see {} before \
+                 you repeat the payment",
+                command!(on client.account(), "quorate status {}", tx_id)
+            ));
+            Ok(())
+        }
+        Err(failure) if !failure.is_absence() => Err(failure),
+        _ => Ok(()),
+    }
+}
+
+/// Prints the events of one account. `label` is its name, if several accounts share the output.
+async fn follow(args: &WatchArgs, target: &Target, label: Option<&str>, out: Out) -> Outcome {
     let request = WatchRequest {
-        tx_id: tx_id.unwrap_or_default(),
+        tx_id: args.tx.tx_id().unwrap_or_default(),
         from_revision: args.from,
         past_only: false,
     };
-    let client = Client::connect(&target)?;
+    let client = Client::connect(target)?;
     let encoding = client.encoding().await?;
     let mut events = client.watch(request).await?;
     while let Some(answer) = events.next().await {
-        let answer =
-            answer.map_err(|status| Failure::from_status(&status, &target.context.endpoint))?;
+        let answer = answer.map_err(|status| {
+            Failure::from_status_on(&status, &target.context.endpoint, target.account())
+        })?;
         if let Some(message) = &answer.message {
-            out.line(message_line(out, message));
-            out.json(&json!({ "message": message_json("MessageReceived", message) }));
+            out.stream_entry(
+                label,
+                message_line(out, message),
+                json!({ "message": message_json("MessageReceived", message) }),
+            );
         }
         if is_closed() {
             return Ok(());
         }
         let Some(event) = answer.event else { continue };
-        out.line(event_line(out, encoding, &event));
-        out.json(&message_json_as(encoding, "BoardEvent", &event));
+        out.stream_entry(
+            label,
+            event_line(out, encoding, &event),
+            message_json_as(encoding, "BoardEvent", &event),
+        );
         if is_closed() {
             return Ok(());
         }
@@ -89,7 +186,7 @@ pub(crate) async fn run(args: WatchArgs, out: Out) -> Outcome {
             if !out.is_json()
                 && let Ok(ballot) = client.status(&event.tx_id).await
             {
-                print_advice(out, &ballot.advice, client.account());
+                print_advice(out, &ballot.advice);
             }
             return Ok(());
         }
@@ -99,7 +196,13 @@ pub(crate) async fn run(args: WatchArgs, out: Out) -> Outcome {
         Exit::Unavailable,
         format!("{} closed the event stream", target.name),
     )
-    .hint("run the command again with --from set to the last revision shown plus one"))
+    .hint(match label {
+        Some(account) => format!(
+            "run the command again with --account {account}, and with --from set to that \
+             account's last revision shown plus one"
+        ),
+        None => "run the command again with --from set to the last revision shown plus one".into(),
+    }))
 }
 
 fn is_end(event: &BoardEvent) -> bool {

@@ -110,8 +110,8 @@ pub(crate) async fn compare(trustees: &[Target], findings: &mut Findings) {
                 "members",
                 format!("the accounts differ: {}", each.join("; ")),
             ),
-            "finish the change with `quorate rules change`. Until then a removed trustee still \
-             co-owns an account, and one id can be paid on two accounts",
+            "finish the change by repeating `rules change` with the same flags. Until then a \
+             removed trustee still co-owns an account, and one id can be paid on two accounts",
         );
     } else if let [first, _, ..] = &all[..] {
         findings.good(

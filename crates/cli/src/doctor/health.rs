@@ -1,7 +1,7 @@
 //! Turns what one node reports into findings, and names the cause of each, so that a cause and its
 //! consequences are shown as one finding.
 
-use quorate_engine::Engine;
+use quorate_protocol::command;
 use quorate_wire::v1::{ChainStatus, InfoResponse, PeerNode};
 
 use super::{Findings, Level};
@@ -47,25 +47,20 @@ fn is_of_chain(info: &InfoResponse, detail: &str) -> bool {
         .any(|it| it.detail == detail)
 }
 
-/// Whether the rules no longer have this node's trustee or its keys. Released nodes say so only in
-/// words.
+/// Whether the rules no longer have this node's trustee or its keys.
 pub(crate) fn has_left(info: &InfoResponse) -> bool {
-    let words = [
-        "the trustees removed ",
-        "has had new keys",
-        "left the rules",
-    ];
-    words.iter().any(|it| info.signing_stopped.contains(it))
+    info.facts.as_ref().is_some_and(|facts| facts.left_rules)
 }
 
 /// Whether the node signs nothing for a while, because its sign guard is old or missing.
 pub(crate) fn is_quarantined(info: &InfoResponse) -> bool {
-    info.signing_stopped.contains("(quarantine)")
+    info.facts.as_ref().is_some_and(|facts| facts.quarantined)
 }
 
 /// Reports one node's health. `missing` is the cause of an earlier finding about an unreachable peer.
 pub(crate) fn examine(
     name: &str,
+    account: Option<&str>,
     info: &InfoResponse,
     peers: &[PeerNode],
     missing: Option<String>,
@@ -95,7 +90,7 @@ pub(crate) fn examine(
         findings.caused_by(cause.clone());
         cause
     });
-    streams(name, info, peers, findings);
+    streams(name, account, info, peers, findings);
     let down = peers
         .iter()
         .find(|it| !(it.connected || it.banned || it.refused));
@@ -103,15 +98,10 @@ pub(crate) fn examine(
         .then(|| ban(own))
         .or(down.map(|it| absent(&it.node_id)))
         .or(missing);
-    // PBFT words a missing quorum like this.
-    let lacks_quorum = |text: &str| text.contains("members reached");
-    let no_quorum = missing.clone().filter(|_| {
-        info.causes
-            .iter()
-            .map(|it| &it.detail)
-            .chain(info.pbft.iter().map(|it| &it.summary))
-            .any(|it| lacks_quorum(it))
-    });
+    let no_quorum = match &info.facts {
+        Some(facts) if facts.lacks_quorum => missing.clone(),
+        _ => None,
+    };
     let log = no_quorum.clone().unwrap_or(format!("log of {name}"));
     let lacks_log = info.causes.iter().any(|it| it.cause == "board_unavailable");
     for it in &info.causes {
@@ -160,6 +150,7 @@ pub(crate) fn examine(
     }
 
     let inactive = info.pbft.as_ref().filter(|it| !it.active);
+    // A cause may quote the summary, which is then not shown again.
     let inactive = inactive.filter(|pbft| {
         !info
             .causes
@@ -207,6 +198,7 @@ pub(crate) fn examine(
 
 /// `short_of` is the cause that would explain why the cluster has no node to spare.
 fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings: &mut Findings) {
+    let facts = info.facts.clone().unwrap_or_default();
     for warning in &info.warnings {
         let level = match warning.cause.as_str() {
             "revocations_ignored"
@@ -225,7 +217,7 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
         };
         let found = format!("{}: {}", warning.cause, warning.detail);
         let cause = match warning.cause.as_str() {
-            "paused" if warning.detail.starts_with(Engine::RESTORER) => {
+            "paused" if facts.paused_by_restore => {
                 let found =
                     "paused: it was restored from a backup, and nobody has confirmed the restore";
                 let advice = "run `quorate status` on the node's machine, which says what to check and how to confirm it";
@@ -234,9 +226,9 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
                 continue;
             }
             "no_node_to_spare" if short_of.is_some() => {
-                let found = found.replace(
-                    "Start the missing nodes, and stop no other",
-                    "Stop no other node",
+                let found = format!(
+                    "{}: {}. Stop no other node",
+                    warning.cause, facts.nodes_at_work
                 );
                 findings.warn("ready", (name, found), "");
                 findings.caused_by(short_of.clone());
@@ -248,9 +240,8 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
             _ => None,
         };
         let page = match warning.cause.as_str() {
-            "automation_stopped" | "watcher_doubtful" if found.contains("watcher:") => {
-                "docs/build/bridge.md"
-            }
+            "watcher_doubtful" => "docs/build/bridge.md",
+            "automation_stopped" if facts.watcher_stopped => "docs/build/bridge.md",
             "automation_stopped" => "docs/build/callbacks.md",
             "paused" | "policy_invalid" | "payee_unannounced" | "payee_stalled" => {
                 "docs/operate/policy.md"
@@ -296,17 +287,24 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
     }
 }
 
-fn streams(name: &str, info: &InfoResponse, peers: &[PeerNode], findings: &mut Findings) {
+fn streams(
+    name: &str,
+    account: Option<&str>,
+    info: &InfoResponse,
+    peers: &[PeerNode],
+    findings: &mut Findings,
+) {
     for peer in peers {
         let (word, _) = crate::output::stream_word(peer);
         let advice = match (peer.banned, peer.refused, peer.connected) {
             (_, false, true) => continue,
             // The ban explains the missing stream.
             (false, false, false) if is_banned(info) => continue,
-            (true, ..) => {
+            (true, ..) => &format!(
                 "see the reason with `quorate violations`. If the ban is justified, do nothing. \
-                 Otherwise t trustees must run `quorate unban`"
-            }
+                 Otherwise t trustees must run {}",
+                command!(on account, "quorate unban {}", peer.node_id)
+            ),
             (_, true, _) => {
                 "talk to the other operators. `quorate violations` shows this node's accusation. \
                  The refusal ends only after t trustees have banned the peer and t trustees \
@@ -315,7 +313,7 @@ fn streams(name: &str, info: &InfoResponse, peers: &[PeerNode], findings: &mut F
             _ => {
                 "check that the peer is running and that the two nodes can reach each other. \
                  Then run `quorate doctor --config FILE` on the peer's machine. If the cluster CA has \
-                 changed, both trustees must run `quorate setup accept` with the latest cluster file"
+                 changed, both trustees must run `quorate setup accept FILE` with the latest cluster file"
             }
         };
         let found = format!("its stream to {} is: {word}", peer.node_id);
@@ -378,7 +376,7 @@ fn chain_of(name: &str, info: &InfoResponse, chain: &ChainStatus, findings: &mut
 
 #[cfg(test)]
 mod tests {
-    use quorate_wire::v1::{ChainTrouble, NotReadyCause, PbftStatus};
+    use quorate_wire::v1::{ChainTrouble, HealthFacts, NotReadyCause, PbftStatus};
 
     use super::*;
 
@@ -400,6 +398,7 @@ mod tests {
         for name in ["a (x)", "a (y)", "a (z)"] {
             examine(
                 name,
+                None,
                 info,
                 &Vec::from_iter(down.iter().map(peer)),
                 None,
@@ -410,14 +409,41 @@ mod tests {
     }
 
     #[test]
+    fn the_advice_for_a_ban_names_the_trustee_and_the_account() {
+        let banned = PeerNode {
+            node_id: "bob".into(),
+            banned: true,
+            ..PeerNode::default()
+        };
+        let mut findings = Findings::default();
+        streams(
+            "a",
+            Some("sol"),
+            &InfoResponse::default(),
+            &[banned],
+            &mut findings,
+        );
+        let advice = &findings.0[0].advice;
+        assert!(
+            advice.ends_with("`quorate unban bob --account sol`"),
+            "{advice}"
+        );
+    }
+
+    #[test]
     fn one_cause_is_one_finding_and_hides_no_other() {
-        let stopped = |why: &str| InfoResponse {
+        // The details say nothing, so only the facts can lead to a diagnosis.
+        let why = "some words";
+        let stopped = |left_rules: bool| InfoResponse {
+            facts: Some(HealthFacts {
+                left_rules,
+                quarantined: !left_rules,
+                paused_by_restore: true,
+                ..HealthFacts::default()
+            }),
             signing_stopped: why.into(),
             causes: vec![said("signing_stopped", why)],
-            warnings: vec![
-                said("paused", Engine::RESTORER),
-                said("no_node_to_spare", "2 of 3"),
-            ],
+            warnings: vec![said("paused", why), said("no_node_to_spare", "2 of 3")],
             pbft: Some(PbftStatus {
                 quiet: true,
                 summary: "quiet".into(),
@@ -438,20 +464,17 @@ mod tests {
             ..InfoResponse::default()
         };
         let alone = InfoResponse {
-            causes: vec![
-                said("not_in_service", ""),
-                said("board_unavailable", "1 of 2 members reached"),
-            ],
+            causes: vec![said("not_in_service", ""), said("board_unavailable", why)],
+            facts: Some(HealthFacts {
+                lacks_quorum: true,
+                ..HealthFacts::default()
+            }),
             ..InfoResponse::default()
         };
-        let mut restored = stopped("(quarantine)");
+        let mut restored = stopped(false);
         for (info, down, advice) in [
             (&restored, &[][..], "quorate status"),
-            (
-                &stopped("the trustees removed a"),
-                &["b", "c"],
-                "Keep the old keys",
-            ),
+            (&stopped(true), &["b", "c"], "Keep the old keys"),
             (&outage, &[], "never pay"),
             (&alone, &["b"], "the peer is running"),
         ] {

@@ -10,18 +10,20 @@ use std::time::{Duration, SystemTime};
 use quorate_crypto::{FileError, SigningKey, file};
 use quorate_node::Config;
 use quorate_node::config::PeerAddress;
+use quorate_node::monitoring::health::RENEWAL;
 use quorate_node::offline::audit::{look_at_log, open_record};
 use quorate_node::record::first_start;
 use quorate_node::run::rehearsal::rehearse;
 use quorate_node::run::rules::{configured_rules, pinned_rules};
-use quorate_protocol::Rules;
+use quorate_protocol::advice::shell_word;
 use quorate_protocol::state::StoreKind;
+use quorate_protocol::{Rules, command};
 use quorate_tls::pki::{self, CertFacts, Verify};
 use quorate_tls::{ClientPaths, ClientTls, DialOptions, ExpectedPeer, Registry, dial};
 use quorate_wire::v1::{InfoResponse, PolicyMode};
 use tokio::net::TcpStream;
 
-use super::{Findings, Level, expiry, health, signers, upkeep, watchers};
+use super::{Findings, Level, expiry, health, journal, signers, upkeep, watchers};
 use crate::handover;
 use crate::output::clock_ms;
 
@@ -45,7 +47,7 @@ pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings
         file,
         format!("valid, for node {}", config.node.node_id),
     );
-    let rules = rules(&config, findings);
+    let rules = rules(path, &config, findings);
     keys(&config, rules.as_deref(), findings);
     certificate(&config, rules.as_deref(), findings);
     // A start would only fail on the same files again.
@@ -88,7 +90,10 @@ pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings
     }
     match running {
         None => {
-            let advice = "start it with `systemctl start quorate.target`, or without the package with `quorate run --config FILE`";
+            let advice = &format!(
+                "start it with `systemctl start quorate.target`, or without the package with {}",
+                command!("quorate run --config {}", path)
+            );
             findings.warn(
                 "node",
                 (own, "nothing is listening at the node's address"),
@@ -97,7 +102,7 @@ pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings
             findings.caused_by(health::absent(own));
         }
         Some(_) if is_asked => {}
-        Some(Ok(info)) => reported(info, findings),
+        Some(Ok(info)) => reported(&config, info, findings),
         Some(Err(why)) => findings.warn(
             "node",
             (own, format!("the running node was not asked: {why}")),
@@ -108,7 +113,7 @@ pub(crate) async fn examine(path: &Path, is_asked: bool, findings: &mut Findings
 
 /// Adds what only the running node knows. These are warnings, because scripts take the exit code
 /// to say whether the node can be started.
-fn reported(mut info: InfoResponse, findings: &mut Findings) {
+fn reported(config: &Config, mut info: InfoResponse, findings: &mut Findings) {
     let known = || findings.0.iter().filter(|it| it.level > Level::Good);
     for list in [&mut info.causes, &mut info.warnings] {
         list.retain(|new| {
@@ -119,13 +124,20 @@ fn reported(mut info: InfoResponse, findings: &mut Findings) {
         .filter(|it| it.check == "peers")
         .find_map(|it| it.cause.clone());
     let before = findings.0.len();
-    health::examine(&info.node_id, &info, &[], missing, findings);
+    health::examine(
+        &info.node_id,
+        config.account_name(),
+        &info,
+        &[],
+        missing,
+        findings,
+    );
     for finding in &mut findings.0[before..] {
         finding.level = finding.level.min(Level::Warn);
     }
 }
 
-fn rules(config: &Config, findings: &mut Findings) -> Option<Arc<Rules>> {
+fn rules(path: &Path, config: &Config, findings: &mut Findings) -> Option<Arc<Rules>> {
     let file = config.consensus.rules_path.display();
     if let Some(why) = pinned_rules(config)
         .ok()
@@ -143,8 +155,17 @@ fn rules(config: &Config, findings: &mut Findings) -> Option<Arc<Rules>> {
     }
     match configured_rules(config) {
         Err(error) => {
-            let advice = "get the rules file that the other trustees use, check its cluster id \
-                 with `quorate rules show`, and pin it with `quorate rules accept`";
+            let rules = &config.consensus.rules_path;
+            let advice = &format!(
+                "get the rules file and the cluster id that the other trustees use, check the file \
+                 with {}, and pin it with {}",
+                command!("quorate rules show {}", rules),
+                command!(
+                    "quorate rules accept {} --cluster-id CLUSTER_ID --config {}",
+                    rules,
+                    path
+                )
+            );
             findings.bad("rules", (file, error), advice);
             None
         }
@@ -228,7 +249,7 @@ pub(crate) fn secret(path: &Path, findings: &mut Findings) {
     let file = path.display();
     match file::read_secret(path) {
         Err(FileError::Exposed { mode, .. }) => {
-            let advice = format!("chmod 600 {}", path.display());
+            let advice = format!("chmod 600 {}", shell_word(&file.to_string()));
             findings.bad(
                 "keys",
                 (
@@ -259,12 +280,12 @@ fn certificate(config: &Config, rules: Option<&Rules>, findings: &mut Findings) 
         Ok(facts) => facts,
         Err(error) => {
             let advice = match config.mtls.node_cert_path.exists() {
-                true => {
-                    "inspect the certificate with `quorate certs show FILE`. To get a new one for \
-                     the same trustee, use `quorate certs renew`"
-                }
+                true => &format!(
+                    "inspect the certificate with {}. To get a new one, {RENEWAL}",
+                    command!("quorate certs show {}", config.mtls.node_cert_path)
+                ),
                 false => {
-                    "run `quorate setup accept` with the founder's latest cluster file, or ask \
+                    "run `quorate setup accept FILE` with the founder's latest cluster file, or ask \
                      the cluster's CA for the certificate"
                 }
             };
@@ -291,8 +312,8 @@ fn certificate(config: &Config, rules: Option<&Rules>, findings: &mut Findings) 
     }
     names(config, &facts, findings);
     let own_ca = &config.mtls.clients_ca_path;
-    let advice = "set mtls.clients_ca_path to the trustee's own CA certificate, which `quorate \
-                  certs request` created";
+    let advice = "set mtls.clients_ca_path to the trustee's own CA certificate, which \
+                  `setup join` or `certs request` created";
     match std::fs::read(own_ca).map(|pem| pki::show(&pem)) {
         Err(error) => {
             let advice =
@@ -420,6 +441,7 @@ fn reachable(addr: SocketAddr) -> SocketAddr {
 }
 
 async fn stores(config: &Config, findings: &mut Findings) {
+    let is_damaged = journal::examine(&config.node.data_dir, findings);
     let embedded = config.storage.coordinator == StoreKind::Embedded;
     let fresh = |name: &str| !config.storage.embedded_dir.join(name).exists();
     let later = "does not exist yet, and the node creates it at its first start";
@@ -438,6 +460,11 @@ async fn stores(config: &Config, findings: &mut Findings) {
             looking.storage.embedded_dir = scratch.path().to_owned();
         }
         match look_at_log(looking).await {
+            // With PBFT, or after a compaction, the log is read from the journal.
+            Err(error) if is_damaged => {
+                findings.bad("board", ("storage.coordinator", error), "");
+                findings.caused_by(journal::damage(&config.node.data_dir));
+            }
             Err(error) => findings.bad(
                 "board",
                 ("storage.coordinator", error),
@@ -533,7 +560,7 @@ async fn peers(config: &Config, rules: Option<&Arc<Rules>>, findings: &mut Findi
                 (peer, error),
                 "check that the peer is running and reachable from this machine, and that its \
                  TLS certificate contains this host name. If the cluster CA has \
-                 changed, both trustees must run `quorate setup accept` with the latest cluster file",
+                 changed, both trustees must run `quorate setup accept FILE` with the latest cluster file",
             ),
         }
         findings.caused_by(peer.node_id.as_ref().map(|it| health::absent(it.as_str())));

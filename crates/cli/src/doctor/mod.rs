@@ -3,9 +3,12 @@
 //! health and compares their answers. `watchers` compares a policy with its source chains.
 //! `accounts` compares the accounts of one trustee. `health` traces what one node reports to its
 //! causes, and `upkeep` checks backups, policies and expiries. `quorate status` also uses those two.
+//! `certificates` checks the TLS certificates with which this command calls the nodes.
 
 pub(crate) mod accounts;
+pub(crate) mod certificates;
 pub(crate) mod health;
+mod journal;
 pub(crate) mod machine;
 pub(crate) mod nodes;
 mod payments;
@@ -14,6 +17,7 @@ pub(crate) mod upkeep;
 mod watchers;
 
 pub(crate) use quorate_console::findings::{Findings, Level};
+use quorate_node::monitoring::health::RENEWAL;
 
 /// Checks when a TLS certificate or a revocation list expires. It is bad once expired, and a warning
 /// in its last 30 days.
@@ -23,11 +27,20 @@ pub(crate) fn expiry(
     not_after_ms: u64,
     now_ms: u64,
 ) {
+    expiry_with_advice(findings, subject, not_after_ms, now_ms, RENEWAL);
+    findings.caused_by("expiry".to_owned());
+}
+
+fn expiry_with_advice(
+    findings: &mut Findings,
+    subject: impl ToString,
+    not_after_ms: u64,
+    now_ms: u64,
+    advice: &str,
+) {
     const SOON_MS: u64 = 30 * 24 * 3600 * 1000;
     let until = crate::output::clock(not_after_ms);
     let left = not_after_ms.saturating_sub(now_ms);
-    let advice = "follow \"Renew the TLS certificates every year\" in docs/operate/certificates.md. \
-         A running node loads the new files within a second";
     let (level, state, advice) = match left {
         0 => (Level::Bad, "expired at", advice),
         1..SOON_MS => (Level::Warn, "expires at", advice),
@@ -35,7 +48,6 @@ pub(crate) fn expiry(
     };
     let found = format!("{state} {until}");
     findings.add(level, "certificate", (subject, found), advice);
-    findings.caused_by("expiry".to_owned());
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ const CLOCKS_BAD_MS: i64 = 15_000;
 /// One node's answers.
 pub(crate) struct Seen {
     name: String,
+    account: Option<String>,
     pinned: Option<String>,
     info: InfoResponse,
     peers: Vec<PeerNode>,
@@ -76,8 +77,9 @@ pub(crate) async fn examine(targets: Vec<Target>, out: Out, findings: &mut Findi
     if !names.is_empty() {
         findings.warn(
             "revocation",
-            (names.join(", "), "mtls.crl_path is not set, so `quorate certs revoke` has no effect"),
-            "make a list with `quorate certs crl --renew`, name it in mtls.crl_path, and restart the node",
+            (names.join(", "), "mtls.crl_path is not set, so `certs revoke` has no effect"),
+            "make a list as \"Revocation lists\" in docs/operate/certificates.md describes, name it \
+             in mtls.crl_path, and restart the node",
         );
     }
 }
@@ -106,6 +108,7 @@ async fn ask(target: &Target) -> Outcome<Seen> {
     let off = i128::from(info.server_time_ms) - i128::from(here);
     Ok(Seen {
         name: target.name.clone(),
+        account: target.context.account.clone(),
         pinned: target.context.cluster_id.clone(),
         info,
         peers,
@@ -115,7 +118,14 @@ async fn ask(target: &Target) -> Outcome<Seen> {
 
 fn one(node: &Seen, findings: &mut Findings) {
     let (name, info) = (&node.name, &node.info);
-    health::examine(name, info, &node.peers, None, findings);
+    health::examine(
+        name,
+        node.account.as_deref(),
+        info,
+        &node.peers,
+        None,
+        findings,
+    );
     if health::has_left(info) {
         return;
     }
@@ -240,6 +250,7 @@ mod tests {
     fn seen(name: &str, off_ms: i64) -> Seen {
         Seen {
             name: name.into(),
+            account: None,
             pinned: None,
             info: InfoResponse::default(),
             peers: Vec::new(),

@@ -7,9 +7,9 @@ use quorate_protocol::TxId;
 use quorate_wire::v1::{BallotState, ListRequest};
 
 use super::Findings;
-use crate::client::Client;
+use crate::client::{Client, current};
 use crate::failure::Outcome;
-use crate::output::{clock, clock_ms, on_account};
+use crate::output::{clock, clock_ms};
 use crate::remote::Target;
 use crate::repeats::{Failed, with_markers};
 
@@ -30,9 +30,26 @@ pub(super) async fn examine(target: &Target, findings: &mut Findings) {
     }
 }
 
+async fn replacement_has_ended(client: &Client, failed: &TxId) -> Outcome<bool> {
+    let Ok(next) = TxId::new(&quorate_engine::replacements::successor(failed)) else {
+        return Ok(false);
+    };
+    let payments = match client.get_payment(next.as_str()).await {
+        Err(failure) if failure.reason() == Some("UNKNOWN_TRANSACTION") => return Ok(false),
+        answer => answer?.payments,
+    };
+    Ok(payments
+        .iter()
+        .any(|payment| matches!(Status::of(payment), Status::Confirmed | Status::Failed)))
+}
+
 async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
     let client = Client::connect(target)?;
     let rules = with_markers(&client).await?;
+    let has_replacements = current(&client.rules().await?)?
+        .settlement()
+        .attempts()
+        .is_some();
     let request = ListRequest {
         states: vec![BallotState::Failed.into()],
         page_size: MOST,
@@ -49,15 +66,7 @@ async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
         };
         let sequel = if rules.is_none() && ballot.continued_as.is_empty() {
             // A replacement that has failed too is named by itself.
-            let next = quorate_engine::replacements::successor(&tx_id);
-            if ballot.advice.contains(&next)
-                && client
-                    .get_payment(&next)
-                    .await?
-                    .payments
-                    .iter()
-                    .any(|it| matches!(Status::of(it), Status::Confirmed | Status::Failed))
-            {
+            if has_replacements && replacement_has_ended(&client, &tx_id).await? {
                 continue;
             }
             None
@@ -70,8 +79,8 @@ async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
             continue;
         };
         let advice = match sequel {
-            Some((true, _)) => continue,
-            Some((false, sequel)) => sequel,
+            Some(sequel) if sequel.status == Status::Confirmed => continue,
+            Some(sequel) => sequel.advice,
             // An older node gives no advice.
             None if ballot.advice.is_empty() => "follow docs/pay/repeat.md".to_owned(),
             None => ballot.advice,
@@ -79,7 +88,7 @@ async fn failed(target: &Target, findings: &mut Findings) -> Outcome {
         let found = format!("FAILED at {}: {}", clock(ballot.since_ms), ballot.reason);
         let advice = format!(
             "{}. If it is no longer owed, do nothing, because this warning ends after a week",
-            on_account(advice.trim_end_matches('.'), client.account())
+            advice.trim_end_matches('.')
         );
         findings.warn("payments", (tx_id, found), &advice);
     }

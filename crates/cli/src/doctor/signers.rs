@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use quorate_http::{Endpoint, Http};
 use quorate_node::Config;
+use quorate_node::monitoring::health::facts_in_ready;
 use quorate_node::run::keys::open_keys;
 use quorate_protocol::Rules;
-use quorate_signer::{KEY_FILE, SignError};
-use quorate_wire::v1::{InfoResponse, NotReadyCause};
+use quorate_signer::SignError;
+use quorate_wire::v1::{FailingKey, InfoResponse, NotReadyCause};
 use serde_json::Value;
 
 use super::Findings;
@@ -54,7 +55,8 @@ pub(super) async fn ask(config: &Config, health: Option<SocketAddr>) -> Observed
             .find(|it| it.cause == cause)
             .map(|it| it.detail.clone())
     };
-    Ok(InfoResponse {
+    let mut info = InfoResponse {
+        facts: facts_in_ready(&ready),
         node_id: config.node.node_id.to_string(),
         cluster_id: config.consensus.cluster_id.0.to_vec(),
         signing_stopped: detail("signing_stopped").unwrap_or_default(),
@@ -63,7 +65,9 @@ pub(super) async fn ask(config: &Config, health: Option<SocketAddr>) -> Observed
         warnings: list("warnings", "warning"),
         causes,
         ..InfoResponse::default()
-    })
+    };
+    quorate_client::older_nodes::complete_info(&mut info);
+    Ok(info)
 }
 
 /// Reports what a running node has observed. Each key also makes a test signature here, because the
@@ -74,13 +78,12 @@ pub(super) async fn examine(
     running: Option<&Observed>,
     findings: &mut Findings,
 ) {
-    let causes = running.into_iter().flatten().flat_map(|it| &it.causes);
-    let failing = causes.filter(|it| it.cause == "signer_unavailable");
-    let failing = Vec::from_iter(failing.filter_map(|it| it.detail.split_once(": ")));
-    for (name, why) in &failing {
+    let facts = running.into_iter().flatten().flat_map(|info| &info.facts);
+    let failing = Vec::from_iter(facts.flat_map(|facts| &facts.failing_keys));
+    for FailingKey { name, error } in &failing {
         findings.bad(
             "signer",
-            (name, format!("the running node cannot sign: {why}")),
+            (name, format!("the running node cannot sign: {error}")),
             "repair the signer, or the node's access to it. A service has its own environment and \
              sandbox, which docs/operate/keys.md describes",
         );
@@ -90,11 +93,10 @@ pub(super) async fn examine(
         return;
     };
     for (name, checked) in keys.check().await {
-        match (checked, &running) {
-            _ if failing.iter().any(|(key, _)| *key == name) => {}
-            (Ok(place), _) if place == KEY_FILE => {
-                findings.good("signer", name, format!("signs in {place}"))
-            }
+        let is_file = checked.as_ref().is_ok_and(|key| key.is_file());
+        match (checked.map(|key| key.place()), &running) {
+            _ if failing.iter().any(|key| key.name == name) => {}
+            (Ok(place), _) if is_file => findings.good("signer", name, format!("signs in {place}")),
             (Ok(place), None) => findings.good(
                 "signer",
                 name,

@@ -106,9 +106,9 @@ pub(crate) async fn wrong_decimals(client: &Client) -> Vec<String> {
     if assets.iter().all(|it| it.token.is_empty()) {
         return Vec::new();
     }
-    let mut all = client.get_address_book().await.unwrap_or_default().warnings;
-    all.retain(|it| it.contains(quorate_invoice::Finding::WrongDecimals.reason()));
-    all
+    let mut all = client.get_address_book().await.unwrap_or_default().findings;
+    all.retain(|finding| finding.reason == quorate_invoice::Finding::WrongDecimals.reason());
+    all.into_iter().map(|finding| finding.message).collect()
 }
 
 /// When the TLS certificate in a file expires.
@@ -116,7 +116,7 @@ pub(crate) fn certificate_ends(path: &Path) -> Result<u64, String> {
     Ok(facts(path)?.not_after_ms)
 }
 
-fn facts(path: &Path) -> Result<pki::CertFacts, String> {
+pub(super) fn facts(path: &Path) -> Result<pki::CertFacts, String> {
     let pem = std::fs::read(path).map_err(|it| it.to_string())?;
     pki::show(&pem).map_err(|it| it.to_string())
 }

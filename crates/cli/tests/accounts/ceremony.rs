@@ -182,7 +182,7 @@ fn a_single_account_grows_and_a_renewal_keeps_the_operators_changes() {
     has(&says(&bob.home, 2, "status"), &["setup accept"]);
     has(
         &says(&bob.home, 2, "setup accept club.invitation"),
-        &["is for `quorate setup join`"],
+        &["is for `setup join`"],
     );
     let agreed = send_cluster_file(all, "");
     bob.write("backup.key", "");

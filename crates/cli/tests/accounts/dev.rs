@@ -4,7 +4,7 @@ use quorate_testkit::devnet::Devnet;
 use quorate_testkit::regtest::Regtest;
 use serde_json::{Value, json};
 
-use super::{says, try_run};
+use super::{reading, says, try_run};
 use crate::common::chain::Chain;
 use crate::common::ui::Ui;
 use crate::common::{Dev, Home, has, run, text, until};
@@ -68,6 +68,10 @@ fn every_account_starts_with_its_own_policy(home: &Home) {
     );
     run(home, "rules propose --dissent outvote --account bitcoin");
     let said = says(home, 0, "rules diff --account bitcoin");
+    has(
+        &says(home, 0, "rules diff"),
+        &["nothing is proposed", crate::rules::printed(&said)],
+    );
     let vote = format!("{} --config {config}", crate::rules::printed(&said));
     has(&says(home, 0, &vote), &["allowed", "recorded"]);
 }
@@ -172,8 +176,12 @@ fn a_spreadsheet_pays_on_every_chain(home: &Home, dev: &Dev) {
 
 fn no_account_is_guessed(home: &Home, dev: &Dev) {
     for words in [
-        "inbox",
-        "status a",
+        "inbox --page-token x",
+        "list --page-token x",
+        "watch --from 2",
+        "give-up a",
+        "resume",
+        "addresses --stop x",
         "request x --pay acme --amount 1BTC",
         "vote x --value 1",
     ] {
@@ -474,6 +482,7 @@ fn another_spelling_is_found_on_another_account(home: &Home) {
 
 fn a_stopped_account_is_named_and_stops_no_other(home: &Home, ui: &Ui) {
     run(home, "dev stop node1 --account bitcoin --data-dir cluster");
+    reading::a_stopped_account_hides_no_other(home);
     has(
         &says(home, 3, "inbox --all-accounts"),
         &["account bitcoin: ", "twice"],
@@ -518,6 +527,10 @@ fn a_stopped_account_is_named_and_stops_no_other(home: &Home, ui: &Ui) {
         "{said}"
     );
     assert_eq!(said.matches("1 of its 1").count(), 3, "{said}");
+    has(
+        &ui.page("/accounts/cosmos/payment?tx_id=C"),
+        &["`quorate resume --account cosmos`"],
+    );
     for command in ["status C --account cosmos", "inbox --all-accounts"] {
         has(
             &try_run(home, command).stdout,
@@ -597,13 +610,18 @@ fn one_trustee_pays_on_four_chains() {
     let home = &Home::new();
     let dev = &Dev::start(home, &["--chain", &ALL.join(","), "--nodes", "1"]);
     a_spreadsheet_pays_on_every_chain(home, dev);
+    reading::every_account_is_read(home);
+    reading::an_id_is_found_on_its_account(home);
+    reading::no_account_overwrites_the_file_of_another(home);
     no_account_is_guessed(home, dev);
     an_id_is_used_on_one_account(home);
     let ui = &Ui::start(home);
     the_pages_show_all_accounts(ui);
+    super::wording::a_page_keeps_what_was_typed_and_names_the_account(home, ui);
     a_wallets_list_means_what_it_says_on_every_chain(home, ui);
     another_spelling_is_found_on_another_account(home);
     a_stopped_account_is_named_and_stops_no_other(home, ui);
     a_pause_on_the_pages_covers_all_accounts(home, ui);
     every_account_starts_with_its_own_policy(home);
+    reading::a_policy_is_read_on_its_own_account(home);
 }

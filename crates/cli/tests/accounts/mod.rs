@@ -4,7 +4,9 @@ mod bench;
 mod ceremony;
 mod dev;
 mod members;
+mod reading;
 mod trustees;
+mod wording;
 
 use crate::common::{Home, Run};
 

@@ -313,7 +313,7 @@ pub(super) fn a_long_list_hides_no_duplicate_and_no_limit(Stage { home, .. }: &S
         "{said:.2000}"
     );
     assert!(
-        said.contains("june-1002: your node's vote would wait behind june-1001"),
+        said.contains("june-1002: it would wait behind june-1001"),
         "{said:.2000}"
     );
 }

@@ -59,6 +59,7 @@ impl Stage {
             let _inside = runtime.enter();
             let target = as_operator(Target {
                 name,
+                trustee_name: None,
                 context,
                 timeout: PATIENCE,
             });

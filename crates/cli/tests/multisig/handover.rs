@@ -44,6 +44,7 @@ fn operator(trustee: &Trustee) -> Client {
     let (name, context) = contexts.contexts.into_iter().next().expect("a context");
     let target = as_operator(Target {
         name,
+        trustee_name: None,
         context,
         timeout: PATIENCE,
     });

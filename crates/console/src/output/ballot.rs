@@ -1,10 +1,11 @@
 //! Prints one transaction's ballot in human-readable form: its state, tally, submission and each
 //! trustee's vote.
 
-use quorate_invoice::outcome::{evidence_word, on_account};
+use quorate_invoice::outcome::evidence_word;
+use quorate_protocol::command;
 use quorate_protocol::words::violation_word;
 use quorate_wire::v1::{
-    Ballot, BallotState, DissentPolicy, FailureEvidence, Submission, Violation,
+    Ballot, BallotState, DissentPolicy, FailureEvidence, Standing, Submission, Violation,
 };
 
 use super::{
@@ -18,11 +19,11 @@ pub fn print_ballot(out: Out, ballot: &Ballot, account: Option<&str>) {
     let (tx_id, state) = (&ballot.tx_id, out.paint(tone, state));
     if ballot.is_collected() {
         out.line(format!("{}  {state}  more than a day ago", out.bold(tx_id)));
-        let advice = format!(
-            "  `quorate trace {tx_id}` shows its history, and `quorate certificate {tx_id}` gets \
-             its proof"
-        );
-        out.line(on_account(&advice, account));
+        out.line(format!(
+            "  {} shows its history, and {} gets its proof",
+            command!(on account, "quorate trace {}", tx_id),
+            command!(on account, "quorate certificate {}", tx_id)
+        ));
         return;
     }
     out.line(format!(
@@ -32,9 +33,9 @@ pub fn print_ballot(out: Out, ballot: &Ballot, account: Option<&str>) {
         ago(ballot.since_ms, now)
     ));
     if !ballot.reason.is_empty() {
-        out.line(format!("  {}", on_account(&ballot.reason, account)));
+        out.line(format!("  {}", ballot.reason));
     }
-    print_advice(out, &ballot.advice, account);
+    print_advice(out, &ballot.advice);
     for (name, text) in facts(out, ballot, now) {
         out.line(format!(
             "{} {text}",
@@ -45,7 +46,7 @@ pub fn print_ballot(out: Out, ballot: &Ballot, account: Option<&str>) {
     let mut table = out.table(&["trustee", "standing", "choice", "signed at", "peer id"]);
     for trustee in &ballot.trustees {
         let (word, tone) = standing_word(trustee.standing());
-        let word = match trustee.banned && word != "banned" {
+        let word = match trustee.banned && trustee.standing() != Standing::Banned {
             true => format!("{word}, banned"),
             false => word.to_owned(),
         };
@@ -61,9 +62,8 @@ pub fn print_ballot(out: Out, ballot: &Ballot, account: Option<&str>) {
 }
 
 /// Prints what the node says about a failed or undone payment, if it says anything.
-pub fn print_advice(out: Out, advice: &str, account: Option<&str>) {
+pub fn print_advice(out: Out, advice: &str) {
     if !advice.is_empty() {
-        let advice = on_account(advice, account);
         out.line(format!("  {}", out.paint(Tone::Warn, advice)));
     }
 }

@@ -158,6 +158,7 @@ mod tests {
             "failure",
             "undone_ms",
             "advice",
+            "replaceable",
         ];
         let mut names: Vec<_> = names.iter().map(String::as_str).collect();
         names.sort_unstable();

@@ -5,6 +5,7 @@ mod ballot;
 mod events;
 mod json;
 mod pbft;
+mod section;
 mod words;
 
 use std::fmt::Display;
@@ -19,7 +20,7 @@ pub use ballot::{path_text, print_advice, print_ballot};
 pub use events::{event_line, event_text, message_line};
 pub use json::{message_json, message_json_as};
 pub use pbft::pbft_text;
-pub use quorate_invoice::outcome::on_account;
+pub(crate) use section::Section;
 pub use words::{
     ago, choice_text, clock, clock_ms, encoding_of, short_hex, standing_word, state_word,
     stream_word,
@@ -69,7 +70,12 @@ impl Out {
 
     /// Whether the output is an interactive terminal, on which progress may be shown.
     pub fn is_live(self) -> bool {
-        self.terminal && !self.json && io::stderr().is_terminal()
+        self.terminal && !self.json && io::stderr().is_terminal() && !Section::is_open()
+    }
+
+    /// The account that this output is about, while a command reads each of several accounts.
+    pub fn section_account(self) -> Option<String> {
+        Section::with_open(|section| section.account.clone())
     }
 
     /// Whether `--json` was given.
@@ -86,16 +92,26 @@ impl Out {
 
     /// Prints one JSON document on one line. Does nothing without `--json`.
     pub fn json(self, value: &Value) {
-        if self.json {
+        if self.json && !hold_back(value) {
             write_out(&format!("{value}\n"));
         }
     }
 
     /// Prints one indented JSON document. Does nothing without `--json`.
     pub fn json_pretty(self, value: &Value) {
-        if self.json {
+        if self.json && !hold_back(value) {
             write_out(&format!("{value:#}\n"));
         }
+    }
+
+    /// Prints one entry of a stream. `account` is given if several accounts share the stream.
+    pub fn stream_entry(self, account: Option<&str>, mut line: String, mut json: Value) {
+        if let Some(account) = account {
+            line = format!("{account}  {line}");
+            json["account"] = account.into();
+        }
+        self.line(line);
+        self.json(&json);
     }
 
     /// Prints raw text, with or without `--json`.
@@ -105,7 +121,9 @@ impl Out {
 
     /// A remark beside the answer, on standard error, so that pipes stay clean.
     pub fn note(self, text: impl Display) {
-        quorate_telemetry::log::write(&format!("{text}\n"));
+        if Section::with_open(|section| section.notes.push(text.to_string())).is_none() {
+            quorate_telemetry::log::write(&format!("{text}\n"));
+        }
     }
 
     /// The failure, on standard error.
@@ -209,7 +227,15 @@ static BROKEN: OnceLock<io::Error> = OnceLock::new();
 /// Standard output carries a file, so everything else goes to standard error.
 static TAKEN: AtomicBool = AtomicBool::new(false);
 
+/// Gives the JSON to the open section, and returns whether there is one.
+fn hold_back(value: &Value) -> bool {
+    Section::with_open(|section| section.json = Some(value.clone())).is_some()
+}
+
 fn write_out(text: &str) {
+    if Section::with_open(|section| section.text.push_str(text)).is_some() {
+        return;
+    }
     match TAKEN.load(Ordering::Relaxed) {
         true => quorate_telemetry::log::write(text),
         false => write_bytes(text.as_bytes()),

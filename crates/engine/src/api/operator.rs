@@ -2,7 +2,7 @@
 
 use quorate_protocol::state::StoreKind;
 use quorate_protocol::statement::RequestBody;
-use quorate_protocol::wire::{Paused, SignedStatement};
+use quorate_protocol::wire::{Paused, PolicyRuling, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
 
 use super::policy::Caller;
@@ -76,5 +76,5 @@ pub enum Accepted {
     /// The engine carries it out.
     Done,
     /// A client's approval is stored, but the trustee does not approve yet, for this reason.
-    Held(String),
+    Held(Box<PolicyRuling>),
 }

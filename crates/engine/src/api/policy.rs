@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_protocol::message::Message;
 use quorate_protocol::payment::Token;
 use quorate_protocol::wire::{Paused, PolicyRuling};
 use quorate_protocol::{TxId, Value};
@@ -118,7 +119,7 @@ pub enum Screening {
     /// No finding holds it, but the chain has not answered. The node asks again before it votes.
     Unchecked,
     /// This finding holds it.
-    Held(String),
+    Held(Message),
 }
 
 /// What this trustee's own clients have said about the requests for one transaction id. The

@@ -68,6 +68,8 @@ pub struct Config {
     pub signs_votes: bool,
     /// The node holds the chain key and submits decided values.
     pub submits: bool,
+    /// The account that this node serves, if its trustee has several. Only advice uses the name.
+    pub account_name: Option<String>,
 }
 
 /// A client that waits.
@@ -301,6 +303,11 @@ impl Engine {
         self.generation
     }
 
+    /// The account that advised commands must name, if the trustee has several.
+    pub fn account_name(&self) -> Option<&str> {
+        self.config.account_name.as_deref()
+    }
+
     /// The peers with an established stream, ascending by id.
     pub fn connected(&self) -> impl Iterator<Item = &NodeId> + Clone {
         self.peers.connected()
@@ -328,6 +335,11 @@ impl Engine {
     /// This is false in a quarantine, which ends by itself.
     pub fn is_stopped(&self) -> bool {
         matches!(self.signing, Signing::Stopped(_))
+    }
+
+    /// Whether [`Self::signing_stopped`] reports a quarantine, which ends by itself.
+    pub fn is_quarantined(&self, now: Now) -> bool {
+        matches!(self.signing, Signing::Quarantined { .. }) && self.signing_stopped(now).is_some()
     }
 
     /// Why the engine signs no votes and outcomes at this time, if it does not.

@@ -11,12 +11,12 @@
 
 use std::collections::BTreeSet;
 
-use quorate_protocol::NodeId;
 use quorate_protocol::detector::proof_digest;
 use quorate_protocol::statement::{self, AccusationBody, OperatorActBody, Signed};
 use quorate_protocol::wire::{
     self, AccusationKind, GoodbyeReason, OperatorActKind, SignedStatement, frame,
 };
+use quorate_protocol::{NodeId, command};
 
 use super::peers::mesh::Worth;
 use super::{Engine, Pending, Signing, Timer};
@@ -57,7 +57,8 @@ impl Engine {
         (able < t).then(|| {
             format!(
                 "only {able} trustees are not banned, but {t} must agree, so no ballot can be \
-                 opened. Lift a ban with `quorate unban`"
+                 opened. Lift a ban with {}",
+                command!(on self.account_name(), "quorate unban NODE_ID")
             )
         })
     }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_protocol::message::Message;
+
 use super::{Action, Asset, Case, Policy, Ruling, Signal, Verdict};
 
 /// The calls of a batch, each with the total that the batch has for its asset and its payee. A
@@ -34,7 +36,7 @@ pub(super) fn strictest(all: Vec<Ruling<'_>>) -> Ruling<'_> {
         Verdict::Approve => 3,
     };
     let found = all.into_iter().min_by_key(leniency);
-    found.unwrap_or(Ruling::refusal("", "", ""))
+    found.unwrap_or(Ruling::unmatched())
 }
 
 impl Policy {
@@ -75,9 +77,9 @@ impl Case<'_> {
         let each = (1..)
             .zip(with_totals(&batch.calls))
             .flat_map(|(number, call)| {
-                (self.signals)(&call).into_iter().map(move |it| Signal {
-                    message: format!("call {number}: {}", it.message),
-                    ..it
+                (self.signals)(&call).into_iter().map(move |signal| {
+                    let message = Message::new(&signal.message, &signal.mentions);
+                    Signal::new(signal.reason, Message::of_call(number, message))
                 })
             });
         each.collect()

@@ -12,8 +12,10 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use quorate_protocol::compose;
+use quorate_protocol::message::Message;
 use quorate_protocol::payment::{Address, ContractCall};
-use quorate_protocol::wire::PolicyRuling;
+use quorate_protocol::wire::{Mention, PolicyRuling};
 use quorate_protocol::words::duration;
 
 pub use quorate_protocol::payment::{Action, Asset, Kind};
@@ -29,6 +31,18 @@ pub struct Signal {
     pub reason: &'static str,
     /// A human-readable description.
     pub message: String,
+    /// The facts that the message mentions.
+    pub mentions: Vec<Mention>,
+}
+
+impl Signal {
+    pub(crate) fn new(reason: &'static str, message: Message) -> Self {
+        Self {
+            reason,
+            message: message.text,
+            mentions: message.mentions,
+        }
+    }
 }
 
 /// The content of a policy file.
@@ -172,10 +186,21 @@ pub struct Ruling<'a> {
     pub rule: &'a str,
     /// The result.
     pub verdict: &'a Verdict,
-    /// The noun and the predicate of a refusal that is not the rule's own result.
-    because: Option<(&'static str, &'static str)>,
+    /// The cause of a refusal that is not the rule's own result.
+    because: Option<RefusalCause>,
     /// The number of the call of a batch that this is about, from 1 on.
     pub(crate) call: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum RefusalCause {
+    NoRuleMatches,
+    LargerThanLimit,
+    /// The rule or limit, which `noun` tells apart, does what `predicate` says.
+    Other {
+        noun: &'static str,
+        predicate: &'static str,
+    },
 }
 
 impl Scope {
@@ -323,7 +348,7 @@ impl Policy {
         let (action, signals) = (case.action, LazyCell::new(|| (case.signals)(case.action)));
         let matches = |rule: &Rule| rule.mismatch(case, &signals).is_none();
         let Some(at) = self.rules.iter().position(matches) else {
-            return (Ruling::refusal("", "", ""), None);
+            return (Ruling::unmatched(), None);
         };
         let own = self.apply(&self.rules[at], action);
         let mut earlier = self.rules[..at].iter().filter_map(|it| it.wider.as_deref());
@@ -372,8 +397,7 @@ impl Policy {
     fn exceeded(&self, action: &Action) -> Option<Ruling<'_>> {
         let mut limits = self.limits.iter();
         let limit = limits.find(|it| it.counts(action) > Some(it.most))?;
-        let why = "is smaller than what this value alone can move";
-        Some(Ruling::refusal("limit", &limit.name, why))
+        Some(Ruling::refused(&limit.name, RefusalCause::LargerThanLimit))
     }
 
     /// The ruling for a direct vote. Only requests have an order in the replicated log, so a value
@@ -384,8 +408,8 @@ impl Policy {
             .limits
             .iter()
             .find(|it| it.counts(case.action).is_some());
-        let why = "applies to this value, so it must be paid with `quorate request` and not by a \
-                   direct vote";
+        let why =
+            "applies to this value, so it must be paid with a request and not by a direct vote";
         match (ruling.verdict, limit) {
             (Verdict::Refuse | Verdict::Hold(_), _) if case.action.kind == Kind::Rules => {
                 let why = "does not allow a vote for a change of the rules. The first rule that \
@@ -432,34 +456,56 @@ impl Policy {
 
     /// A ruling as clients and the audit record see it.
     pub fn view(&self, ruling: Ruling<'_>) -> PolicyRuling {
+        let value = Message::this_value;
         let (result, does) = match ruling.verdict {
-            Verdict::Approve => ("approve", "approves this value automatically".to_owned()),
-            Verdict::Allow => ("allow", "allows this value".to_owned()),
-            Verdict::Hold(hold) => ("hold", format!("holds this value for {}", hold.words())),
-            Verdict::Refuse => ("refuse", "refuses this value".to_owned()),
+            Verdict::Approve => ("approve", compose!("approves ", value(), " automatically")),
+            Verdict::Allow => ("allow", compose!("allows ", value())),
+            Verdict::Hold(hold) => ("hold", compose!("holds ", value(), " for ", hold.words())),
+            Verdict::Refuse => ("refuse", compose!("refuses ", value())),
         };
-        let (noun, does) = ruling.because.unwrap_or(("rule", &does));
-        let message = match ruling.rule {
-            "" if does.is_empty() => "no rule of the policy allows this value".to_owned(),
-            "" => format!("the policy {does}"),
-            name => format!("the policy's {noun} \"{name}\" {does}"),
+        let decider = |noun: &str| match ruling.rule {
+            "" => "the policy ".to_owned(),
+            name => format!("the policy's {noun} \"{name}\" "),
         };
-        let call = ruling.call.map(|it| format!("call {it}: "));
+        let mut message = match ruling.because {
+            None => compose!(decider("rule"), does),
+            Some(RefusalCause::NoRuleMatches) => compose!("no rule of the policy allows ", value()),
+            Some(RefusalCause::LargerThanLimit) => compose!(
+                decider("limit"),
+                "is smaller than what ",
+                value(),
+                " alone can move"
+            ),
+            Some(RefusalCause::Other { noun, predicate }) => compose!(decider(noun), predicate),
+        };
+        if let Some(number) = ruling.call {
+            message = Message::of_call(number as u32, message);
+        }
         PolicyRuling {
             result: result.to_owned(),
             rule: ruling.rule.to_owned(),
-            message: call.unwrap_or_default() + &message,
+            message: message.text,
+            mentions: message.mentions,
+            uncounted_people: Vec::new(),
             enforced: !self.only_reports,
         }
     }
 }
 
 impl<'a> Ruling<'a> {
-    fn refusal(noun: &'static str, rule: &'a str, why: &'static str) -> Self {
+    fn refusal(noun: &'static str, rule: &'a str, predicate: &'static str) -> Self {
+        Self::refused(rule, RefusalCause::Other { noun, predicate })
+    }
+
+    fn unmatched() -> Self {
+        Self::refused("", RefusalCause::NoRuleMatches)
+    }
+
+    fn refused(rule: &'a str, cause: RefusalCause) -> Self {
         Self {
             rule,
             verdict: &Verdict::Refuse,
-            because: Some((noun, why)),
+            because: Some(cause),
             call: None,
         }
     }

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use quorate_protocol::TxId;
 use quorate_protocol::choice::MAX_DATA_LEN;
+use quorate_protocol::message::Message;
 use quorate_protocol::payment::Address;
+use quorate_protocol::{TxId, compose};
 
 use crate::policy::{Action, Asset, Kind, Signal};
 
@@ -115,7 +116,7 @@ impl Habits {
             return Vec::new();
         };
         let (mut signals, count) = (Vec::new(), self.calls.len());
-        let mut add = |reason, message| signals.push(Signal { reason, message });
+        let mut add = |reason, message| signals.push(Signal::new(reason, message));
         let none = || match count {
             0 | 1 => "no earlier payment".to_owned(),
             _ => format!("none of the last {count} payments"),
@@ -125,13 +126,21 @@ impl Habits {
         let (same, others): (Vec<_>, Vec<_>) =
             similar.partition(|(_, it, _)| it.payee == action.payee);
         if same.is_empty() {
-            add("FIRST_PAYMENT", format!("{} went to {payee}", none()));
+            add(
+                "FIRST_PAYMENT",
+                compose!(none(), " went to ", Message::address(payee)),
+            );
         }
         let written = known.0.range((like, Address::canonical(""))..);
         let mut written = written.map_while(|(looks, it)| (*looks == like).then_some(it));
         let written = written.find(|it| *it != payee);
         if let Some(other) = written.or_else(|| others.first()?.1.payee.as_ref()) {
-            let message = format!("{payee} begins and ends like {other}, but is another address");
+            let message = compose!(
+                Message::address(payee),
+                " begins and ends like ",
+                Message::address(other),
+                ", but is another address"
+            );
             add("LOOKALIKE_PAYEE", message);
         }
         if action.kind != Kind::Payment
@@ -141,7 +150,11 @@ impl Habits {
                 .iter()
                 .any(|(_, it, _)| function(it) == function(action))
         {
-            let message = format!("{} called this function of {}", none(), call.to);
+            let message = compose!(
+                none(),
+                " called this function of ",
+                Message::address(&call.to)
+            );
             add("FIRST_FUNCTION", message);
         }
         if let Some((times, count)) = self.excess(action).filter(|(it, _)| *it >= Self::UNUSUAL) {
@@ -150,7 +163,7 @@ impl Habits {
                  this asset",
                 times.min(1e6) as u64
             );
-            add("UNUSUAL_AMOUNT", message);
+            add("UNUSUAL_AMOUNT", message.into());
         }
         let repeated = same.iter().rfind(|(_, it, _)| {
             (&it.asset, it.units, &it.call) == (&action.asset, action.units, &action.call)
@@ -158,7 +171,7 @@ impl Habits {
         if let Some((tx_id, ..)) = repeated {
             add(
                 "SAME_CALL",
-                format!("the same payment was already made as {tx_id}"),
+                format!("the same payment was already made as {tx_id}").into(),
             );
         }
         signals

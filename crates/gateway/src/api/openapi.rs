@@ -36,7 +36,7 @@ pub(crate) fn document() -> Result<Value, Problem> {
         schemas.operation("get", PROOF, "VoteService/GetCertificate", Some(evidence))?;
     proof["operationId"] = "DownloadProof".into();
     proof["responses"]["200"] = json!({
-        "description": "The file that `quorate verify` reads.",
+        "description": "The file that `quorate verify FILE` reads.",
         "content": { "application/octet-stream": { "schema": { "type": "string", "format": "binary" } } },
     });
     paths[PROOF]["get"] = proof;

@@ -67,7 +67,7 @@ impl<S: Sync> FromRequestParts<S> for Accounts {
 
 impl Accounts {
     /// Asks all accounts at once. Each answer comes with its account's index in `views`.
-    pub(super) async fn look<A: Message + Default, Q: Message>(
+    pub(super) async fn look<A: Message + Default + 'static, Q: Message>(
         &mut self,
         method: &'static str,
         request: impl Fn(&View) -> Q,

@@ -17,7 +17,7 @@ use quorate_protocol::wire::{
     self, Abstention, Ballot, BallotState, BanRequest, DissentPolicy, RequestItem, ResumeRequest,
     ReviewRequest, SubmitRequest, UnbanRequest, Warning,
 };
-use quorate_protocol::{Choice, NodeId, Value};
+use quorate_protocol::{Choice, NodeId, Value, command};
 use serde::Deserialize;
 
 use super::words::{ballot_url, choice};
@@ -44,6 +44,9 @@ pub(super) enum Act {
         tx_id: String,
     },
 }
+
+/// What a person types between the amount and the address of a direct vote.
+const BEFORE_ADDRESS: &str = " to ";
 
 /// How what was typed is read.
 #[derive(Clone, Copy, Deserialize)]
@@ -78,7 +81,7 @@ impl Kind {
                 let form =
                     "write a payment as an amount with its asset, the word to, and an address";
                 let (amount, to) = text
-                    .split_once(" to ")
+                    .split_once(BEFORE_ADDRESS)
                     .ok_or_else(|| Problem::invalid(form))?;
                 let format = view
                     .payments
@@ -124,7 +127,7 @@ pub(super) async fn form(view: View, Query(filled): Query<Filled>) -> Page {
                 "Kind"
                 select name="kind" {
                     @if let Some(symbol) = native {
-                        option value="payment" { "a payment: 0.10 " (symbol) " to ADDRESS" }
+                        option value="payment" { "a payment: 0.10 " (symbol) (BEFORE_ADDRESS) "ADDRESS" }
                     }
                     @if view.takes_plain_values() {
                         option value="number" { "a number" }
@@ -345,10 +348,11 @@ pub(super) async fn carry_out(
             };
             let done = client.unban(request).await?;
             if done.undelivered {
+                let unban = command!(on view.account_name(), "quorate unban {}", done.node_id);
                 let main = html! {
                     p .notice.warn {
                         "This trustee is banned, and its node could not reach any other node, so its act does not count yet. "
-                        "Try again later, or run " code { "quorate unban " (done.node_id) } ", which prints a command for a colleague."
+                        "Try again later, or run " code { (unban.line()) } ", which prints a command for a colleague."
                     }
                 };
                 return Ok(view.show("Not delivered", &main).into_response());

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use quorate_invoice::{Finding, Status};
-use quorate_protocol::wire::{Payment, RequestAct};
+use quorate_protocol::wire::{Payment, PolicyRuling, RequestAct};
 use quorate_review::{has_threshold, is_open};
 
 use super::View;
@@ -66,9 +66,9 @@ fn is_maker(view: &View, payment: &Payment) -> bool {
     !view.me.name.is_empty() && payment.requested_by_person == view.me.name
 }
 
-/// Whether the policy's words about a hold say that the person's approval does not count.
-pub(super) fn is_discounted(view: &View, held: &str) -> bool {
-    held.contains(&format!("The approval of {}, ", view.me.name))
+/// Whether the person has given an approval that does not count towards a hold.
+pub(super) fn is_discounted(view: &View, ruling: &PolicyRuling) -> bool {
+    ruling.uncounted_people.contains(&view.me.name)
 }
 
 /// Why the policy does not count the person's approval, whether or not they have given it.
@@ -78,7 +78,7 @@ pub(super) fn uncounted(view: &View, payment: &Payment) -> Option<&'static str> 
         true => payment
             .policy
             .iter()
-            .any(|it| is_discounted(view, &it.message)),
+            .any(|ruling| is_discounted(view, ruling)),
         false => !awaited.is_empty() && !awaited.contains(name),
     };
     if payment.needed_people == 0 {

@@ -66,7 +66,7 @@ pub(super) async fn page(
     let main = html! {
         div #ballot data-live data-spoken={ (tx_id) " is " (state_name(ballot.state())) } {
             p #state { (state(ballot.state())) (outcome(ballot.failure(), ballot.undone_ms)) " " (ballot.reason) }
-            (advice(&view, &ballot.advice))
+            (advice(&ballot.advice))
             @if !ballot.continued_as.is_empty() {
                 p .notice.warn {
                     "The request continued in the ballot " a href=(ballot_url(&ballot.continued_as)) { (ballot.continued_as) }
@@ -175,7 +175,7 @@ fn vote(trustee: &TrusteeStanding, encoding: PayloadEncoding) -> (&'static str, 
     };
     let cells = [
         html! { (trustee.node_id) },
-        html! { (badge(tone, word)) @if trustee.banned && word != "banned" { " " (badge("bad", "banned")) } },
+        html! { (badge(tone, word)) @if trustee.banned && trustee.standing() != Standing::Banned { " " (badge("bad", "banned")) } },
         html! { span .value { (choice(encoding, trustee.choice.as_ref())) } },
         moment(trustee.time_ms),
     ];

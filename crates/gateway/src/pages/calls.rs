@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{
-    CallLine, CallOrder, CallsOrder, NameSource, Payment, RequestAct, RequestItem,
+    AccountChange, CallLine, CallOrder, CallsOrder, NameSource, Payment, RequestAct, RequestItem,
 };
 use quorate_review::{MAX_BATCH_FILE_LEN, Plan, Source, lines_of};
 
@@ -11,7 +11,7 @@ use super::drafts::Sent;
 use super::payment::corrected;
 use super::review::{self, Intent};
 use super::words::{badge, days_field};
-use super::{Page, View, findings};
+use super::{Page, View, wording};
 
 /// Shows both forms with what was typed into them.
 fn show(view: &View, old: &Markup, sent: &Sent, error: Option<&str>) -> Page {
@@ -24,7 +24,7 @@ fn show(view: &View, old: &Markup, sent: &Sent, error: Option<&str>) -> Page {
     let main = html! {
         (old)
         @if let Some(error) = error {
-            div .notice.bad role="alert" { p { "Nothing was requested or approved:" } @for line in error.lines() { p { (findings::plain(line)) } } }
+            div .notice.bad role="alert" { p { "Nothing was requested or approved:" } @for line in error.lines() { p { (line) } } }
         }
         h2 { "From Safe's Transaction Builder" }
         p { "The calls of a file run in order, and a revert undoes all of them. You can request a file, or approve the open request with this reference only if it has exactly the calls of your own copy." }
@@ -97,7 +97,7 @@ pub(super) async fn page(mut view: View, sent: Sent) -> Page {
         .first()
         .filter(|_| intent.act == RequestAct::Request)
     {
-        Some(refused) => refuse(&refused.error.message),
+        Some(refused) => refuse(&wording::error(&refused.error)),
         None => {
             let parts = [(&view, plan)];
             view.show(
@@ -145,16 +145,22 @@ pub(super) fn effects(payment: &Payment) -> Markup {
             div .calls.effects {
                 p { strong { "In a trial without money" } }
                 ul {
-                    @for change in &effects.changes { li { (leaves(&change.description)) } }
+                    @for change in &effects.changes { li { (leaves(change)) } }
                     @if effects.changes.is_empty() { li { "no balance and no allowance changes" } }
                 }
-                p .faint { (findings::plain(&effects.scope)) "." }
+                p .faint { (effects.scope) "." }
             }
         }
     }
 }
 
 /// Words a payment as money that leaves, because "loses" sounds like an accident.
-fn leaves(change: &str) -> String {
-    change.replacen("the account loses", "Leaves the account:", 1)
+fn leaves(change: &AccountChange) -> String {
+    match &*change.outflow {
+        "" => change.description.clone(),
+        outflow => format!(
+            "Leaves the account: {outflow} (from {} to {})",
+            change.before, change.after
+        ),
+    }
 }

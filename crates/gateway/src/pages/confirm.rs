@@ -6,13 +6,15 @@ use std::sync::Arc;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::{Extension, Form, Json};
 use maud::{Markup, html};
+use quorate_protocol::message::Message;
+use quorate_protocol::reasons;
 use quorate_protocol::wire::{RequestAct, RequestItem, RunId};
-use quorate_review::{Answered, CHUNK, Interrupted, Pick, Plan, Source};
+use quorate_review::{Answered, CHUNK, Held, Interrupted, Pick, Plan, Source};
 
 use super::drafts::{Content, Visit, gone};
 use super::review::{self, Intent, picked};
 use super::words::{count, payment_url, run_url};
-use super::{Accounts, Page, View, answers, field, findings, passkeys, payment, problem, run};
+use super::{Accounts, Page, View, answers, field, passkeys, payment, problem, run, wording};
 use crate::api::Pairs;
 use crate::error::Problem;
 use crate::node::Node;
@@ -81,7 +83,7 @@ impl<'a> Outcome<'a> {
         why: &str,
     ) {
         let group = self.groups.entry((tone, text.to_string())).or_default();
-        group.push((view, id.to_owned(), findings::plain(why)));
+        group.push((view, id.to_owned(), why.to_owned()));
     }
 
     /// Requests one account's rows, unless an earlier account has failed.
@@ -183,26 +185,25 @@ impl<'a> Outcome<'a> {
             self.add(fate, view, &it.tx_id, "");
         }
         let mut holds = BTreeMap::new();
-        for (id, why) in &answered.held {
+        for Held { tx_id: id, ruling } in &answered.held {
+            let why = wording::message(&Message::new(&ruling.message, &ruling.mentions));
             rest.remove(id);
-            if answers::is_discounted(view, why) {
-                self.add(("warn", UNCOUNTED), view, id, why);
+            if answers::is_discounted(view, ruling) {
+                self.add(("warn", UNCOUNTED), view, id, &why);
                 continue;
             }
-            if !holds.contains_key(why) && holds.len() < MOST_HOLDS {
+            if !holds.contains_key(&ruling.message) && holds.len() < MOST_HOLDS {
                 let found = payment::under_id(view, id).await.unwrap_or_default();
                 let own = found
                     .into_iter()
                     .find(|it| answers::own(view, it) == RequestAct::Approve);
                 // The rows of one hold wait for the same colleagues, but not for the same trustees.
                 let fate = own.map(|it| answers::approved(view, &answers::own_part(view, it)));
-                holds.insert(why, fate);
+                holds.insert(&ruling.message, fate);
             }
-            let fate = holds.get(why).cloned().flatten();
+            let fate = holds.get(&ruling.message).cloned().flatten();
             self.add(
-                fate.unwrap_or_else(|| {
-                    ("warn", format!("Still waiting: {}.", findings::plain(why)))
-                }),
+                fate.unwrap_or_else(|| ("warn", format!("Still waiting: {why}."))),
                 view,
                 id,
                 "",
@@ -210,14 +211,14 @@ impl<'a> Outcome<'a> {
         }
         for it in &answered.skipped {
             let text = match &*it.error.reason {
-                "REVIEW_OUTDATED" => {
+                reasons::REVIEW_OUTDATED => {
                     "Not approved, because something has changed since your review. Read it, and decide again."
                 }
-                "TOO_LATE" => "Too late.",
+                reasons::TOO_LATE => "Too late.",
                 _ => "This had no effect.",
             };
             rest.remove(&it.tx_id);
-            self.add(("bad", text), view, &it.tx_id, &it.error.message);
+            self.add(("bad", text), view, &it.tx_id, &wording::error(&it.error));
         }
         for id in rest {
             self.add(
@@ -328,7 +329,7 @@ pub(super) async fn submit(
                 details open[*tone == "bad" || rows.len() < 4] {
                     summary { (count(rows.len(), "payment")) }
                     @for (view, id, why) in rows {
-                        p { (run::link(view, id)) @if parts.len() > 1 { " from " (view.node.account) } @if !why.is_empty() { ": " bdi { (findings::after(id, why)) } } }
+                        p { (run::link(view, id)) @if parts.len() > 1 { " from " (view.node.account) } @if !why.is_empty() { ": " bdi { (why) } } }
                     }
                 }
             }

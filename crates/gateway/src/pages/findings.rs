@@ -1,96 +1,14 @@
-//! Shows the findings of a review under short titles, and the node's messages in the pages' words.
+//! Shows the findings of a review under short titles.
 
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
+use quorate_invoice::Finding;
 use quorate_invoice::warning::{Rank, rank};
-use quorate_invoice::{Finding, Status};
-use quorate_review::{Group, Notice, groups};
+use quorate_protocol::message::{Fact, Part};
+use quorate_review::{Group, Notice, NoticeKind, groups};
 
-/// What the node and the reader of files say to a terminal, and what that means on a page.
-const PHRASES: [(&str, &str); 31] = [
-    ("valid id: tx_id", "valid reference: it"),
-    (
-        "A-Z a-z 0-9 . _ : -",
-        "the letters A to Z, digits and the signs . _ : - /",
-    ),
-    (", not ' '", ", and no spaces"),
-    ("what this value alone can move", "this payment alone"),
-    ("Your node has", "Quorate has"),
-    ("your node's vote would wait", "it would wait"),
-    ("this node votes once", "it goes ahead once"),
-    (
-        "this node does not vote now",
-        "your company's approvals are stopped",
-    ),
-    ("the approvers' nodes", "the other trustees"),
-    ("This node cannot", "Quorate cannot"),
-    ("hold the replicated log", "have recorded it"),
-    ("add --round-down", "tick “Round down”"),
-    ("Add --decimal-mark", "Choose the number format"),
-    ("add --decimal-mark", "choose the number format"),
-    ("--decimal-mark", "the number format"),
-    ("--id-prefix grants", "grants"),
-    ("--id-prefix", "the field “Batch name”"),
-    ("--asset", "the field “Asset”"),
-    ("--sheet", "the field “Worksheet”"),
-    ("--chain-memo", "the field “Chain memo”"),
-    ("--gas", "the field “Gas”"),
-    ("--column ", "“Your heading” for "),
-    ("--column", "“Your heading”"),
-    ("=HEADING", ""),
-    ("holds this value for", "makes it wait for"),
-    ("this value", "this payment"),
-    ("has another value", "differs from yours"),
-    (" run `quorate ", " ask your operator to run `quorate "),
-    ("`quorate inbox`", "the inbox"),
-    ("`quorate status`", "a search"),
-    ("`quorate info` says", "your operator can see"),
-];
-
-/// A message without flags and names of states.
-pub(super) fn plain(text: &str) -> String {
-    let mut text = PHRASES
-        .iter()
-        .fold(text.to_owned(), |text, (old, new)| text.replace(old, new));
-    for (command, words) in [
-        ("`quorate status ", "the page of"),
-        ("`quorate doctor --account ", "Your operator's check of"),
-    ] {
-        while let Some((before, rest)) = text.split_once(command) {
-            let (name, rest) = rest.split_once('`').unwrap_or((rest, ""));
-            let name = name.replace(" --account ", " on the account ");
-            text = format!("{before}{words} {name}{rest}");
-        }
-    }
-    let mut before = "";
-    let words = text.split(' ').map(|word| {
-        let name = word.trim_end_matches(['.', ',']);
-        // Elsewhere, such a word may be a reference or a payee's name.
-        let is_state = matches!(
-            std::mem::replace(&mut before, word),
-            "is" | "already" | "also"
-        );
-        let state = match Status::named(if is_state { name } else { "" }) {
-            Status::Unknown => name,
-            Status::Confirmed => "paid",
-            Status::Released | Status::Collecting => "under way",
-            Status::ThresholdReached | Status::Submitted => "being paid",
-            Status::AbortedByzantine | Status::AbortedSplit | Status::AbortedTimeout => "stopped",
-            _ => &name.to_lowercase(),
-        };
-        format!("{state}{}", &word[name.len()..])
-    });
-    Vec::from_iter(words).join(" ")
-}
-
-/// A message that follows its payment's reference, and so does not begin with it again.
-pub(super) fn after(tx_id: &str, message: &str) -> String {
-    let rest = message
-        .strip_prefix(tx_id)
-        .filter(|it| it.starts_with(" is ") || it.starts_with(" has "));
-    rest.map_or_else(|| message.to_owned(), |rest| format!("it{rest}"))
-}
+use super::wording;
 
 /// The title of a finding, or of a ruling of the policy.
 pub(super) fn title(reason: &str) -> &'static str {
@@ -164,27 +82,21 @@ pub(super) fn tone(reason: &str) -> &'static str {
 pub(super) fn list(notices: &[Notice], tones: &[&str], names_rows: bool) -> Markup {
     let refusals = notices
         .iter()
-        .filter(|it| it.reason == "refuse" && it.kind == "policy");
-    let refusals = BTreeSet::from_iter(refusals.map(|it| format!(": \"{}\"", it.message)));
-    let line = |it: &Notice| {
-        let mut text = if names_rows {
-            let message = after(&it.tx_id, &it.message);
-            Notice {
-                message,
-                ..it.clone()
-            }
-            .to_string()
-        } else {
-            it.message.clone()
-        };
+        .filter(|notice| notice.reason == "refuse" && notice.kind == NoticeKind::Policy);
+    let refusals = BTreeSet::from_iter(refusals.map(|notice| &notice.message.text));
+    let word = |part: Part<'_>| match part.fact {
         // The policy declines in the words of its refusal, which has its own notice.
-        for quote in &refusals {
-            text = text.replace(quote, " (see “Refused by your policy”)");
+        Some(Fact::DeclineReason(reason)) if refusals.contains(reason) => {
+            format!(" (see “{}”)", title("refuse"))
         }
-        // A decline quotes what a person has written.
-        html! { p { bdi { @if it.reason.starts_with("DECLINED") { (text) } @else { (plain(&text)) } } } }
+        _ => wording::part(part),
     };
-    let look = |it: &Group<'_>| match it.shown.iter().any(|it| it.kind.contains("only reported")) {
+    let line = |notice: &Notice| {
+        let text = String::from_iter(notice.message.parts().into_iter().map(word));
+        html! { p { bdi { @if names_rows { (notice.place()) } (text) } } }
+    };
+    let is_only_reported = |notice: &Notice| notice.kind == NoticeKind::ReportedPolicy;
+    let look = |it: &Group<'_>| match it.shown.iter().any(is_only_reported) {
         true => ("", "What your policy would say if it were enforced"),
         false => (tone(it.reason), title(it.reason)),
     };
@@ -209,13 +121,22 @@ pub(super) fn list(notices: &[Notice], tones: &[&str], names_rows: bool) -> Mark
 
 #[cfg(test)]
 mod tests {
+    use quorate_invoice::warning::compare;
+    use quorate_protocol::wire::Payment;
+
+    use super::*;
+
     #[test]
-    fn a_message_loses_its_commands_and_states_but_keeps_its_references() {
-        assert_eq!(
-            super::plain(
-                "OPEN is already THRESHOLD_REACHED, so see `quorate status OPEN` or add --round-down"
-            ),
-            "OPEN is already being paid, so see the page of OPEN or tick “Round down”"
-        );
+    fn a_duplicate_is_named_as_it_was_typed() {
+        let mut payments = ["q1--assets", "q2"].map(|tx_id| Payment {
+            tx_id: tx_id.into(),
+            payee: "acme".into(),
+            ..Payment::default()
+        });
+        compare(&mut payments);
+        let notices = Notice::about(&payments[1], Some(3));
+        let page = list(&notices, &["bad", "warn", ""], true).into_string();
+        let expected = "row 3, q2: this list also has the same payment as q1--assets.";
+        assert!(page.contains(expected), "{page}");
     }
 }

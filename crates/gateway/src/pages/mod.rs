@@ -37,6 +37,7 @@ pub(crate) mod sign_in;
 mod statement;
 mod trustees;
 mod upload;
+mod wording;
 mod words;
 mod zone;
 
@@ -260,11 +261,16 @@ impl View {
         url.replacen("./", &self.base, 1)
     }
 
+    /// The name by which commands select this account, if the trustee runs several.
+    fn account_name(&self) -> Option<&str> {
+        (!self.accounts.is_empty()).then_some(&*self.node.account)
+    }
+
     fn network(&self) -> String {
         quorate_chains::network(&self.rules).unwrap_or("on an unknown network".into())
     }
 
-    async fn look<A: Message + Default>(
+    async fn look<A: Message + Default + 'static>(
         &mut self,
         method: &'static str,
         request: impl Message,

@@ -6,6 +6,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use quorate_client::missed_accounts;
+use quorate_protocol::reasons;
 use quorate_protocol::statement::check_memo;
 use quorate_protocol::wire::{PauseRequest, PolicyMode};
 
@@ -94,7 +95,7 @@ pub(super) fn confirm(frame: &Frame, view: Option<&View>) -> Response {
 /// Pauses every account at once, and names each one that has not confirmed it.
 pub(super) async fn carry_out(frame: &Frame, form: &Pairs) -> Result<Response, Problem> {
     let caller = &frame.caller;
-    // A node of the release e47e296 refuses the pause unless the reason is a valid memo.
+    // A node of the release 0.1.0-p9 refuses the pause unless the reason is a valid memo.
     let reason = field(form, "reason")
         .trim()
         .replace(|it: char| check_memo(&it.to_string()).is_err(), " ");
@@ -120,7 +121,7 @@ pub(super) async fn carry_out(frame: &Frame, form: &Pairs) -> Result<Response, P
         [Ok(_)] if is_checked && missed.is_empty() => {
             return Ok(Redirect::to("./policy").into_response());
         }
-        [Err(problem), ..] if problem.reason == "WRONG_ROLE" => return Err(problem.clone()),
+        [Err(problem), ..] if problem.reason == reasons::WRONG_ROLE => return Err(problem.clone()),
         _ => {}
     }
     let failure = results.iter().find_map(|it| it.as_ref().err());

@@ -16,7 +16,7 @@ use super::words::{
     advice, amount, ballot_url, copy, copyable, outcome, payment_url, run_url, sentence, state,
     status, technical, url,
 };
-use super::{Page, View, answers, calls, confirm, field, findings, problem, rules};
+use super::{Page, View, answers, calls, confirm, field, findings, problem, rules, wording};
 use crate::api::Pairs;
 use crate::error::Problem;
 
@@ -52,7 +52,7 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
     }
     let is_final = Status::of(first) == Status::Confirmed && !first.transaction_hash.is_empty();
     let warnings = |it: &Payment| findings::list(&Notice::about(it, None), &["bad"], false);
-    let spoken = findings::plain(&format!("{tx_id} is {}", first.status));
+    let spoken = format!("{tx_id} is {}", wording::status(&first.status));
     let main = html! {
         (confirm::forget(field(&query, "done")))
         div .card.payment.own-page {
@@ -142,9 +142,9 @@ fn standing(view: &View, payment: &Payment) -> Markup {
             }
         }
         @if is_pending && waiting.is_none() && !payment.waits_for.is_empty() {
-            p .small.faint { (sentence(&findings::plain(&payment.waits_for))) }
+            p .small.faint { (sentence(&payment.waits_for)) }
         }
-        @if view.operates() { (advice(view, &payment.advice)) } @else if !payment.advice.is_empty() {
+        @if view.operates() { (advice(&payment.advice)) } @else if !payment.advice.is_empty() {
             p .notice.warn { "Ask your operator to look at this payment. Do not request it under a new reference, because it could then be paid twice." }
         }
         @if let Some(due) = &payment.due_vote {
@@ -206,7 +206,7 @@ fn details(view: &View, payment: &Payment, ballots: &[Ballot]) -> Markup {
             @if let Some(url) = explorer.filter(|it| it.starts_with("http")) { a href=(url) rel="noreferrer" { "Open in the block explorer" } }
         }
         (technical(&html! {
-            @if !view.operates() { (advice(view, &payment.advice)) }
+            @if !view.operates() { (advice(&payment.advice)) }
             dl .facts {
                 dt { "State" } dd { (payment.status) " " (payment.waits_for) }
                 @if let Some(ruling) = &payment.policy { dt { "Policy" } dd { (ruling.message) } }
@@ -253,7 +253,7 @@ fn actions(view: &View, payment: &Payment, competes: bool) -> Markup {
         } @else if !view.requests() {
         } @else if can_repeat(payment) {
             p .actions { a .button href=(url("./new", &[("again", &payment.tx_id)])) { "Pay again" } }
-        } @else if payment.advice.contains("--replace") {
+        } @else if payment.replaceable {
             form .actions method="post" action="./new" { button .quiet name="replace" value=(payment.tx_id) { "Replace…" } }
         } @else if let Some(request) = cancelled {
             @if payment.warnings.iter().any(|it| it.reason == Finding::SharedMarker) {

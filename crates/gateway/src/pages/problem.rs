@@ -4,15 +4,37 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
 
+use quorate_invoice::Finding;
+use quorate_protocol::reasons;
+
 use super::navigation::root_of;
 use super::words::{sentence, technical};
-use super::{Frame, document, findings, sign_in};
+use super::{Frame, document, sign_in};
 use crate::access::Site;
 use crate::error::Problem;
 
+/// The pages' own words for the refusals whose messages advise commands. A review normally finds
+/// these first, and then words them with their facts.
+fn instead_of_commands(problem: &Problem) -> Option<&'static str> {
+    Some(match &*problem.reason {
+        reasons::ID_USED => "A payment with this reference has already been decided",
+        reasons::UNKNOWN_REQUEST => "This request is no longer open",
+        reasons::UPGRADE_PENDING => {
+            "This works only after every trustee's operator has upgraded Quorate"
+        }
+        other => match Finding::of(other)? {
+            Finding::OtherAccount => "This reference is approved or paid on another account",
+            Finding::NotFailed => {
+                "Only a failed payment with the same payee and amount can be replaced"
+            }
+            _ => return None,
+        },
+    })
+}
+
 /// What has happened, and the next step.
 fn explain(problem: &Problem, only_looked: bool) -> (String, String) {
-    let said = findings::plain(&problem.message);
+    let said = instead_of_commands(problem).unwrap_or(&problem.message);
     let again = match only_looked {
         true => "Try again in a moment, and tell your operator if it lasts",
         false => {
@@ -20,40 +42,48 @@ fn explain(problem: &Problem, only_looked: bool) -> (String, String) {
         }
     };
     let (what, next) = match (&*problem.reason, problem.status.as_u16()) {
-        ("UNKNOWN_TRANSACTION", _) => (
+        (reasons::UNKNOWN_TRANSACTION, _) => (
             "This account has no payment with that reference",
             "Search for it under Payments, which covers all accounts. A payment that was just requested may still appear, so do not pay it in another way",
         ),
-        ("WRONG_ROLE", _) => (
+        (reasons::WRONG_ROLE, _) => (
             "Your role does not allow this",
             "Ask a colleague who may do it, or your operator",
         ),
-        ("OTHER_NODES_CLIENT", _) => ("Your access is not set up correctly", "Tell your operator"),
-        ("CROSS_ORIGIN", _) => (
+        (reasons::OTHER_NODES_CLIENT, _) => {
+            ("Your access is not set up correctly", "Tell your operator")
+        }
+        (reasons::CROSS_ORIGIN, _) => (
             "The form was sent from another site, so nothing was done",
             "Start again from the inbox, and tell your operator if it happens again",
         ),
-        ("NO_SUCH_ROUTE" | "UNKNOWN_ACCOUNT", _) | (_, 405) => (
+        (reasons::NO_SUCH_ROUTE | reasons::UNKNOWN_ACCOUNT, _) | (_, 405) => (
             "There is no page at this address",
             "Check the link, or start from the inbox",
         ),
-        ("NODE_TOO_OLD", _) => (
+        (reasons::NODE_TOO_OLD, _) => (
             "The account runs an older version of Quorate",
             "Ask your operator to upgrade it",
         ),
-        ("SECOND_CHOICE" | "BAD_INVITATION" | "BAD_PASSKEY", _) => (&*said, problem.advice()),
-        ("STALE_CHALLENGE" | "PASSKEY_REQUIRED", _) => (
-            &*said,
+        (reasons::SECOND_CHOICE | reasons::BAD_INVITATION | reasons::BAD_PASSKEY, _) => {
+            (said, problem.advice())
+        }
+        (reasons::STALE_CHALLENGE | reasons::PASSKEY_REQUIRED, _) => (
+            said,
             "Confirm with your passkey again, which never counts twice",
         ),
-        ("BAD_PAYEE_NAME" | "BAD_ADDRESS" | "PAYEE_EXISTS", _) => {
-            (&*said, "Check what you have typed")
+        (reasons::BAD_PAYEE_NAME | reasons::BAD_ADDRESS | reasons::PAYEE_EXISTS, _) => {
+            (said, "Check what you have typed")
         }
-        (_, 403 | 501) => (&*said, "Ask your operator"),
-        (_, 404 | 409) => (&*said, "Open the page again to see how things stand now"),
-        (_, 410) => (&*said, "Start again from the inbox"),
-        (_, 408 | 429) => (&*said, again),
-        (_, 400..=499) => (&*said, "Correct this, and try again"),
+        (reasons::ID_USED | reasons::OTHER_ACCOUNT, _) => (
+            said,
+            "Search for it under Payments. If it is the same invoice, do not use a new reference, because both could be paid",
+        ),
+        (_, 403 | 501) => (said, "Ask your operator"),
+        (_, 404 | 409) => (said, "Open the page again to see how things stand now"),
+        (_, 410) => (said, "Start again from the inbox"),
+        (_, 408 | 429) => (said, again),
+        (_, 400..=499) => (said, "Correct this, and try again"),
         (_, 502 | 504) => ("The account could not be reached", again),
         _ => ("Quorate cannot do this at the moment", again),
     };
@@ -62,7 +92,9 @@ fn explain(problem: &Problem, only_looked: bool) -> (String, String) {
 
 /// The reason, and the node's own words if the explanation has replaced them and an operator needs them.
 fn details(problem: &Problem) -> Markup {
-    let is_needed = problem.status.is_server_error() || problem.reason == "CROSS_ORIGIN";
+    let is_needed = problem.status.is_server_error()
+        || problem.reason == reasons::CROSS_ORIGIN
+        || instead_of_commands(problem).is_some();
     technical(&html! { code { (problem.reason) } @if is_needed { " " (problem.message) } })
 }
 
@@ -137,6 +169,14 @@ mod tests {
     fn an_older_node_is_not_blamed_on_the_role() {
         let refusal = Problem::new(StatusCode::FORBIDDEN, "WRONG_ROLE", "");
         assert!(brief(&refusal.of_reading()).0.contains("older version"));
+    }
+
+    #[test]
+    fn a_used_reference_does_not_invite_a_new_one() {
+        for reason in [reasons::ID_USED, reasons::OTHER_ACCOUNT] {
+            let shown = notice(&Problem::new(StatusCode::CONFLICT, reason, "")).0;
+            assert!(shown.contains("do not use a new reference"), "{shown}");
+        }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use super::drafts::Sent;
 use super::payment::{self, corrected};
 use super::review::{self, Intent};
 use super::words::{days_field, empty, url};
-use super::{Page, View, findings, upload};
+use super::{Page, View, upload, wording};
 use crate::error::Problem;
 
 pub(super) async fn page(mut view: View, mut sent: Sent) -> Page {
@@ -35,7 +35,7 @@ pub(super) async fn page(mut view: View, mut sent: Sent) -> Page {
             &book,
             &sent,
             &html! {
-                (old) p .notice.bad role="alert" { "This cannot be requested: " bdi { (findings::plain(why)) } }
+                (old) p .notice.bad role="alert" { "This cannot be requested: " bdi { (why) } }
             },
         )
     };
@@ -67,7 +67,7 @@ pub(super) async fn page(mut view: View, mut sent: Sent) -> Page {
     }];
     let plan = Plan::new(view.node.session(), intent.act, Source::Named(&items)).await?;
     if let Some(refused) = plan.skipped.first() {
-        return refuse(&refused.error.message);
+        return refuse(&wording::error(&refused.error));
     }
     let query = serde_urlencoded::to_string(&sent.form).map_err(Problem::internal)?;
     let parts = [(&view, plan)];

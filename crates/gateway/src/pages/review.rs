@@ -14,7 +14,7 @@ use quorate_review::{CHUNK, Entry, Pick, Plan, Source, exact};
 
 use super::drafts::Sent;
 use super::words::{amount, count};
-use super::{Page, View, answers, calls, findings, passkeys, payment, run};
+use super::{Page, View, answers, calls, findings, passkeys, payment, run, wording};
 use crate::api::Pairs;
 use crate::error::Problem;
 
@@ -75,10 +75,8 @@ impl Intent {
 
     pub(super) fn question(self, parts: &[Part<'_>]) -> String {
         match entries(parts).count() {
-            0 => format!(
-                "There is nothing to {}",
-                self.name.replace("withdraw", "take back")
-            ),
+            0 if self.act == RequestAct::Withdraw => "There is nothing to take back".to_owned(),
+            0 => format!("There is nothing to {}", self.name),
             rows => self.button(rows) + "?",
         }
     }
@@ -304,7 +302,7 @@ fn summary(view: &View, intent: Intent, plan: &Plan) -> Markup {
             div .finding.notice.bad.left-out {
                 strong { "Left out (" (plan.skipped.len()) ")" }
                 @for it in &plan.skipped {
-                    p .lines { (it.tx_id) @if let Some(row) = it.row { " (row " (row) ")" } ": " bdi { (findings::after(&it.tx_id, &findings::plain(&it.error.message))) } }
+                    p .lines { (it.tx_id) @if let Some(row) = it.row { " (row " (row) ")" } ": " bdi { (wording::error(&it.error)) } }
                 }
             }
         }
@@ -340,7 +338,7 @@ pub(super) fn inline(view: &View, plan: Plan) -> Result<Markup, Problem> {
     let plan = &parts[0].1;
     Ok(html! {
         (findings::list(&plan.notices, &["bad", "warn"], false))
-        @for it in &plan.skipped { p .notice.bad { "This cannot be approved: " (findings::plain(&it.error.message)) } }
+        @for it in &plan.skipped { p .notice.bad { "This cannot be approved: " (wording::error(&it.error)) } }
         @for Entry { payment, .. } in &plan.entries {
             (calls::effects(payment))
             @if answers::may(view, intent.act, payment) && !answers::is_stopped(payment) {

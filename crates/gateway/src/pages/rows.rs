@@ -2,12 +2,13 @@
 
 use maud::{Markup, html};
 use quorate_invoice::Status;
+use quorate_invoice::warning::message_of;
 use quorate_protocol::wire::Payment;
 use quorate_review::{is_open, merged, warnings_of};
 
 use super::review::pick;
 use super::words::{amount, badge, ballot_url, chain_memo, memo, payment_url, status};
-use super::{View, answers, findings};
+use super::{View, answers, findings, wording};
 
 /// How many transfers of a batch its row shows.
 const MOST_MOVEMENTS: usize = 3;
@@ -68,7 +69,7 @@ fn checks(payment: &Payment) -> Markup {
         @if payment.unchecked { " " (badge("warn", "Not checked yet")) }
         @for same in all.chunk_by(|a, b| a.reason == b.reason) {
             @let it = &same[0];
-            " " span .badge.(findings::tone(&it.reason)) title=(findings::plain(&it.message)) { (findings::title(&it.reason)) }
+            " " span .badge.(findings::tone(&it.reason)) title=(wording::message(&message_of(it))) { (findings::title(&it.reason)) }
         }
     }
 }

@@ -7,7 +7,7 @@ use quorate_chains::CHAINS;
 use quorate_crypto::Ed25519Verifier;
 use quorate_protocol::proof::verify_rules;
 use quorate_protocol::wire::{self, BallotState, RulesProposal};
-use quorate_protocol::{ClusterId, Rules, Value};
+use quorate_protocol::{ClusterId, Rules, Value, command};
 use quorate_review::rules_warnings;
 
 use super::View;
@@ -54,9 +54,9 @@ fn describe(view: &View, next: &Rules) -> Markup {
             @if next.settlement().attempts().is_some() { dt { "Account" } dd { (copyable(&next.chain().account, "address")) } }
             dt { "Digest" } dd { (copyable(&next.digest().to_string(), "digest")) }
             @if view.rules.rules_digest == now.digest().0 {
-                @for warning in rules_warnings(next, view.rules.protocol) { dt { "Warning" } dd { (warning) } }
+                @for warning in rules_warnings(next, view.rules.protocol, view.account_name()) { dt { "Warning" } dd { (warning) } }
                 @for it in view.rules.proposals.iter().filter(|it| it.document == next.document()) {
-                    @if next.starts_afresh() && !it.checked_by_node { dt { "Not verified" } dd { strong { "Do not vote here, because your node is too old to verify the new account." } " Use " code { "quorate rules vote --config FILE" } "." } }
+                    @if next.starts_afresh() && !it.checked_by_node { dt { "Not verified" } dd { strong { "Do not vote here, because your node is too old to verify the new account." } " Use " code { (command!(on view.account_name(), "quorate rules vote {} --config FILE", it.tx_id).line()) } "." } }
                     @if !it.warning.is_empty() { dt { "Warning" } dd { (it.warning) } }
                     @if !it.problem.is_empty() { dt { "Not verified" } dd { strong { (sentence(&it.problem)) } " Your node refuses the vote while this is so." } }
                 }

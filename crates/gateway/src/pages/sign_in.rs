@@ -16,7 +16,7 @@ use quorate_protocol::wire::{
 };
 
 use super::{Page, document, field, passkeys};
-use crate::access::{self, ANONYMOUS, Site, check_origin, new_token, unknown};
+use crate::access::{self, Site, check_origin, new_token, unknown};
 use crate::api::Pairs;
 use crate::error::Problem;
 use crate::node::Caller;
@@ -60,7 +60,7 @@ pub(super) fn form(site: &Site, problem: &Problem, root: &str, opened: Option<&U
     };
     let action = format!("{root}enter?{query}");
     html! { div .card.entry {
-        @if problem.message != ANONYMOUS {
+        @if !problem.is_anonymous {
             p #problem .notice.warn { (super::words::sentence(&problem.message)) }
         }
         @if site.access.people.is_some() {

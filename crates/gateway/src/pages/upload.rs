@@ -12,7 +12,7 @@ use quorate_sheet::{COLUMNS, Note, Options};
 use super::drafts::Sent;
 use super::review::{self, Intent, Part};
 use super::words::{count, days_field};
-use super::{Accounts, Page, View, findings, run};
+use super::{Accounts, Page, View, run, wording};
 use crate::error::Problem;
 use crate::node::Node;
 
@@ -183,7 +183,7 @@ fn refusal(errors: &[Note]) -> Markup {
     html! {
         p .notice.bad { "The file has " (count(errors.len(), "error")) ", so nothing was requested or approved. Correct the file, and upload it again." }
         ul #errors {
-            @for error in errors.iter().take(MOST_ERRORS) { li { bdi { (findings::plain(&error.to_string())) } } }
+            @for error in errors.iter().take(MOST_ERRORS) { li { bdi { (wording::message(&error.with_place())) } } }
             @if errors.len() > MOST_ERRORS { li { "There are " (errors.len() - MOST_ERRORS) " more." } }
         }
     }

@@ -78,7 +78,7 @@ pub(super) fn for_operators(what: &str) -> Markup {
     html! {
         p .notice {
             "The node shows " (what) " only to its operators, and your TLS certificate has another role. "
-            code { "quorate certs issue --role operator" } " makes an operator's certificate."
+            "The command " code { "certs issue" } " with " code { "--role operator" } " makes an operator's certificate."
         }
     }
 }
@@ -114,9 +114,7 @@ pub(super) fn outcome(failure: wire::FailureEvidence, undone_ms: u64) -> Markup 
 }
 
 /// The node's advice, in which backticks enclose commands.
-pub(super) fn advice(view: &super::View, text: &str) -> Markup {
-    let account = (!view.accounts.is_empty()).then_some(&*view.node.account);
-    let text = quorate_invoice::outcome::on_account(text, account);
+pub(super) fn advice(text: &str) -> Markup {
     let parts = text.split('`').zip([false, true].into_iter().cycle());
     html! {
         @if !text.is_empty() {

@@ -160,7 +160,7 @@ findings! {
     AccountUnchecked = "ACCOUNT_UNCHECKED", Decisive, OF_INPUT,
         "Another of your accounts did not answer, so the id may be used there.";
     PaidAlready = "PAID_ALREADY", Ordinary, [Skip, Skip, Skip, Hold, Skip],
-        "`quorate vote --again` repeats a payment that is CONFIRMED, so the repetition would fail.";
+        "`vote --again` repeats a payment that is CONFIRMED, so the repetition would fail.";
     Dissent = "DISSENT", Ordinary, ASKS,
         "The ballot has votes for another value. A trustee that votes against t others is banned.";
     UnknownPayee = "UNKNOWN_PAYEE", Ordinary, WARNS,
@@ -222,7 +222,7 @@ findings! {
     UnreadColumn = "UNREAD_COLUMN", Routine, OF_INPUT,
         "A column of the file is not read.";
     SameCall = "SAME_CALL", Routine, ASKS,
-        "The same payee and amount appear under another id, as for a monthly salary. It holds `quorate vote` \
+        "The same payee and amount appear under another id, as for a monthly salary. It holds `vote` \
          only if that id has votes for the same call in one of the last 1,000 ballots.";
     FirstPayment = "FIRST_PAYMENT", Routine, WARNS,
         "No recent payment has gone to this payee. This is an anomaly signal.";

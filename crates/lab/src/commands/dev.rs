@@ -368,6 +368,7 @@ async fn serve(
     let ui = Ui::start(
         Target {
             name,
+            trustee_name: None,
             context,
             timeout: Duration::from_secs(30),
         },

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use quorate_chains::genesis::read_genesis;
 use quorate_protocol::words::violation_word;
-use quorate_protocol::{NodeId, TxId};
+use quorate_protocol::{NodeId, TxId, command};
 use quorate_wire::v1::{Ballot, GetCertificateResponse};
 use serde_json::json;
 
@@ -84,10 +84,10 @@ pub(crate) async fn run(args: TestByzantineArgs, out: Out) -> Outcome {
         match (failure.exit(), failure.advice()) {
             (Exit::Deadline, None) => failure.hint(format!(
                 "this test needs t = {} unbanned trustees besides the liar; \
-                 `quorate status {}` shows who is banned, and `quorate dev --clean` \
-                 replaces the cluster with a new one",
+                 {} shows who is banned, and {} replaces the cluster with a new one",
                 stage.rules.threshold(),
-                stage.tx_id
+                command!("quorate status {}", stage.tx_id),
+                command!("quorate dev --clean --data-dir {}", args.data_dir)
             )),
             _ => failure,
         }
@@ -179,6 +179,7 @@ fn stage(args: &TestByzantineArgs, dir: &std::path::Path, ready: &Ready) -> Outc
 fn honest(node: &ReadyNode) -> Outcome<Honest> {
     let client = Client::connect(&Target {
         name: node.node_id.clone(),
+        trustee_name: None,
         context: Context {
             endpoint: node.endpoint.clone(),
             cacert: node.cacert.clone(),
@@ -238,8 +239,8 @@ fn print(
     let evidence = match proofs.evidence.len() {
         0 => "none that a third party could verify".to_owned(),
         count => format!(
-            "{count}: quorate certificate {} --evidence-dir lies/",
-            ballot.tx_id
+            "{count}: {}",
+            command!("quorate certificate {} --evidence-dir lies/", ballot.tx_id).line()
         ),
     };
     let (state, tone) = state_word(ballot.state());
@@ -255,8 +256,8 @@ fn print(
         (
             "the liar",
             if banned { Tone::Bad } else { Tone::Warn },
-            match (standing, banned) {
-                ("banned", _) => "banned".to_owned(),
+            match (trustee.map(|trustee| trustee.standing()), banned) {
+                (Some(quorate_wire::v1::Standing::Banned), _) => "banned".to_owned(),
                 (_, true) => format!("{standing}, banned"),
                 (_, false) => format!("{standing}, not banned"),
             },

@@ -5,6 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_protocol::Rules;
+use quorate_protocol::advice::{Command, shell_word};
+use quorate_protocol::command;
 use quorate_protocol::wire::ChainKind;
 
 use super::dev::default_dir;
@@ -12,6 +14,9 @@ use crate::local::{Cluster, Software, THIEF};
 use crate::output::{Out, Tone};
 use crate::requests::EXAMPLE;
 use crate::ui::Ui;
+
+/// Commands name no account in a cluster that has only one.
+const ONLY_ACCOUNT: Option<&str> = None;
 
 /// The condition of one account after its start.
 pub(super) struct Started<'a> {
@@ -50,10 +55,35 @@ impl<'a> Started<'a> {
         self.voters.len() == self.rules.threshold()
     }
 
-    /// The flag that a command needs if the current context's node may be out of service.
-    fn node_flag(&self) -> String {
-        let node = self.voters.first().filter(|_| !self.obstacles.is_empty());
-        node.map_or_else(String::new, |it| format!(" --node {it}"))
+    /// The value of `--node` that a command needs if the current context's node may be out of service.
+    fn node_flag(&self) -> Option<&String> {
+        if self.obstacles.is_empty() {
+            return None;
+        }
+        self.voters.first()
+    }
+}
+
+fn suggest(out: Out, command: &Command) {
+    out.line(format!("  {}", command.line()));
+}
+
+/// Suggests a request for a small payment with the id `inv-17`, and its approvals.
+fn suggest_payment(started: &Started, account: Option<&str>, payee: &str, out: Out) {
+    let symbol = Software::of(&started.rules).map_or("", |software| software.chain().1);
+    let request = command!(
+        on account,
+        "quorate request inv-17 --pay {} --amount {} --node {}",
+        payee,
+        format!("0.05 {symbol}"),
+        started.node_flag()
+    );
+    suggest(out, &request);
+    for node in &started.voters {
+        suggest(
+            out,
+            &command!(on account, "quorate approve inv-17 --node {}", node),
+        );
     }
 }
 
@@ -112,17 +142,8 @@ fn print_several(all: &[Started], ui: &Ui, out: Out) {
         out.bold(&ui.link)
     ));
     out.line("\nTry these commands in another terminal:\n  quorate inbox --all-accounts");
-    if let Some(it) = all.iter().rfind(|it| it.can_decide()) {
-        let (name, at) = (it.name(), it.node_flag());
-        let symbol = Software::of(&it.rules).map_or("", |it| it.chain().1);
-        out.line(format!(
-            "  quorate request inv-17 --account {name} --pay acme --amount \"0.05 {symbol}\"{at}"
-        ));
-        for node in &it.voters {
-            out.line(format!(
-                "  quorate approve inv-17 --account {name} --node {node}"
-            ));
-        }
+    if let Some(started) = all.iter().rfind(|started| started.can_decide()) {
+        suggest_payment(started, Some(started.name()), "acme", out);
     }
     out.line("  quorate export --all-accounts\n  quorate doctor");
 }
@@ -135,7 +156,6 @@ fn print_one(started: &Started, contexts: &Path, ui: &Ui, out: Out) {
         obstacles,
     } = started;
     let ready = cluster.ready();
-    let at = started.node_flag();
     out.line(format!(
         "{} cluster: N = {} trustees, t = {} equal votes decide, {} may be unavailable",
         if cluster.continued() {
@@ -194,40 +214,54 @@ fn print_one(started: &Started, contexts: &Path, ui: &Ui, out: Out) {
         return;
     }
     if cluster.has_ledger_assets() {
-        print_payment_steps(cluster, voters, &at, out);
+        print_payment_steps(started, out);
     }
     out.line("\nTry these commands in another terminal:");
     out.line("  quorate inbox");
     if !cluster.continued() {
-        out.line(format!("  quorate approve {EXAMPLE}"));
+        suggest(
+            out,
+            &command!(on ONLY_ACCOUNT, "quorate approve {}", EXAMPLE),
+        );
     }
-    let vote = |tx_id, what: &str| {
-        let nodes = voters.join(",");
-        out.line(format!(
-            "  quorate vote {tx_id} {what} --node {nodes} --wait confirmed"
-        ));
-        tx_id
-    };
-    let tx_id = match software.map(|it| (it, it.payees())) {
-        None => vote("tx_001", "--value 42"),
+    let nodes = voters.join(",");
+    let tx_id = match software.map(|software| (software, software.payees())) {
+        None => {
+            let vote = command!(
+                on ONLY_ACCOUNT,
+                "quorate vote tx_001 --value 42 --node {} --wait confirmed",
+                nodes
+            );
+            suggest(out, &vote);
+            "tx_001"
+        }
         Some((software, [acme, ..])) if software.kind() != ChainKind::Ethereum => {
-            let symbol = software.chain().1;
-            out.line(format!(
-                "  quorate request inv-17 --pay {acme} --amount \"0.05 {symbol}\"{at}"
-            ));
-            for node in voters {
-                out.line(format!("  quorate approve inv-17 --node {node}"));
-            }
+            suggest_payment(started, ONLY_ACCOUNT, acme, out);
             "inv-17"
         }
-        Some((_, [acme, ..])) => vote("invoice-17", &format!("--call {acme} --amount 0.1ether")),
+        Some((_, [acme, ..])) => {
+            let vote = command!(
+                on ONLY_ACCOUNT,
+                "quorate vote invoice-17 --call {} --amount 0.1ether --node {} --wait confirmed",
+                acme,
+                nodes
+            );
+            suggest(out, &vote);
+            "invoice-17"
+        }
     };
-    out.line(format!("  quorate status {tx_id}"));
-    out.line(format!("  quorate certificate {tx_id} -o {tx_id}.proof"));
-    out.line(format!(
-        "  quorate verify {tx_id}.proof --cluster-id {}",
+    let proof = format!("{tx_id}.proof");
+    suggest(out, &command!(on ONLY_ACCOUNT, "quorate status {}", tx_id));
+    suggest(
+        out,
+        &command!(on ONLY_ACCOUNT, "quorate certificate {} -o {}", tx_id, proof),
+    );
+    let verify = command!(
+        "quorate verify {} --cluster-id {}",
+        proof,
         rules.cluster_id()
-    ));
+    );
+    suggest(out, &verify);
     out.line("  quorate watch --from 1");
     if let Some(node) = ready.nodes.first() {
         out.line(format!(
@@ -237,24 +271,29 @@ fn print_one(started: &Started, contexts: &Path, ui: &Ui, out: Out) {
     }
     let root = cluster.layout().root();
     let usual = default_dir().is_ok_and(|dir| dir == root);
-    let where_it_is = match usual {
-        true => String::new(),
-        false => format!(" --data-dir {}", quoted(root)),
-    };
-    out.line("  quorate info --all; quorate peers; quorate reputation; quorate monitor");
+    let data_dir = (!usual).then_some(root);
+    out.line("  quorate info --all\n  quorate peers\n  quorate reputation");
+    out.line("  quorate monitor");
     if ready.chain.is_some() {
         // The liars and the grpcurl example vote for numbers, which these chains cannot pay.
         return;
     }
     // Another liar could leave too few trustees to decide.
     if obstacles.is_empty() {
+        let test = command!(
+            "quorate test-byzantine --test-type double-vote --data-dir {}",
+            data_dir
+        );
+        suggest(out, &test);
+        let liar = format!("node{}", ready.nodes.len());
         out.line(format!(
-            "  quorate test-byzantine --test-type double-vote{where_it_is}"
-        ));
-        out.line(format!(
-            "  quorate dev lie node{} double-vote{where_it_is}    # then vote; see \
-         docs/start/playground.md",
-            ready.nodes.len()
+            "  {}    # then vote; see docs/start/playground.md",
+            command!(
+                "quorate dev lie {} double-vote --data-dir {}",
+                liar,
+                data_dir
+            )
+            .line()
         ));
     }
     if let Some(node) = ready.nodes.iter().find(|it| voters.contains(&it.node_id)) {
@@ -269,17 +308,29 @@ fn print_one(started: &Started, contexts: &Path, ui: &Ui, out: Out) {
     }
 }
 
-fn print_payment_steps(cluster: &Cluster, approvers: &[String], at: &str, out: Out) {
-    let file = quoted(&cluster.layout().invoices());
+fn print_payment_steps(started: &Started, out: Out) {
+    let file = started.cluster.layout().invoices();
+    let requester = started.node_flag();
     out.line("\nPay a spreadsheet of invoices from another terminal. Each trustee reviews it:");
-    out.line(format!("  quorate request --file {file}{at}"));
-    for node in approvers {
-        out.line(format!("  quorate approve --file {file} --node {node}"));
+    suggest(
+        out,
+        &command!(on ONLY_ACCOUNT, "quorate request --file {} --node {}", file, requester),
+    );
+    for node in &started.voters {
+        suggest(
+            out,
+            &command!(on ONLY_ACCOUNT, "quorate approve --file {} --node {}", file, node),
+        );
     }
     out.line("\nTry to steal. Each trustee's data/policy.toml refuses unknown payees:");
-    out.line(format!(
-        "  quorate request urgent-1 --pay {THIEF} --amount \"50000 USD\"{at}"
-    ));
+    let theft = command!(
+        on ONLY_ACCOUNT,
+        "quorate request urgent-1 --pay {} --amount {} --node {}",
+        THIEF,
+        "50000 USD",
+        requester
+    );
+    suggest(out, &theft);
     out.line("  quorate status urgent-1");
     out.line("\nExport what was paid, and see the balances:");
     out.line("  quorate export -o paid.csv");
@@ -288,12 +339,7 @@ fn print_payment_steps(cluster: &Cluster, approvers: &[String], at: &str, out: O
 
 /// Quotes a path for a shell, if it needs quoting.
 fn quoted(path: &Path) -> String {
-    let text = path.display().to_string();
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+".contains(c);
-    if text.chars().all(plain) {
-        return text;
-    }
-    format!("'{}'", text.replace('\'', "'\\''"))
+    shell_word(&path.to_string_lossy())
 }
 
 #[cfg(test)]

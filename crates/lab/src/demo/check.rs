@@ -217,7 +217,7 @@ impl Report {
 fn standing_text(standing: Standing, banned: bool) -> String {
     let word = standing_word(standing).0;
     match banned {
-        true if word != "banned" => format!("{word}, banned"),
+        true if standing != Standing::Banned => format!("{word}, banned"),
         _ => word.to_owned(),
     }
 }

@@ -173,7 +173,7 @@ async fn until_listed(
 /// Runs this program as a client of one node, and returns its JSON output even if the command
 /// skipped some items. A cluster that has just started may not be ready, so the command is repeated.
 async fn quorate(cluster: &Cluster, node: &str, args: &[&str]) -> Outcome<Value> {
-    let what = format!("`quorate {}`", args.join(" "));
+    let what = format!("`{}`", args.join(" "));
     let cannot = |e| Failure::failed(format!("cannot run {what}: {e}"));
     let mut command = Command::new(std::env::current_exe().map_err(cannot)?);
     command

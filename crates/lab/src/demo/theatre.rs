@@ -75,7 +75,7 @@ impl Theatre {
         })
         .await?;
         let file = self.proofs().join(format!("{tx_id}.proof"));
-        save_proof(tx_id.as_str(), &answer, &file)?;
+        save_proof(tx_id.as_str(), &answer, &file, None)?;
         verified(&file, cluster_id)
     }
 

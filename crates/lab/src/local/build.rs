@@ -8,7 +8,7 @@ use quorate_chain_ledger::ChainKey;
 use quorate_chains::genesis::{GenesisParams, init_rules, read_genesis};
 use quorate_crypto::member::{make_ed25519_record, write_member};
 use quorate_crypto::{EthereumKey, SigningKey, file, make_member_record};
-use quorate_protocol::{NodeId, Rules};
+use quorate_protocol::{NodeId, Rules, command};
 use quorate_telemetry::LogHandle;
 use quorate_testkit::devnet::Devnet;
 use quorate_tls::pki;
@@ -462,7 +462,7 @@ fn config(
     };
     format!(
         "# Written by `quorate dev`. Start this node alone with\n\
-         #   quorate run --config {}\n\n\
+         #   {}\n\n\
          [node]\nnode_id = \"{node_id}\"\nlisten_addr = \"127.0.0.1:{port}\"\n\
          advertise_addr = \"127.0.0.1:{port}\"\nhealth_addr = \"127.0.0.1:{health}\"\ndata_dir = {}\n\n\
          [keys]\nvote_key_path = {}\nnode_key_path = {}\n{keys}\n\
@@ -473,7 +473,7 @@ fn config(
          [consensus]\ncluster_id = \"{}\"\nrules_path = {}\ntotal_nodes = {}\nthreshold = {}\n\n\
          [chain]\n{chain}\n\n\
          [logging]\nlevel = {}\n{accounts}",
-        node.config().display(),
+        command!("quorate run --config {}", node.config()).line(),
         path(node.data()),
         path(node.files.vote_key),
         path(node.files.node_key),

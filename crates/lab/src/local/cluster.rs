@@ -409,6 +409,7 @@ impl Cluster {
     fn target(&self, node_id: &NodeId) -> Target {
         Target {
             name: node_id.to_string(),
+            trustee_name: None,
             context: self.context(node_id),
             timeout: ANSWER,
         }

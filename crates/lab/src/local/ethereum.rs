@@ -64,6 +64,7 @@ pub(super) async fn open_account(
         approver: None,
         wallet: Some(wallet.into()),
         max_fee_gwei: 100,
+        account_name: None,
         requests: Default::default(),
     };
     let made = create_account(&options).await.map_err(Failure::failed)?;

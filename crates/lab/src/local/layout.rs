@@ -39,7 +39,8 @@ impl Layout {
         self.added.as_ref().map(|it| &*it.0)
     }
 
-    fn first(&self) -> &Path {
+    /// The directory of the first account, which `--data-dir` names.
+    pub(crate) fn first(&self) -> &Path {
         self.added.as_ref().map_or(&self.root, |it| &it.1)
     }
 

@@ -11,7 +11,7 @@ use quorate_chains::genesis::{GenesisParams, init_rules, read_genesis};
 use quorate_crypto::{SigningKey, file, make_member_record};
 use quorate_grpc::v1::note_service_client::NoteServiceClient;
 use quorate_protocol::wire::{GetReplicaRequest, GetReplicaResponse, SignatureScheme};
-use quorate_protocol::{NodeId, Rules};
+use quorate_protocol::{NodeId, Rules, command};
 use quorate_tls::pki::{self, InitCa, NodeFiles, Request, SignRequest, Validity};
 use quorate_tls::{DialOptions, ExpectedPeer, TlsMaterial, TlsPaths, connect};
 use tonic::transport::Channel;
@@ -59,6 +59,8 @@ pub(super) fn key(seed: &[u8; 32], index: usize, role: &str) -> SigningKey {
 #[derive(Clone)]
 pub(super) struct Home {
     pub(super) dir: PathBuf,
+    /// The value of `--dir`, without which an advised command would act on another network.
+    pub(super) dir_flag: Option<PathBuf>,
     pub(super) rules: Arc<Rules>,
     pub(super) ids: Vec<NodeId>,
 }
@@ -82,7 +84,7 @@ impl HomeArgs {
         let rules = read_genesis(&dir.join(RULES));
         let rules = rules.map_err(|error| {
             Failure::failed(format!("cannot find a PBFT network: {error}"))
-                .hint("quorate pbft network")
+                .hint(command!("quorate pbft network --dir {}", self.dir).line())
         })?;
         let fits = rules.members().next().is_some_and(|first| {
             self.nodes
@@ -102,13 +104,15 @@ impl HomeArgs {
                 dir.display(),
                 rules.total()
             );
-            return Err(Failure::usage(why).hint(
-                "use another --dir, or delete the network with `quorate pbft network wipe`",
-            ));
+            return Err(Failure::usage(why).hint(format!(
+                "use another --dir, or delete the network with {}",
+                command!("quorate pbft network wipe --dir {}", self.dir)
+            )));
         }
         let ids = rules.members().map(|it| it.node_id.clone()).collect();
         Ok(Home {
             dir,
+            dir_flag: self.dir.clone(),
             rules: rules.into(),
             ids,
         })
@@ -229,7 +233,8 @@ impl Home {
 
     pub(super) fn client(&self, id: &NodeId) -> Outcome<NoteServiceClient<Channel>> {
         let address = self.address(id).ok_or_else(|| {
-            Failure::failed(format!("{id} is not running")).hint("quorate pbft network")
+            Failure::failed(format!("{id} is not running"))
+                .hint(command!("quorate pbft network --dir {}", self.dir_flag).line())
         })?;
         let channel = connect(
             &self.tls(id)?.client(),

@@ -5,6 +5,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use quorate_protocol::command;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tokio::process::{Child, Command};
@@ -62,10 +63,11 @@ pub(super) async fn run(args: NetworkArgs, out: Out) -> Outcome {
             }
             meet(&home).await?;
             status(&home, out).await;
-            out.line(
-                "open a prompt with `quorate pbft network node 0`, and stop the nodes \
-                 with `quorate pbft network stop`",
-            );
+            out.line(format!(
+                "open a prompt with {}, and stop the nodes with {}",
+                command!("quorate pbft network node 0 --dir {}", home.dir_flag),
+                command!("quorate pbft network stop --dir {}", home.dir_flag)
+            ));
         }
         Action::Status => status(&home, out).await,
         Action::Logs => {
@@ -89,7 +91,7 @@ pub(super) async fn run(args: NetworkArgs, out: Out) -> Outcome {
                 pid.map(|pid| kill_process(pid, Signal::TERM))
                     .transpose()
                     .map_err(Failure::failed)?;
-                until(&format!("{id} to stop"), async || {
+                until(&home, &format!("{id} to stop"), async || {
                     home.address(id).is_none()
                 })
                 .await?;
@@ -107,7 +109,7 @@ pub(super) async fn run(args: NetworkArgs, out: Out) -> Outcome {
     Ok(())
 }
 
-async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) -> Outcome {
+async fn until(home: &Home, what: &str, mut is_so: impl AsyncFnMut() -> bool) -> Outcome {
     let waiting = async {
         while !is_so().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -115,7 +117,8 @@ async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) -> Outcome {
     };
     let waited = tokio::time::timeout(Duration::from_secs(30), waiting).await;
     waited.map_err(|_| {
-        Failure::failed(format!("waited 30 s for {what}")).hint("quorate pbft network logs")
+        Failure::failed(format!("waited 30 s for {what}"))
+            .hint(command!("quorate pbft network logs --dir {}", home.dir_flag).line())
     })
 }
 
@@ -157,13 +160,19 @@ pub(super) async fn start(home: &Home, index: usize, tied: bool) -> Outcome<Chil
             .kill_on_drop(true);
     }
     let mut child = command.spawn().map_err(Failure::failed)?;
-    until(&format!("{id} to listen"), async || {
+    until(home, &format!("{id} to listen"), async || {
         home.address(id).is_some() || !matches!(child.try_wait(), Ok(None))
     })
     .await?;
     home.address(id).map(|_| child).ok_or_else(|| {
-        Failure::failed(format!("{id} did not start"))
-            .hint(format!("quorate pbft network logs {index}"))
+        Failure::failed(format!("{id} did not start")).hint(
+            command!(
+                "quorate pbft network logs {} --dir {}",
+                index,
+                home.dir_flag
+            )
+            .line(),
+        )
     })
 }
 
@@ -182,7 +191,12 @@ pub(super) async fn meet(home: &Home) -> Outcome {
                 .and_then(|it| it.status)
                 .is_some_and(|it| it.reached as usize >= running.len())
         };
-        until(&format!("{id} to connect to the other nodes"), hears_all).await?;
+        until(
+            home,
+            &format!("{id} to connect to the other nodes"),
+            hears_all,
+        )
+        .await?;
     }
     Ok(())
 }

@@ -12,6 +12,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_node::{Faults, Freezer, Hurt, Network};
 use quorate_protocol::NodeId;
+use quorate_protocol::advice::Command;
+use quorate_protocol::command;
 
 pub(crate) use act::{Act, NodeReport, Report, parse_delay};
 use act::{known, parts};
@@ -132,6 +134,16 @@ impl Playground {
         Ok(self.report(done).await)
     }
 
+    fn commands_for(&self, node: &str) -> NodeCommands {
+        let account = self.cluster.layout().added_name();
+        let dir = self.cluster.layout().first();
+        NodeCommands {
+            start: command!(on account, "quorate dev start {} --data-dir {}", node, dir),
+            stop: command!(on account, "quorate dev stop {} --data-dir {}", node, dir),
+            resume: command!(on account, "quorate dev resume {} --data-dir {}", node, dir),
+        }
+    }
+
     fn toy(&mut self, name: &str) -> Outcome<(NodeId, &mut Toy)> {
         let all: Vec<_> = self.toys.keys().cloned().collect();
         let node_id = known(name, &all)?;
@@ -142,9 +154,10 @@ impl Playground {
     }
 
     async fn down(&mut self, name: &str, killed: bool) -> Outcome<String> {
+        let commands = self.commands_for(name);
         let (node_id, toy) = self.toy(name)?;
         if let State::Stopped | State::Killed = toy.state {
-            return Err(is_already(&node_id, &toy.state, "start"));
+            return Err(is_already(&node_id, &toy.state, &commands.start));
         }
         thaw(toy);
         toy.state = match killed {
@@ -162,9 +175,10 @@ impl Playground {
     }
 
     async fn up(&mut self, name: &str) -> Outcome<String> {
+        let commands = self.commands_for(name);
         let (node_id, toy) = self.toy(name)?;
         match toy.state {
-            State::Running => return Err(is_already(&node_id, &toy.state, "stop")),
+            State::Running => return Err(is_already(&node_id, &toy.state, &commands.stop)),
             State::Paused => return self.freeze(name, false),
             // A liar goes when its state does.
             State::Stopped | State::Killed | State::Lying(..) => toy.state = State::Stopped,
@@ -187,13 +201,16 @@ impl Playground {
     }
 
     fn freeze(&mut self, name: &str, frozen: bool) -> Outcome<String> {
+        let commands = self.commands_for(name);
         let (node_id, toy) = self.toy(name)?;
         match (&toy.state, frozen) {
             (State::Running, true) | (State::Paused, false) => {}
-            (State::Paused, true) => return Err(is_already(&node_id, &toy.state, "resume")),
+            (State::Paused, true) => {
+                return Err(is_already(&node_id, &toy.state, &commands.resume));
+            }
             (state, true) => {
                 return Err(Failure::failed(format!("{node_id} is {}", state.name()))
-                    .hint(format!("start it first: quorate dev start {node_id}")));
+                    .hint(format!("start it first: {}", commands.start.line())));
             }
             (state, false) => {
                 return Err(Failure::failed(format!("{node_id} is {}", state.name()))
@@ -238,9 +255,8 @@ impl Playground {
         let delay = Duration::from_millis(delay_ms);
         if delay > act::LONGEST_DELAY {
             return Err(
-                Failure::usage(format!("a delay of {delay_ms} ms is too long")).hint(
-                    "choose a delay from 0 to 2s, or freeze the node with `quorate dev pause`",
-                ),
+                Failure::usage(format!("a delay of {delay_ms} ms is too long"))
+                    .hint("choose a delay from 0 to 2s, or freeze the node with `dev pause`"),
             );
         }
         let (node_id, toy) = self.toy(name)?;
@@ -377,9 +393,16 @@ fn thaw(toy: &Toy) {
     }
 }
 
-fn is_already(node_id: &NodeId, state: &State, other: &str) -> Failure {
+/// The commands that a refusal can advise for one node.
+struct NodeCommands {
+    start: Command,
+    stop: Command,
+    resume: Command,
+}
+
+fn is_already(node_id: &NodeId, state: &State, other: &Command) -> Failure {
     Failure::failed(format!("{node_id} is already {}", state.name()))
-        .hint(format!("did you mean `quorate dev {other} {node_id}`?"))
+        .hint(format!("did you mean {other}?"))
 }
 
 fn names(part: &BTreeSet<NodeId>) -> String {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
+use quorate_protocol::command;
 use quorate_sim::hunt::{Runner, Size, shrink};
 use quorate_sim::plan::Plan;
 use quorate_sim::world::Failure as Broke;
@@ -44,7 +45,9 @@ struct Shrunk {
 
 impl Shrunk {
     fn replay(&self) -> String {
-        format!("quorate sim --script {} --trace", self.file.display())
+        command!("quorate sim --script {} --trace", self.file)
+            .line()
+            .to_owned()
     }
 }
 

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use quorate_protocol::command;
 use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_sim::golden::{self, Script};
-use quorate_sim::hunt::{Runner, Size, command};
+use quorate_sim::hunt::{Runner, Size, replay_command};
 use quorate_sim::plan::draw::{self, Family};
 use quorate_sim::plan::text::PlanTextError;
 use quorate_sim::plan::{Plan, Shape};
@@ -262,11 +263,11 @@ impl One {
     /// The command that runs it again and tells its story.
     fn replay(&self) -> String {
         let command = match &self.source {
-            Source::Seed(family) => command(self.plan.seed, *family),
-            Source::Script(script) => format!("quorate sim --scenario {}", script.name),
-            Source::File(name) => format!("quorate sim --script {name}"),
+            Source::Seed(family) => replay_command(self.plan.seed, *family),
+            Source::Script(script) => command!("quorate sim --scenario {} --trace", script.name),
+            Source::File(name) => command!("quorate sim --script {} --trace", name),
         };
-        format!("{command} --trace")
+        command.line().to_owned()
     }
 }
 

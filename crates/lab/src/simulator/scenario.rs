@@ -60,7 +60,7 @@ pub(crate) fn list(out: Out) {
     }
     wrap(&mut table);
     out.line(table);
-    out.line("Next: quorate sim --scenario crashes, or quorate sim --scenario SCRIPT --trace");
+    out.line("Next: `quorate sim --scenario crashes`, or `quorate sim --scenario SCRIPT --trace`");
 }
 
 #[cfg(test)]

@@ -411,8 +411,9 @@ impl LogStore for Pbft {
         ) {
             (last, held) if last < held => Err(StoreError::Unavailable(format!(
                 "PBFT ends at segment {last}, but this node holds the log up to segment {held}: \
-                 to move an existing log to PBFT, use `quorate cluster move`; after lost disks, \
-                 read docs/recover/data.md before you set pbft.restart_at"
+                 to move an existing log to PBFT, use `cluster move` (see \
+                 docs/operate/stores.md#move-a-cluster); after lost disks, read \
+                 docs/recover/data.md before you set pbft.restart_at"
             ))),
             (last, _) => Ok(last),
         }

@@ -278,6 +278,13 @@ impl Config {
         reader::config(merge_settings(file, environment, flags)?)
     }
 
+    /// The account that advised commands must name, if the trustee runs several.
+    pub fn account_name(&self) -> Option<&str> {
+        self.accounts
+            .as_ref()
+            .map(|accounts| accounts.name.as_str())
+    }
+
     /// Compares the configuration with the rules document in force.
     ///
     /// # Errors

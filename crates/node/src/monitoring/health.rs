@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use quorate_protocol::command;
+use quorate_protocol::wire::{FailingKey, HealthFacts};
 use serde_json::{Value, json};
 
 use crate::shared::beats::Loop;
@@ -39,12 +41,19 @@ impl Default for HealthLimits {
     }
 }
 
+/// How a node's TLS certificate and its revocation lists are renewed. A trustee cannot do that
+/// alone, because only the founder has the key of the cluster CA.
+pub const RENEWAL: &str = "follow \"Renew the TLS certificates every year\" in \
+    docs/operate/certificates.md. Unless the cluster was set up by hand, the founder runs \
+    `quorate setup finish --renew`, and each trustee runs `quorate setup accept FILE` with the new \
+    cluster file. A running node loads the new files within a second";
+
 macro_rules! causes {
-    ($($name:ident, $word:literal, $advice:literal;)*) => {
+    (on $account:ident; $($name:ident, $word:literal, $advice:expr;)*) => {
         /// Why a node is not ready. The names are stable.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Cause {
-            $(#[doc = $advice] $name,)*
+            $(#[doc = concat!("`", $word, "`, which [`Cause::advice`] explains.")] $name,)*
         }
 
         impl Cause {
@@ -65,15 +74,16 @@ macro_rules! causes {
                 match self { $(Self::$name => $word,)* }
             }
 
-            /// What to do about it.
-            pub const fn advice(self) -> &'static str {
-                match self { $(Self::$name => $advice,)* }
+            /// What to do about it. The account has a name if the trustee runs several.
+            pub fn advice(self, $account: Option<&str>) -> String {
+                match self { $(Self::$name => $advice.into(),)* }
             }
         }
     };
 }
 
 causes! {
+    on account;
     Stopping, "stopping", "The node is shutting down. Use another node, or wait until this one \
          has restarted.";
     NotInService, "not_in_service", "The node is still reading the replicated log or recording \
@@ -85,9 +95,10 @@ causes! {
     SignerUnavailable, "signer_unavailable", "The detail names a key that does not sign, and \
          why. Repair its token or service, or the access to it. The node keeps trying, except \
          with a PIN that the token has refused. Meanwhile t other trustees can still decide.";
-    TooFewTrustees, "too_few_trustees", "No new ballot is opened until a ban is lifted. Run \
-         `quorate violations` to see why trustees were banned, and lift mistaken bans with \
-         `quorate unban`. Do not unban a trustee whose key may be stolen.";
+    TooFewTrustees, "too_few_trustees", format!("No new ballot is opened until a ban is lifted. \
+         Run `quorate violations` to see why trustees were banned, and lift mistaken bans with \
+         {}. Do not unban a trustee whose key may be stolen.",
+         command!(on account, "quorate unban NODE_ID"));
     NoRoom, "no_room", "The disk that holds data_dir is full. Free some space on it, but do not \
          delete the node's files. The node then resumes by itself.";
     ClockOff, "clock_off", "Correct this machine's clock (NTP, chrony). The node refuses votes \
@@ -115,15 +126,16 @@ causes! {
          embedded_dir. Votes are still accepted. Payments wait if chain.audit_first is on, which \
          is the default on the development ledger. Otherwise they continue and are recorded later.";
     ChainUnavailable, "chain_unavailable", "Check the endpoint that the detail names, or add \
-         another one. Votes are still accepted, and payments continue if t other trustees can \
-         reach the chain.";
+         another one (see \"Change a node's endpoints\" in docs/alerts.md). Votes are still \
+         accepted, and payments continue if t other trustees can reach the chain.";
     EndpointRefuses, "endpoint_refuses", "Follow the advice in the detail, or add another \
          endpoint. Votes are still accepted. This node keeps trying, and other nodes deliver \
          the payment when it is their turn.";
-    FinalityBroken, "finality_broken", "A block that was final has changed, so do not rely on \
-         confirmed payments for now. Compare the block with an endpoint of another provider. \
-         Then stop the node, run `quorate reconcile --config FILE`, and start it again. Votes are \
-         still accepted, but until then this node does not approve, send or confirm payments.";
+    FinalityBroken, "finality_broken", format!("A block that was final has changed, so do not \
+         rely on confirmed payments for now. Compare the block with an endpoint of another \
+         provider. Then stop the node, run {}, and start it again. Votes are still accepted, but \
+         until then this node does not approve, send or confirm payments.",
+         command!(on account, "quorate reconcile --config FILE"));
     AccountWrong, "account_wrong", "The paying account is not as the rules expect, so this node \
         does not approve or send payments. First check whether this node has missed a change of \
         rules: compare `quorate rules show` with the other trustees. Then follow the detail, and \
@@ -131,23 +143,23 @@ causes! {
         anchor. If the account's owners were changed, find out why \
         before anybody changes them back, because that could restore a removed key.";
     EndpointsDisagree, "endpoints_disagree", "Find out which endpoint is right, for example by \
-         asking a third one, and remove the wrong one from chain.endpoints. Votes are still \
+         asking a third one, and remove the wrong one as \"Change a node's endpoints\" in \
+         docs/alerts.md describes. Votes are still \
          accepted, but until then this node does not approve, send or confirm payments.";
     ApprovalsWithheld, "approvals_withheld", "The chain key did not sign an approval. Check its \
          signer. Votes are still accepted, but until it signs again, payments need the \
          approvals of t other trustees.";
     LogQuota, "board_quota", "etcd is nearly full, and it refuses all writes when it reaches \
          its quota. Compact and defragment etcd, or raise the quota.";
-    CertificateExpiring, "certificate_expiring", "Renew the TLS certificate that the detail \
-         names (`quorate certs renew`) and replace the file. The node loads the new file within \
-         a second.";
+    CertificateExpiring, "certificate_expiring", format!("If the detail names the node's own \
+         certificate, {RENEWAL}. That page also says how to replace a CA. Get a new certificate \
+         for etcd from etcd's CA.");
     CertificateRevoked, "certificate_revoked", "This node's TLS certificate is revoked, so \
          nobody should rely on the node. Create a request with a new key (`quorate certs renew \
-         --new-key`), have the cluster CA sign it, and replace both the key and the \
+         FILE --new-key`), have the cluster CA sign it, and replace both the key and the \
          certificate.";
-    CrlExpiring, "crl_expiring", "Reissue the revocation list (`quorate certs crl --renew`) and \
-         replace the file. The node loads the new file within a second. While the list is \
-         expired, all certificates of its CA are refused.";
+    CrlExpiring, "crl_expiring", format!("While a revocation list is expired, all certificates \
+         of its CA are refused. To renew the list, {RENEWAL}.");
 }
 
 impl Cause {
@@ -185,8 +197,30 @@ impl Finding {
     }
 }
 
+/// Segments of the replicated log that the node must get from its peers.
+#[derive(Clone, Debug)]
+pub(crate) struct MissingSegments {
+    /// A human-readable description of the segments, and of how far the node has come.
+    pub(crate) detail: String,
+    /// Whether peers must first confirm a change of the rules or the store, so that no download
+    /// has been tried.
+    pub(crate) awaits_confirmation: bool,
+}
+
+impl MissingSegments {
+    pub(crate) fn new(first: u64, last: u64, progress: &str) -> Self {
+        Self {
+            detail: format!(
+                "this node lacks segments {first} to {last}, which the store does not provide: \
+                 {progress}"
+            ),
+            awaits_confirmation: false,
+        }
+    }
+}
+
 /// The result of the latest health check.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Readiness {
     /// Whether any check has run yet.
     pub(crate) looked: bool,
@@ -194,6 +228,10 @@ pub struct Readiness {
     pub findings: Vec<Finding>,
     /// Problems that do not make the node unready, each as a stable name and a description.
     pub warnings: Vec<(&'static str, String)>,
+    /// The facts behind the findings and warnings.
+    pub facts: HealthFacts,
+    /// The account that the advice names, if the trustee runs several.
+    pub(crate) account: Option<String>,
 }
 
 impl Readiness {
@@ -217,7 +255,7 @@ impl Readiness {
             json!({
                 "cause": finding.cause.word(),
                 "detail": finding.detail,
-                "do": finding.cause.advice(),
+                "do": finding.cause.advice(self.account.as_deref()),
             })
         });
         let warnings = self
@@ -229,8 +267,48 @@ impl Readiness {
             "ready": self.is_ready(),
             "node_id": node_id,
             "causes": causes.collect::<Vec<_>>(),
+            "facts": facts_to_json(&self.facts),
         })
     }
+}
+
+/// Lists only the facts that apply, because a probe may search `/ready` for a word such as "paused".
+fn facts_to_json(facts: &HealthFacts) -> Value {
+    let key = |key: &FailingKey| json!({"name": key.name, "error": key.error});
+    let fields = [
+        ("quarantined", json!(facts.quarantined)),
+        ("left_rules", json!(facts.left_rules)),
+        ("lacks_quorum", json!(facts.lacks_quorum)),
+        ("paused_by_restore", json!(facts.paused_by_restore)),
+        ("watcher_stopped", json!(facts.watcher_stopped)),
+        ("failing_keys", facts.failing_keys.iter().map(key).collect()),
+        ("nodes_at_work", json!(facts.nodes_at_work)),
+    ];
+    let defaults = [json!(false), json!([]), json!("")];
+    fields
+        .into_iter()
+        .filter(|(_, value)| !defaults.contains(value))
+        .collect()
+}
+
+/// Reads the facts in an answer of `/ready`. A node before version 0.3.0 sends none.
+pub fn facts_in_ready(ready: &Value) -> Option<HealthFacts> {
+    let facts = ready.get("facts")?;
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let keys = facts["failing_keys"].as_array().into_iter().flatten();
+    let keys = keys.map(|key| FailingKey {
+        name: text(&key["name"]),
+        error: text(&key["error"]),
+    });
+    Some(HealthFacts {
+        quarantined: facts["quarantined"] == true,
+        left_rules: facts["left_rules"] == true,
+        lacks_quorum: facts["lacks_quorum"] == true,
+        paused_by_restore: facts["paused_by_restore"] == true,
+        watcher_stopped: facts["watcher_stopped"] == true,
+        failing_keys: keys.collect(),
+        nodes_at_work: text(&facts["nodes_at_work"]),
+    })
 }
 
 #[cfg(test)]
@@ -243,7 +321,46 @@ mod tests {
     fn every_cause_has_a_word_of_its_own_and_advice() {
         let words: BTreeSet<_> = Cause::ALL.iter().map(|cause| cause.word()).collect();
         assert_eq!(words.len(), Cause::ALL.len());
-        assert!(Cause::ALL.iter().all(|cause| cause.advice().len() > 20));
+        assert!(Cause::ALL.iter().all(|cause| cause.advice(None).len() > 20));
+    }
+
+    #[test]
+    fn the_advice_fits_a_trustee_from_setup_with_several_accounts() {
+        for (cause, words) in [
+            (Cause::TooFewTrustees, "unban NODE_ID --account sol`"),
+            (Cause::FinalityBroken, "--config FILE --account sol`"),
+            (Cause::CertificateExpiring, "setup accept"),
+            (Cause::CrlExpiring, "setup accept"),
+            (Cause::EndpointsDisagree, "Change a node's endpoints"),
+        ] {
+            let readiness = Readiness {
+                findings: vec![Finding::new(cause, "")],
+                account: Some("sol".into()),
+                ..Readiness::default()
+            };
+            let advice = readiness.json("a")["causes"][0]["do"].to_string();
+            assert!(advice.contains(words), "{advice}");
+        }
+    }
+
+    #[test]
+    fn ready_carries_the_facts_that_apply() {
+        let mut readiness = Readiness::default();
+        assert_eq!(readiness.json("a")["facts"], json!({}));
+        assert_eq!(facts_in_ready(&json!({"ready": true})), None);
+        readiness.facts = HealthFacts {
+            quarantined: true,
+            left_rules: true,
+            lacks_quorum: true,
+            paused_by_restore: true,
+            watcher_stopped: true,
+            failing_keys: vec![FailingKey {
+                name: "a: key".into(),
+                error: "denied".into(),
+            }],
+            nodes_at_work: "2 of 3".into(),
+        };
+        assert_eq!(facts_in_ready(&readiness.json("a")), Some(readiness.facts));
     }
 
     #[test]

@@ -113,7 +113,7 @@ async fn check_chain(
     report: &Report,
 ) -> Result<ChainCheck, CheckError> {
     let mut passes = 0;
-    let mut head = log.read_all().await.map_err(VerifyError::Log)?;
+    let mut head = log.read_all().await.map_err(VerifyError::from)?;
     loop {
         passes += 1;
         let collected = report.submissions.iter().filter_map(|row| {
@@ -131,7 +131,7 @@ async fn check_chain(
             unexplained,
         };
         let before = head;
-        head = log.read_all().await.map_err(VerifyError::Log)?;
+        head = log.read_all().await.map_err(VerifyError::from)?;
         if check.fits() || head == before || passes == PASSES {
             return Ok(check);
         }
@@ -145,7 +145,7 @@ async fn check_chain(
 /// [`CheckError`] if the log cannot be read.
 pub async fn collectable(config: Config, now_ms: u64) -> Result<usize, CheckError> {
     let mut log = blocking(move || Log::open(&config)).await?;
-    log.read_all().await.map_err(VerifyError::Log)?;
+    log.read_all().await.map_err(VerifyError::from)?;
     let is_due = |ballot: &&Ballot| {
         is_final(ballot.state)
             && ballot.is_proven()
@@ -228,6 +228,30 @@ pub(crate) fn rules_of(config: &Config) -> Result<(Arc<Rules>, Lineage), StartEr
     Ok((rules.first().clone(), rules.into()))
 }
 
+/// Why the log could not be derived any further.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReplayError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("entry {revision}: {why}")]
+    Entry { revision: u64, why: String },
+}
+
+impl From<ReplayError> for StartError {
+    fn from(error: ReplayError) -> Self {
+        Self::Log(match error {
+            ReplayError::Store(unavailable @ StoreError::Unavailable(_)) => unavailable,
+            other => StoreError::Unavailable(other.to_string()),
+        })
+    }
+}
+
+impl From<ReplayError> for VerifyError {
+    fn from(error: ReplayError) -> Self {
+        Self::Log(error.to_string())
+    }
+}
+
 /// The log as this program derives it, from its beginning on.
 pub(crate) struct Log {
     genesis: Arc<Rules>,
@@ -282,7 +306,7 @@ impl Log {
     /// Derives what earlier versions have kept.
     pub(crate) async fn read_earlier(&mut self) -> Result<(), String> {
         while self.begins != Some(self.state.revision()) {
-            self.go_on().await?;
+            self.go_on().await.map_err(|error| error.to_string())?;
         }
         Ok(())
     }
@@ -298,7 +322,7 @@ impl Log {
             self.entries.clear();
         }
         while self.state.revision() <= after {
-            if !self.go_on().await? {
+            if !self.go_on().await.map_err(|error| error.to_string())? {
                 return Ok(Vec::new());
             }
             while self
@@ -314,22 +338,22 @@ impl Log {
     }
 
     /// Derives the log to its end, and gives its last revision.
-    pub(crate) async fn read_all(&mut self) -> Result<u64, String> {
+    pub(crate) async fn read_all(&mut self) -> Result<u64, ReplayError> {
         while self.skip_on().await? {}
         Ok(self.state.revision())
     }
 
     /// Derives more of the log without keeping its older entries. Returns false at its end.
-    pub(crate) async fn skip_on(&mut self) -> Result<bool, String> {
+    pub(crate) async fn skip_on(&mut self) -> Result<bool, ReplayError> {
         let spare = self.entries.len().saturating_sub(KEPT as usize);
         self.entries.drain(..spare);
         self.go_on().await
     }
 
     /// Derives more of the log; false at its end.
-    async fn go_on(&mut self) -> Result<bool, String> {
+    async fn go_on(&mut self) -> Result<bool, ReplayError> {
         if self.state.head().number == 0 && self.begins != Some(self.state.revision()) {
-            let entries = self.earlier().await.map_err(|error| error.to_string())?;
+            let entries = self.earlier().await?;
             if entries.is_empty() {
                 self.begins = Some(self.state.revision());
             }
@@ -337,14 +361,16 @@ impl Log {
                 let revision = entry.revision;
                 self.digest = log::next(&self.digest, &entry);
                 let entry = self.state.replay(entry, self.verifier.as_ref());
-                let entry = entry.map_err(|error| format!("entry {revision}: {error}"))?;
+                let entry = entry.map_err(|error| ReplayError::Entry {
+                    revision,
+                    why: error.to_string(),
+                })?;
                 self.entries.push_back(entry);
                 self.state.goes_on_behind(&self.digest);
             }
             return Ok(true);
         }
-        let segments = self.segments(self.state.head().number + 1).await;
-        let segments = segments.map_err(|error| error.to_string())?;
+        let segments = self.segments(self.state.head().number + 1).await?;
         for segment in &segments {
             let applied = self.state.apply_segment(segment, self.verifier.as_ref());
             self.audit.lineage().learn(self.state.rules());

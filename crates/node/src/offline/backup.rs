@@ -11,8 +11,8 @@ use quorate_protocol::{ClusterId, NodeId};
 use rusqlite::{Connection, OpenFlags};
 
 use crate::record::journal::{Journal, JournalError, from_sql};
+use crate::shared::restored;
 pub use crate::shared::restored::UNCONFIRMED;
-use crate::shared::restored::WHY;
 
 /// The files that [`back_up`] writes.
 pub const DATABASES: [&str; 2] = ["journal.db", "log.db"];
@@ -49,6 +49,7 @@ pub fn mark_as_restored(
     dir: &Path,
     node_id: &NodeId,
     cluster_id: &ClusterId,
+    account: Option<&str>,
     now_ms: u64,
 ) -> Result<Option<Paused>, JournalError> {
     for name in DATABASES {
@@ -64,14 +65,14 @@ pub fn mark_as_restored(
     let mut journal = Journal::open(dir, node_id, cluster_id)?;
     if journal.durable()?.generation != 0 {
         let why = "it is a plain file copy, from which the node could vote twice. Use a backup \
-                   made by `quorate backup`, or start with an empty data_dir";
+                   made by the command `backup`, or start with an empty data_dir";
         return Err(failed("journal.db".as_ref(), &why));
     }
     let earlier = journal.policy_records()?.paused;
     let kept = earlier.clone().filter(|it| it.client != Engine::RESTORER);
     let paused = kept.unwrap_or_else(|| Paused {
         client: Engine::RESTORER.to_owned(),
-        reason: WHY.to_owned(),
+        reason: restored::why(account),
         since_ms: now_ms,
     });
     journal.commit(&[Record::Pause(Some(paused))])?;

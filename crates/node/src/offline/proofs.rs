@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use quorate_log::StoreError;
 use quorate_protocol::wire::{Ballot, BallotState, GetCertificateResponse};
 use quorate_protocol::{Rules, TxId};
 
@@ -32,9 +31,7 @@ pub async fn from_journal(config: Config, tx_id: &TxId) -> Result<Option<Found>,
     let mut log = own_log(config).await?;
     let mut proofs = None;
     // A ballot leaves the state a day after its end, so the proofs are taken on the way.
-    while log.state().collected(tx_id).is_none()
-        && log.skip_on().await.map_err(StoreError::Unavailable)?
-    {
+    while log.state().collected(tx_id).is_none() && log.skip_on().await? {
         proofs = log.state().proofs(tx_id).or(proofs);
     }
     let state = log.state();

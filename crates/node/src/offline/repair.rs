@@ -2,7 +2,6 @@
 
 use quorate_chain::{Chain, ChainError};
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
-use quorate_log::StoreError;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::Reservation;
 
@@ -17,7 +16,7 @@ use crate::run::parts::StartError;
 /// [`StartError`] if the rules or the journal cannot be read.
 pub async fn own_state(config: Config) -> Result<LogState, StartError> {
     let mut log = own_log(config).await?;
-    log.read_all().await.map_err(StoreError::Unavailable)?;
+    log.read_all().await?;
     Ok(log.state)
 }
 

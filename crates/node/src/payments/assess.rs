@@ -4,11 +4,14 @@
 use std::time::Duration;
 
 use quorate_engine::policy::Signal;
-use quorate_invoice::warning::{compare, decisive, dissent, is_decisive, item_error, rank};
+use quorate_invoice::warning::{
+    compare, decisive, dissent, is_decisive, item_error, message_of, rank, warning,
+};
 use quorate_invoice::{Finding, Origin, Status, quoted};
-use quorate_protocol::TxId;
+use quorate_protocol::message::{Fact, Message};
 use quorate_protocol::payment::Address;
-use quorate_protocol::wire::{ItemError, Payment, RequestAct, Total, Warning};
+use quorate_protocol::wire::{InputOption, ItemError, Payment, RequestAct, Total, Warning};
+use quorate_protocol::{TxId, compose, reasons};
 
 use super::book::Book;
 use super::examine::{Depth, examine};
@@ -107,7 +110,7 @@ impl Row {
             // The engine refuses the whole call then, with the cause as its reason.
             let stops =
                 finding != Finding::NotSigning && finding.stops(origin, self.payment.gas > 0);
-            stops.then(|| finding.refusal(&it.message))
+            stops.then(|| finding.refusal(message_of(it)))
         })
     }
 
@@ -124,15 +127,17 @@ impl Row {
         let new = Vec::from_iter(
             decisive(&self.payment)
                 .filter(is_new)
-                .map(|it| &*it.message)
+                .map(message_of)
                 .take(3),
         );
         (!new.is_empty() && !self.is_decided()).then(|| {
-            let why = format!(
-                "it has a new warning since your review, so review it again: {}",
-                new.join("; ")
-            );
-            item_error("digest", "REVIEW_OUTDATED", why)
+            let mut why =
+                Message::from("it has a new warning since your review, so review it again");
+            for (at, message) in new.into_iter().enumerate() {
+                why.push(if at == 0 { ": " } else { "; " });
+                why.push(message);
+            }
+            item_error("digest", reasons::REVIEW_OUTDATED, why)
         })
     }
 }
@@ -217,7 +222,7 @@ async fn add_obstacles(
 ) -> Result<(), ApiError> {
     let items = Vec::from_iter(rows.iter().map(|it| it.item.clone()));
     let replaced = viewer.look_up(&items, |engine, it| {
-        engine.check_replacement(&it.tx_id, &it.value).err()
+        engine.replacement_obstacle(&it.tx_id, &it.value)
     });
     let (claims, blocked) = (viewer.node.claims.as_ref(), viewer.node.payments.blocked());
     // `Submit` refuses such a vote itself, unless others have opened its ballot.
@@ -237,15 +242,16 @@ async fn add_obstacles(
 
 /// An anomaly signal of the engine as a warning, with the book's name after each address.
 pub(crate) fn signal(book: &Book, signal: Signal) -> Warning {
-    let words = signal.message.split(' ').map(|word| {
-        let address = word.trim_end_matches(',');
-        match book.name(&Address::canonical(address)) {
-            Some(name) => format!("{address} ({name}){}", &word[address.len()..]),
-            None => word.to_owned(),
+    let mut named = Message::default();
+    for part in Message::new(&signal.message, &signal.mentions).parts() {
+        named.push(part);
+        if let Some(Fact::Address(address)) = part.fact
+            && let Some(name) = book.name(&Address::canonical(address))
+        {
+            named.push(format!(" ({name})"));
         }
-    });
-    let (reason, message) = (signal.reason.to_owned(), Vec::from_iter(words).join(" "));
-    Warning { reason, message }
+    }
+    warning(signal.reason, named)
 }
 
 /// Adds the policy's ruling, the anomaly signals, and what trustees have said about the id.
@@ -286,7 +292,12 @@ async fn add_history(
             .extend(earlier_declines(viewer, &row.item.tx_id));
         if let Some(ballot) = ballot {
             payment.warnings.retain(|it| it.reason != Finding::Dissent);
-            row.add(dissent(&viewer.rules, &ballot, &row.item.value));
+            row.add(dissent(
+                &viewer.rules,
+                &ballot,
+                &row.item.value,
+                viewer.account(),
+            ));
         }
         row.add(misplaced_memo(viewer, row));
     }
@@ -311,10 +322,13 @@ fn misplaced_memo(viewer: &Viewer<'_>, row: &Row) -> Option<Warning> {
     let (payment, has_memos) = (&row.payment, viewer.book.format.check_memo("").is_ok());
     (has_memos && payment.chain_memo.is_empty()).then_some(())?;
     let mut memos = payment.request.iter().map(|it| &it.memo).chain([&row.memo]);
-    Some(Finding::MisplacedMemo.warning(format!(
-        "the memo {} looks like an exchange's deposit number, but only the trustees see it. If the \
-         payee needs it, request the payment with --chain-memo, or with the column chain_memo",
-        quoted(memos.find(|it| is_deposit_number(it))?)
+    Some(Finding::MisplacedMemo.warning(compose!(
+        "the memo ",
+        quoted(memos.find(|memo| is_deposit_number(memo))?),
+        " looks like an exchange's deposit number, but only the trustees see it. If the payee \
+         needs it, request the payment with ",
+        Message::input(InputOption::ChainMemo),
+        ", or with the column chain_memo"
     )))
 }
 

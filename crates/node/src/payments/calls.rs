@@ -8,10 +8,11 @@ use quorate_chains::CONTRACTS;
 use quorate_engine::Engine;
 use quorate_invoice::Finding;
 use quorate_invoice::warning::item_error;
+use quorate_protocol::message::Message;
 use quorate_protocol::request::RequestError;
 use quorate_protocol::state::WITH_ATTACHMENTS;
-use quorate_protocol::wire::{Attachment, CallsOrder, ItemError, Warning};
-use quorate_protocol::{TxId, Value};
+use quorate_protocol::wire::{Attachment, CallsOrder, InputOption, ItemError, Warning};
+use quorate_protocol::{TxId, Value, compose};
 
 use super::facts::Viewer;
 use super::item::{Item, busy};
@@ -151,9 +152,11 @@ async fn estimate(node: &Assessor, value: &Value, calls: &[u8]) -> Result<u64, I
         ),
         Err(why) => (Finding::NotSimulated, why),
     };
-    let why = format!(
-        "the gas of these calls cannot be estimated: {why}. To request calls that will work later, \
-         name their gas with --gas. To approve them, check the id, because it has no such request"
+    let why = compose!(
+        format!("the gas of these calls cannot be estimated: {why}. "),
+        "To request calls that will work later, name their gas with ",
+        Message::input(InputOption::Gas),
+        ". To approve them, check the id, because it has no such request"
     );
     Err(reason.refusal(why))
 }

@@ -81,7 +81,7 @@ impl Destinations {
         }
         let left = Some(left.join(", ")).filter(|it| !it.is_empty())?;
         Some(format!(
-            "the handover leaves your {left} with the old keys: the proposer can add tokens with --move"
+            "the handover leaves your {left} with the old keys: the proposer can add tokens with `rules propose --move`"
         ))
     }
 

@@ -7,10 +7,11 @@ use std::mem::discriminant;
 
 use quorate_invoice::Finding;
 use quorate_invoice::{id, listed};
-use quorate_protocol::TxId;
 use quorate_protocol::ballot::state_name;
+use quorate_protocol::message::Message;
 use quorate_protocol::payment::Transfer;
 use quorate_protocol::wire::FailureEvidence;
+use quorate_protocol::{TxId, command, compose};
 
 use super::assess::Row;
 use super::facts::Viewer;
@@ -196,7 +197,10 @@ async fn voted_before(viewer: &Viewer<'_>, item: &Known) -> Result<Option<String
         return Ok(None);
     };
     let advice = match viewer.rules.settlement().shares_markers() {
-        true => format!("run `quorate vote --again {first}` instead, so that only one is paid"),
+        true => format!(
+            "run {} instead, so that only one is paid",
+            command!(on viewer.account(), "quorate vote --again {}", first)
+        ),
         false => "follow docs/pay/repeat.md".into(),
     };
     Ok(Some(format!(
@@ -235,10 +239,10 @@ fn add_similar(row: &mut Row, forms: &[&Known], others: &[&Known]) {
         .iter()
         .find(|it| forms.iter().any(|own| is_same_invoice(own, it)))
     {
-        row.add(Finding::SameInvoice.warning(format!(
-            "{} is the same invoice as {it}, with the same payee and about the same amount. Use \
-             that id, so that the invoice cannot be paid twice",
-            row.item.tx_id
+        row.add(Finding::SameInvoice.warning(compose!(
+            Message::subject(&row.item.tx_id),
+            format!(" is the same invoice as {it}, with the same payee and about the same amount"),
+            ". Use that id, so that the invoice cannot be paid twice"
         )));
         row.same_invoice = Some(it.tx_id.clone());
     }

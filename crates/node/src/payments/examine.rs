@@ -109,8 +109,8 @@ fn wrong_decimals(asset: &Denomination, decimals: u32) -> String {
 
 impl Assessor {
     /// Names the book's tokens that have other decimals on the chain, if the chain answers. Each
-    /// sentence ends with the reason, by which commands select it.
-    pub(crate) async fn check_decimals(&self, book: &Book) -> Vec<String> {
+    /// sentence ends with the reason, by which the commands of older releases select it.
+    pub(crate) async fn check_decimals(&self, book: &Book) -> Vec<Warning> {
         let tokens = Vec::from_iter(book.assets().filter(|it| it.token.is_some()));
         let account = self.rules.get().settlement().account();
         let Some(account) = account.filter(|_| !tokens.is_empty()) else {
@@ -126,7 +126,8 @@ impl Assessor {
         let both = tokens.iter().zip(found.unwrap_or_default());
         Vec::from_iter(both.filter_map(|(asset, found)| {
             let why = wrong_decimals(asset, found.decimals.filter(|it| *it != asset.decimals)?);
-            Some(format!("{why} ({})", Finding::WrongDecimals.reason()))
+            let finding = Finding::WrongDecimals;
+            Some(finding.warning(format!("{why} ({finding})")))
         }))
     }
 }

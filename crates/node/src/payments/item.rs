@@ -6,12 +6,14 @@ use quorate_chain::contracts::OwnFile;
 use quorate_engine::replacements::{failed_value, successor};
 use quorate_invoice::warning::item_error;
 use quorate_invoice::{Finding, amount, id, quoted};
+use quorate_protocol::ids::NameError;
+use quorate_protocol::message::Message;
 use quorate_protocol::payment::Action;
-use quorate_protocol::request::Request;
+use quorate_protocol::request::{Request, RequestError};
 use quorate_protocol::statement::{RequestBody, check_memo};
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{Attachment, Choice, ItemError, RequestAct, RequestItem, Warning};
-use quorate_protocol::{Rules, TxId, Value};
+use quorate_protocol::{Rules, TxId, Value, compose, reasons};
 
 use super::calls;
 use super::facts::Viewer;
@@ -72,20 +74,40 @@ pub(crate) fn busy() -> ItemError {
     )
 }
 
+/// The replicated log's refusal of a statement, as the error of an item.
+pub(crate) fn refused_by_log(
+    field: &str,
+    error: &RequestError,
+    account: Option<&str>,
+) -> ItemError {
+    item_error(field, error.reason(), error.message(account))
+}
+
 pub(crate) fn read_id(text: &str) -> Result<TxId, ItemError> {
     TxId::new(&id::typed(text)).map_err(|error| {
-        item_error(
-            "tx_id",
-            "BAD_ID",
-            format!("{} is not a valid id: {error}", quoted(text)),
-        )
+        // A typed id may also have slashes, and the pages call it a reference.
+        let allowed = "may contain only the letters A to Z, digits and the signs . _ : - /";
+        let rule = match error {
+            NameError::Length { max, len, .. } => {
+                format!("must be 1 to {max} characters long, not {len}")
+            }
+            NameError::Character { found: ' ', .. } => format!("{allowed}, and no spaces"),
+            NameError::Character { found, .. } => format!("{allowed}, not {found:?}"),
+        };
+        let message = format!("{} is not a valid id or reference: it {rule}", quoted(text));
+        item_error("tx_id", "BAD_ID", message)
     })
 }
 
 /// The item that replaces a FAILED payment.
 async fn replacement(viewer: &Viewer<'_>, failed: TxId) -> Result<Item, ItemError> {
     let refuse = |reason, why: &str| {
-        let message = format!("{why}. `quorate status {failed}` says whether and how to repeat it");
+        let message = compose!(
+            why,
+            ": ",
+            Message::lookup(&failed, viewer.account()),
+            " says whether and how to repeat it"
+        );
         item_error("tx_id", reason, message)
     };
     if viewer.rules.settlement().attempts().is_none() {
@@ -102,7 +124,7 @@ async fn replacement(viewer: &Viewer<'_>, failed: TxId) -> Result<Item, ItemErro
     let value = value.map_err(|_| busy())?;
     let not_failed = || {
         refuse(
-            "NOT_FAILED",
+            reasons::NOT_FAILED,
             &format!("{failed} is not a payment that has FAILED on the chain"),
         )
     };

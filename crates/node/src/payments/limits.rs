@@ -197,7 +197,7 @@ fn wait(
         .map(|id| format!(" behind {id:.128}"))
         .unwrap_or_default();
     Finding::LimitWait.warning(format!(
-        "your node's vote would wait{behind} until at least {}, because the limit \"{}\" allows \
+        "it would wait{behind} until at least {}, because the limit \"{}\" allows \
              {most} in {}, with {paid} paid and {ahead} ahead of this payment. {expiry}{sooner}",
         utc(until_ms),
         limit.name,

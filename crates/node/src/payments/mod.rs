@@ -66,6 +66,8 @@ pub(crate) async fn answer_within<T>(
 /// Everything that the checks read.
 pub(crate) struct Assessor {
     pub(crate) own: NodeId,
+    /// The account's name, if the trustee runs several.
+    pub(crate) account_name: Option<String>,
     pub(crate) rules: InForce,
     pub(crate) clock: Clock,
     pub(crate) mailbox: Mailbox,

@@ -69,8 +69,6 @@ struct Aside {
 /// The task that sends notifications.
 pub(crate) struct Notifier {
     pub(crate) webhook: Arc<Webhook>,
-    /// The account's name, if the trustee runs several.
-    pub(crate) account: Option<String>,
     /// The pages of this node's account, to which messages link.
     pub(crate) pages: Option<PagesUrl>,
     pub(crate) notices: Notices,

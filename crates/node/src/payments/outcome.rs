@@ -1,13 +1,32 @@
 //! Words what may be claimed about a payment that has failed or was undone, and how to repeat it.
 //! Commands, pages, exports and notifications show these sentences, and add no advice of their own.
 
+use quorate_engine::Engine;
 use quorate_engine::replacements::{failed_value, successor};
-use quorate_protocol::TxId;
 use quorate_protocol::ballot::state_name;
+use quorate_protocol::message::Message;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::{Ballot, BallotState, ChainOutcome, FailureEvidence};
+use quorate_protocol::{TxId, command, compose};
 
 use crate::shared::human::utc;
+
+/// What is known about a payment that has failed or was undone, and what to do next.
+#[derive(Default)]
+pub(crate) struct Advice {
+    pub(crate) message: Message,
+    /// Whether the message offers a replacement, which can pay twice.
+    pub(crate) offers_replacement: bool,
+}
+
+impl Advice {
+    fn without_replacement(message: impl Into<Message>) -> Self {
+        Self {
+            message: message.into(),
+            offers_replacement: false,
+        }
+    }
+}
 
 /// Everything under one transaction id that decides whether its payment may be repeated.
 pub(crate) struct Tries {
@@ -39,13 +58,14 @@ impl Tries {
         weakest.filter(|_| !self.is_requested).unwrap_or_default()
     }
 
-    fn advice(&self) -> String {
+    fn advice(&self, account: Option<&str>) -> Advice {
         let id = &self.tx_id;
         let mut submissions = self.ballots.iter().flat_map(|it| &it.submission);
         if submissions.any(|it| it.outcome() == ChainOutcome::Reverted && it.tx_hash.is_empty()) {
-            return "Its payment marker was already used, so another transaction has made this \
-                    payment. Do not repeat it."
-                .to_owned();
+            return Advice::without_replacement(
+                "Its payment marker was already used, so another transaction has made this \
+                    payment. Do not repeat it.",
+            );
         }
         let failure = self.failure();
         let lost_its_nonce = self
@@ -59,12 +79,14 @@ impl Tries {
                  its nonce."
             }
             FailureEvidence::Unspecified if self.is_requested => {
-                return format!("An open request can still pay {id}, so do not use a new id.");
+                return Advice::without_replacement(format!(
+                    "An open request can still pay {id}, so do not use a new id."
+                ));
             }
             FailureEvidence::Unspecified => {
-                return format!(
+                return Advice::without_replacement(format!(
                     "Another try has paid {id} or can still pay it, so do not use a new id."
-                );
+                ));
             }
             FailureEvidence::Unproven => {
                 "The failure is not proven, so a fork of the replicated log could still pay it."
@@ -78,41 +100,49 @@ impl Tries {
             }
         };
         let request = match self.is_used {
-            true => format!("run `quorate request --again {id}`"),
-            false => "request it under the same id".to_owned(),
+            true => Message::run(&command!(on account, "quorate request --again {}", id)),
+            false => "request it under the same id".into(),
         };
+        let if_owed = compose!("If it is still owed, ", request);
+        let mut offers_replacement = false;
         let step = match failure {
             // Even a proof does not cover the attempts that `--again` has made under other ids.
-            _ if self.shares_markers => format!(
-                "If it is still owed, {request}, or repeat a direct vote with \
-                 `quorate vote --again {id}`. Both keep the payment marker, so they cannot pay twice. \
-                 Their review shows why the call would fail now, if it would."
+            _ if self.shares_markers => compose!(
+                if_owed,
+                ", or repeat a direct vote with ",
+                command!(on account, "quorate vote --again {}", id),
+                ". Both keep the payment marker, so they cannot pay twice. Their review shows why \
+                 the call would fail now, if it would."
             ),
             // Under a new id, a replacement would lose its guards.
-            FailureEvidence::Proven if self.has_attempts => {
-                format!("If it is still owed, {request}.")
+            FailureEvidence::Proven if self.has_attempts => compose!(if_owed, "."),
+            FailureEvidence::Proven => compose!(if_owed, ", or vote for it under a new id."),
+            FailureEvidence::Observed if self.has_attempts => {
+                offers_replacement = true;
+                compose!(
+                    "Check the account's transactions at an independent endpoint or block \
+                     explorer. Only if none has made this payment, ",
+                    Message::run(&command!(on account, "quorate request --replace {}", id)),
+                    ". See docs/pay/repeat.md."
+                )
             }
-            FailureEvidence::Proven => {
-                format!("If it is still owed, {request}, or vote for it under a new id.")
-            }
-            FailureEvidence::Observed if self.has_attempts => format!(
-                "Check the account's transactions at an independent endpoint or block explorer. \
-                 Only if none has made this payment, run `quorate request --replace {id}`. See \
-                 docs/pay/repeat.md."
-            ),
             FailureEvidence::Observed => "Attempts share no payment marker in this cluster, so \
-                 check the failure at an independent endpoint before you repeat the payment. See \
-                 docs/pay/repeat.md."
-                .to_owned(),
-            _ => "Do not repeat it until it has an abort proof. See docs/pay/repeat.md.".to_owned(),
+                check the failure at an independent endpoint before you repeat the payment. See \
+                docs/pay/repeat.md."
+                .into(),
+            _ => "Do not repeat it until it has an abort proof. See docs/pay/repeat.md.".into(),
         };
-        format!("{claim} {step}")
+        Advice {
+            message: compose!(claim, " ", step),
+            offers_replacement,
+        }
     }
 }
 
 /// Names the decided attempt under another id that has a failed ballot's payment marker. `--again`
 /// calls the attempts `ID`, `ID.2`, `ID.3` and so on.
-fn repeated(state: &LogState, tx_id: &TxId, failed: &Ballot) -> Option<String> {
+fn repeated(engine: &Engine, tx_id: &TxId, failed: &Ballot) -> Option<Advice> {
+    let state = engine.state();
     let marker = |id: &TxId, ballot: &Ballot| {
         let again = || {
             state
@@ -133,36 +163,48 @@ fn repeated(state: &LogState, tx_id: &TxId, failed: &Ballot) -> Option<String> {
             matches!(it.state(), BallotState::Submitted | BallotState::Confirmed)
                 && marker(id, it) == first
         })?;
-    Some(format!(
-        "Do not repeat it, and see `quorate status {id}`, which is the same payment and is {}.",
-        state_name(ballot.state())
-    ))
+    Some(Advice::without_replacement(compose!(
+        "Do not repeat it, and see ",
+        Message::lookup(id, engine.account_name()),
+        ", which is the same payment and is ",
+        Message::status(state_name(ballot.state())),
+        "."
+    )))
 }
 
 /// The advice for a failed payment whose replacement is requested or decided.
-fn replaced(state: &LogState, tx_id: &TxId) -> Option<String> {
+fn replaced(engine: &Engine, tx_id: &TxId) -> Option<Advice> {
+    let state = engine.state();
+    let account = engine.account_name();
     state.rules().settlement().attempts()?;
     let next = TxId::new(&successor(tx_id)).ok()?;
     let value = failed_value(state, &tx_id.user_id())?;
     if state.is_used(&next) {
         let latest = state.view_of_any_age(&state.ballots_of(&next).pop()?)?;
-        return Some(format!(
-            "Do not repeat it, and see `quorate status {next}`, which replaces it and is {}.",
-            state_name(latest.state())
-        ));
+        return Some(Advice::without_replacement(compose!(
+            "Do not repeat it, and see ",
+            Message::lookup(&next, account),
+            ", which replaces it and is ",
+            Message::status(state_name(latest.state())),
+            "."
+        )));
     }
     // The approvers of the replacement still have to check the failure.
     state.requested(&next)?.of_value(&value)?;
-    Some(format!(
-        "It has a replacement, so see `quorate status {next}` before you do anything. {}",
-        Tries::of(state, tx_id).advice()
-    ))
+    let mut advice = Tries::of(state, tx_id).advice(account);
+    advice.message = compose!(
+        "It has a replacement, so see ",
+        Message::lookup(&next, account),
+        " before you do anything. ",
+        advice.message
+    );
+    Some(advice)
 }
 
-/// The text of [`Ballot::advice`].
-pub(crate) fn advice(state: &LogState, tx_id: &TxId, ballot: &Ballot) -> String {
+/// The content of [`Ballot::advice`] and [`Ballot::replaceable`].
+pub(crate) fn advice(engine: &Engine, tx_id: &TxId, ballot: &Ballot) -> Advice {
     if tx_id.is_rules() {
-        return String::new();
+        return Advice::default();
     }
     let undone = (ballot.undone_ms > 0).then(|| {
         let since = match ballot.state() {
@@ -175,13 +217,16 @@ pub(crate) fn advice(state: &LogState, tx_id: &TxId, ballot: &Ballot) -> String 
             utc(ballot.undone_ms)
         )
     });
-    let has_failed = ballot.failure() != FailureEvidence::Unspecified;
-    let failed = has_failed.then(|| {
-        repeated(state, tx_id, ballot)
-            .or_else(|| replaced(state, tx_id))
-            .unwrap_or_else(|| Tries::of(state, tx_id).advice())
-    });
-    Vec::from_iter(undone.into_iter().chain(failed)).join(" ")
+    if ballot.failure() == FailureEvidence::Unspecified {
+        return Advice::without_replacement(undone.unwrap_or_default());
+    }
+    let mut advice = repeated(engine, tx_id, ballot)
+        .or_else(|| replaced(engine, tx_id))
+        .unwrap_or_else(|| Tries::of(engine.state(), tx_id).advice(engine.account_name()));
+    if let Some(undone) = undone {
+        advice.message = compose!(undone, " ", advice.message);
+    }
+    advice
 }
 
 #[cfg(test)]
@@ -221,9 +266,13 @@ mod tests {
             let said = |text: String| {
                 Vec::from_iter(phrases.into_iter().filter(|it| text.contains(it))).join(", ")
             };
-            assert_eq!(said(tries.advice()), expected, "{evidence:?}");
+            assert_eq!(
+                said(tries.advice(None).message.text),
+                expected,
+                "{evidence:?}"
+            );
             tries.is_requested = true;
-            assert_eq!(said(tries.advice()), "", "{evidence:?}");
+            assert_eq!(said(tries.advice(None).message.text), "", "{evidence:?}");
         }
     }
 
@@ -235,8 +284,20 @@ mod tests {
         };
         let submission = tries.ballots[0].submission.get_or_insert_default();
         submission.set_outcome(ChainOutcome::NonceTaken);
-        assert!(tries.advice().starts_with("It may have been paid"));
-        assert!(tries.advice().contains("--replace inv"));
+        let advice = tries.advice(Some("btc"));
+        let text = advice.message.text;
+        assert!(text.starts_with("It may have been paid"));
+        assert!(text.contains("`quorate request --replace inv --account btc`"));
+        assert!(advice.offers_replacement);
+    }
+
+    #[test]
+    fn an_id_cannot_make_the_advice_offer_a_replacement() {
+        let tries = Tries {
+            tx_id: TxId::new("q1--replace").unwrap(),
+            ..tries(&[Observed], true)
+        };
+        assert!(!tries.advice(None).offers_replacement);
     }
 
     #[test]
@@ -244,6 +305,12 @@ mod tests {
         let mut tries = tries(&[Observed], true);
         let submission = tries.ballots[0].submission.get_or_insert_default();
         submission.set_outcome(ChainOutcome::Reverted);
-        assert!(tries.advice().ends_with("Do not repeat it."));
+        assert!(
+            tries
+                .advice(None)
+                .message
+                .text
+                .ends_with("Do not repeat it.")
+        );
     }
 }

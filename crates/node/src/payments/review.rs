@@ -7,14 +7,16 @@ use quorate_engine::{Caller, Engine, Now};
 use quorate_invoice::finding::Response;
 use quorate_invoice::warning::item_error;
 use quorate_invoice::{Finding, Origin, Status};
+use quorate_protocol::message::Message;
 use quorate_protocol::request::RequestError;
 use quorate_protocol::statement::check_request_id;
 use quorate_protocol::wire::{ItemError, ItemReview, ReviewRequest, ReviewResponse};
+use quorate_protocol::{TxId, compose};
 
 use super::assess::{Purpose, Row, assess};
 use super::facts::{Facts, Viewer};
-use super::item::{Item, read_item};
-use super::{Assessor, uses};
+use super::item::{Item, read_item, refused_by_log};
+use super::{Assessor, outcome, uses};
 use crate::shared::status::ApiError;
 
 /// What the log says about an item.
@@ -23,9 +25,38 @@ pub(crate) struct Standing {
     facts: Option<Facts>,
     others: Vec<Facts>,
     /// The ballot that has used the id for another value.
-    user: Option<Facts>,
+    user: Option<UsedId>,
     /// Why it cannot be requested.
     pub(crate) refusal: Option<RequestError>,
+}
+
+/// A ballot that has used an id up.
+struct UsedId {
+    facts: Facts,
+    /// What to do instead of requesting the id again.
+    advice: Message,
+}
+
+impl UsedId {
+    fn by(engine: &Engine, ballot_id: &TxId) -> Self {
+        let facts = Facts::of_ballot(engine, ballot_id);
+        let advice = match &facts.ballot {
+            Some(ballot) if !facts.is_decided() => {
+                let mut advice = outcome::advice(engine, ballot_id, ballot).message;
+                // The message of an error has no full stop, because clients continue it.
+                advice
+                    .text
+                    .truncate(advice.text.trim_end_matches('.').len());
+                advice
+            }
+            Some(_) => {
+                "If this is the same invoice, leave it out, because a new id would pay it twice"
+                    .into()
+            }
+            None => Message::default(),
+        };
+        Self { facts, advice }
+    }
 }
 
 fn standing(engine: &Engine, item: &Item) -> Standing {
@@ -57,14 +88,18 @@ fn standing(engine: &Engine, item: &Item) -> Standing {
         user: (known.is_none() && state.is_used(tx_id))
             .then(|| state.ballots_of(tx_id).pop())
             .flatten()
-            .map(|it| Facts::of_ballot(engine, &it)),
+            .map(|ballot_id| UsedId::by(engine, &ballot_id)),
         facts: known,
         others: others.into_iter().map(facts).collect(),
     }
 }
 
 /// Why an item cannot be requested, if it cannot.
-pub(crate) fn error_of(item: &Item, refusal: Option<&RequestError>) -> Option<ItemError> {
+pub(crate) fn error_of(
+    item: &Item,
+    refusal: Option<&RequestError>,
+    account: Option<&str>,
+) -> Option<ItemError> {
     if let Err(why) = check_request_id(&item.tx_id) {
         return Some(item_error("tx_id", "BAD_ID", why));
     }
@@ -72,7 +107,7 @@ pub(crate) fn error_of(item: &Item, refusal: Option<&RequestError>) -> Option<It
         RequestError::Value(_) | RequestError::TooLarge => "value",
         _ => "tx_id",
     };
-    refusal.map(|refusal| item_error(field, refusal.reason(), refusal))
+    refusal.map(|refusal| refused_by_log(field, refusal, account))
 }
 
 /// Describes items with what the replicated log says about them.
@@ -107,23 +142,20 @@ pub(crate) async fn rows(
 
 fn conclude(viewer: &Viewer<'_>, row: Row, standing: Standing) -> ItemReview {
     let describe = |facts| viewer.payment(&row.item.tx_id, facts);
-    let mut error = error_of(&row.item, standing.refusal.as_ref());
-    if let Some((error, user)) = error.as_mut().zip(standing.user) {
-        let (is_decided, user) = (user.is_decided(), describe(user));
-        let advice = match is_decided {
-            true => {
-                "If this is the same invoice, leave it out, because a new id would pay it twice"
-            }
-            false => user.advice.trim_end_matches('.'),
-        };
+    let mut error = error_of(&row.item, standing.refusal.as_ref(), viewer.account());
+    if let Some((error, used)) = error.as_mut().zip(standing.user) {
+        let user = describe(used.facts);
         let when = match Status::of(&user) {
             Status::Confirmed => format!(", and {}", quorate_invoice::status::standing(&user)),
             _ => String::new(),
         };
-        error.message += &format!(
-            ". It is {} for {}{when}. {advice}",
-            user.status, user.description
-        );
+        compose!(
+            ". It is ",
+            Message::status(&user.status),
+            format!(" for {}{when}. ", user.description),
+            used.advice
+        )
+        .append_to(&mut error.message, &mut error.mentions);
     }
     // An open request can still be declined, so it gets only the warning.
     let error = error.or_else(|| row.stop(Origin::Request).filter(|_| row.is_new()));

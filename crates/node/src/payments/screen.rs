@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use quorate_engine::{Engine, Event, Handed, Screening};
 use quorate_invoice::{Finding, Origin};
-use quorate_protocol::TxId;
+use quorate_protocol::message::Message;
 use quorate_protocol::statement::{self, VoteBody};
 use quorate_protocol::wire::RequestAct;
+use quorate_protocol::{TxId, compose};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -117,7 +118,10 @@ impl Assessor {
                 .map_err(|_| Gone)?;
             let all = rows.into_iter().map(|row| {
                 let found = match row.stop(Origin::Automatic) {
-                    Some(it) => Screening::Held(format!("{} ({})", it.message, it.reason)),
+                    Some(stop) => Screening::Held(compose!(
+                        Message::new(&stop.message, &stop.mentions),
+                        format!(" ({})", stop.reason)
+                    )),
                     None if lost_ms.is_some_and(|it| may_be_vetoed(&viewer, &row, it)) => {
                         Screening::Held(
                             "this trustee may have declined or withdrawn from the same payment before its node was restored or replaced"

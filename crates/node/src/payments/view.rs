@@ -85,6 +85,8 @@ pub(crate) fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) ->
             view.reason = format!("{}; an open request can still pay it", view.reason);
         }
     }
-    view.advice = advice(state, tx_id, &view);
+    let advice = advice(engine, tx_id, &view);
+    view.advice = advice.message.text;
+    view.replaceable = advice.offers_replacement;
     Some(view)
 }

@@ -18,7 +18,7 @@ use quorate_log::Pbft;
 use quorate_log::pbft::{MAX_FRAME, base_of};
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{PbftFrame, PbftStatus};
-use quorate_protocol::{Address, NodeId, Rules};
+use quorate_protocol::{Address, NodeId, Rules, command};
 use quorate_tls::{ClientTls, DialOptions, ExpectedPeer, PeerInfo, Registry, Role, dial};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -147,16 +147,23 @@ impl Streams {
         )
     }
 
+    /// Whether a replica runs and reaches fewer members than a quorum.
+    pub(crate) fn lacks_quorum(&self) -> bool {
+        self.status()
+            .is_some_and(|status| status.reached < status.quorum)
+    }
+
     /// Says that this node's keys have left the rules, if a peer has proven that. The engine may
     /// never read of it, because peers refuse such a node after the handshake.
-    pub(crate) fn retirement(&self) -> Option<String> {
+    pub(crate) fn retirement(&self, account: Option<&str>) -> Option<String> {
         let (own, latest) = (&self.pbft.options().own, self.proven.borrow().clone());
         let since = quorate_pbft::retired_by(&latest, &self.started_with, own)?;
         let epoch = since.epoch();
         Some(match latest.is_member(own) {
             true => format!(
                 "the keys of this node left the rules in epoch {epoch}: start the node with the new \
-                 keys of {own} and with the rules from `quorate rules export`"
+                 keys of {own} and with the rules from {}",
+                command!(on account, "quorate rules export -o cluster.rules")
             ),
             false => {
                 let without = latest.history().take_while(|it| !it.is_member(own));

@@ -153,6 +153,11 @@ pub fn load(
     load_with(path, book.current(), None)
 }
 
+/// Identifies the text of a policy.
+pub fn fingerprint(text: &str) -> String {
+    blake3::hash(text.as_bytes()).to_hex()[..16].to_owned()
+}
+
 /// Reads a text as the node would if it were the policy at `path`.
 ///
 /// # Errors
@@ -279,7 +284,7 @@ fn read(text: &str, whole: &Arc<Book>, dir: &Path) -> Read<Loaded> {
         deleted: reader.deleted,
         text: text.to_owned(),
         policy: Arc::new(policy),
-        fingerprint: blake3::hash(text.as_bytes()).to_hex()[..16].to_owned(),
+        fingerprint: fingerprint(text),
         known: reader.known,
         watchers,
         callbacks,

@@ -14,7 +14,7 @@ pub(crate) mod program;
 mod starting;
 mod watcher;
 
-pub use file::{Loaded, PolicyError, load, load_draft};
+pub use file::{Loaded, PolicyError, fingerprint, load, load_draft};
 pub use quorate_chain::source::Sight;
 pub use starting::{STARTING_BOOK, starting_policy};
 pub use watcher::{Deposit, Watcher};

@@ -11,8 +11,8 @@ use quorate_engine::signals::{PAYMENT_SIGNALS, Patterns};
 use quorate_engine::{Engine, Ruled, Screening};
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{
-    BallotState, BoardEntry, DescribePolicyResponse, GetPolicyResponse, PolicyRuling, ProgramState,
-    Request, RequestChange,
+    BallotState, BoardEntry, DescribePolicyResponse, GetPolicyResponse, HealthFacts, PolicyRuling,
+    ProgramState, Request, RequestChange,
 };
 use quorate_protocol::{NodeId, TxId, Value};
 
@@ -76,6 +76,10 @@ pub(crate) struct State {
     held: Option<String>,
     patterns: Patterns,
     warnings: Vec<(&'static str, String)>,
+    /// Whether the pause among the warnings is that of a restore.
+    paused_by_restore: bool,
+    /// Whether a watcher is among the stopped programs in the warnings.
+    watcher_stopped: bool,
     raised: BTreeMap<Name, Instant>,
 }
 
@@ -256,6 +260,7 @@ impl Oversight {
                 rule: String::new(),
                 message: reason.to_owned(),
                 enforced: true,
+                ..PolicyRuling::default()
             },
         });
     }
@@ -273,6 +278,7 @@ impl Oversight {
             rule,
             message,
             enforced,
+            ..
         } = ruling;
         // Manual: The policy gave a result for a request, an approval or a vote. The event names
         // the rule and the client.
@@ -361,9 +367,11 @@ impl Oversight {
         }
     }
 
-    /// The warnings for `/ready`.
-    pub(crate) fn warnings(&self) -> Vec<(&'static str, String)> {
+    /// Returns the warnings for `/ready`, and sets the facts behind them.
+    pub(crate) fn warnings(&self, facts: &mut HealthFacts) -> Vec<(&'static str, String)> {
         let state = self.state.lock();
+        facts.paused_by_restore = state.paused_by_restore;
+        facts.watcher_stopped = state.watcher_stopped;
         let doubts = state.doubts.values().flatten().cloned();
         let doubts = doubts.reduce(|one, other| format!("{one}. {other}"));
         state
@@ -387,11 +395,12 @@ impl Oversight {
             (
                 held_by_findings(engine),
                 engine.paused().and(engine.shut()),
+                engine.is_paused_by_restore(),
                 engine.lacks_policy(),
                 engine.policy().cloned(),
             )
         };
-        while let Ok((held, paused, lacks_policy, policy)) = mailbox.look(look).await {
+        while let Ok((held, paused, by_restore, lacks_policy, policy)) = mailbox.look(look).await {
             let before = std::mem::replace(&mut self.state.lock().held, held.clone());
             if let Some(held) = held.filter(|it| before.as_ref() != Some(it)) {
                 self.raise(Name::PaymentAnomaly, held);
@@ -406,6 +415,9 @@ impl Oversight {
                 (false, false) => "the previous policy stays in force",
             };
             let stopped = view.programs.iter().filter(|it| !it.trouble.is_empty());
+            // Policies name a watcher with this prefix, which no callback can have.
+            let is_watcher = |program: &ProgramState| program.name.starts_with("watcher:");
+            let watcher_stopped = stopped.clone().any(is_watcher);
             let stopped: Vec<_> = stopped
                 .map(|it| format!("{} is held up, because {}", it.name, it.trouble))
                 .collect();
@@ -433,10 +445,13 @@ impl Oversight {
                     after,
                 }));
             }
-            self.state.lock().warnings = found
-                .iter()
-                .map(|it| (it.name.word(), it.detail.clone()))
-                .collect();
+            {
+                let mut state = self.state.lock();
+                let warning = |trouble: &Found| (trouble.name.word(), trouble.detail.clone());
+                state.warnings = found.iter().map(warning).collect();
+                state.paused_by_restore = by_restore;
+                state.watcher_stopped = watcher_stopped;
+            }
             meter.trustee_signal.clear();
             for signal in view.signals {
                 meter
@@ -462,7 +477,7 @@ fn held_by_findings(engine: &Engine) -> Option<String> {
     let mut all = engine
         .doubted()
         .filter_map(|((tx_id, _), it)| match it {
-            Screening::Held(why) => Some((tx_id, why.as_str())),
+            Screening::Held(why) => Some((tx_id, why.text.as_str())),
             _ => None,
         })
         .chain(engine.left_to_people())

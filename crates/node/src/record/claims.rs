@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_engine::{ClaimedIds, Holder, Record, Reject};
-use quorate_protocol::{TxId, Value};
+use quorate_protocol::message::Message;
+use quorate_protocol::{TxId, Value, command, compose};
 use quorate_sqlite::{Durability, is_busy};
 use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior, params};
 use tokio::sync::Notify;
@@ -171,7 +172,7 @@ impl Claims {
             .map(drop)
     }
 
-    fn rival(&self, db: &Connection, tx_id: &TxId, value: &Value) -> Sql<Option<String>> {
+    fn rival(&self, db: &Connection, tx_id: &TxId, value: &Value) -> Sql<Option<Message>> {
         let mut select = db.prepare_cached(
             "SELECT name, is_ballot, holder FROM claim JOIN account ON number = account
              WHERE id = ?1 AND account <> ?2 ORDER BY is_ballot DESC",
@@ -184,13 +185,15 @@ impl Claims {
                 continue;
             };
             return Ok(Some(match is_ballot {
-                true => format!(
-                    "{id} is paid or may still be paid on the account {name}, so this trustee does \
-                     not pay it here too: see `quorate status {holder} --account {name}`"
+                true => compose!(
+                    format!("{id} is paid or may still be paid on the account {name}, "),
+                    "so this trustee does not pay it here too: see ",
+                    Message::lookup(&holder, Some(&name))
                 ),
-                false => format!(
-                    "this trustee has approved {id} on the account {name}, so it does not pay it here \
-                     too. If that was a mistake, run `quorate withdraw {holder} --account {name}`"
+                false => compose!(
+                    format!("this trustee has approved {id} on the account {name}, "),
+                    "so it does not pay it here too. If that was a mistake, ",
+                    Message::run(&command!(on Some(&name), "quorate withdraw {}", holder))
                 ),
             }));
         }
@@ -205,7 +208,7 @@ impl Claims {
     }
 
     /// Why this account cannot claim a payment, if another account has it.
-    pub(crate) fn refusal(&self, tx_id: &TxId, value: &Value) -> Option<String> {
+    pub(crate) fn refusal(&self, tx_id: &TxId, value: &Value) -> Option<Message> {
         // `claim` and the health check report a file that cannot be read.
         self.file
             .run(PATIENCE, |db| self.rival(db, tx_id, value))
@@ -318,7 +321,7 @@ impl ClaimedIds for Claims {
         rival.map_or(Ok(()), |why| {
             Err(Reject::Policy {
                 reason: "OTHER_ACCOUNT",
-                why,
+                why: why.text,
             })
         })
     }

@@ -12,9 +12,9 @@ use quorate_audit::divergence::{contradicted, find};
 use quorate_audit::fork::{Divergence, LostFork};
 use quorate_audit::{AuditError, Mark, VerifyError};
 use quorate_log::LogStore;
-use quorate_protocol::NodeId;
 use quorate_protocol::state::WITH_REPORTS;
 use quorate_protocol::wire::BoardEntry;
+use quorate_protocol::{NodeId, command};
 use rand::Rng as _;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -442,12 +442,19 @@ impl Projector {
     /// Fails with the description `wrong` if this node does not accept the log.
     async fn believes_log(&self, wrong: &str) -> Result<(), Halt> {
         let mailbox = &self.own.mailbox;
-        let stopped = mailbox.look(|engine, _| engine.is_stopped()).await;
-        match stopped.map_err(|error| Halt::Away(error.to_string()))? {
-            false => Ok(()),
-            true => Err(Halt::Broken(format!(
+        let remedy = mailbox.look(|engine, _| {
+            let reconcile =
+                || command!(on engine.account_name(), "quorate reconcile --config FILE");
+            engine.is_stopped().then(reconcile)
+        });
+        match remedy
+            .await
+            .map_err(|error| Halt::Away(error.to_string()))?
+        {
+            None => Ok(()),
+            Some(reconcile) => Err(Halt::Broken(format!(
                 "{wrong}, and this node has stopped signing, so it does not repair the record: \
-                 see /ready for the reason, then stop the node and run `quorate reconcile`"
+                 see /ready for the reason, then stop the node and run {reconcile}"
             ))),
         }
     }

@@ -341,7 +341,7 @@ impl Driver {
             }
             Message::Operate(_, act, answer) if restored::forbids(&self.ports.data_dir, &act) => {
                 // The caller may have given up.
-                let _ = answer.send(Err(restored::refusal()));
+                let _ = answer.send(Err(restored::refusal(self.engine.account_name())));
             }
             Message::Operate(request, act, answer) => {
                 self.operators.insert(request, answer);

@@ -19,6 +19,7 @@ use quorate_tls::ClientTls;
 use tokio::sync::watch;
 
 use crate::monitoring::alerts::Alerts;
+use crate::monitoring::health::MissingSegments;
 use crate::peers::clocks::Whereabouts;
 use crate::peers::pbft::Streams;
 use crate::record::active_store::Switch;
@@ -86,7 +87,7 @@ pub(crate) struct Follower {
     pub(crate) tls: Arc<ClientTls>,
     pub(crate) data_dir: PathBuf,
     /// Says what this node waits for from its peers, while it does.
-    pub(crate) lacks: watch::Sender<Option<String>>,
+    pub(crate) lacks: watch::Sender<Option<MissingSegments>>,
 }
 
 impl Follower {
@@ -285,7 +286,10 @@ impl Follower {
             && !answers
             && let Some(base) = bases.iter().max().filter(|base| base.number >= next)
         {
-            self.tell(next, base.number, UNCONFIRMED);
+            self.show(MissingSegments {
+                awaits_confirmation: true,
+                ..MissingSegments::new(next, base.number, UNCONFIRMED)
+            });
         }
         // PBFT's replica may be behind, and catches up by itself.
         if !answers || is_pbft {
@@ -354,11 +358,12 @@ impl Follower {
     }
 
     fn tell(&self, first: u64, last: u64, how: &str) {
-        let detail = format!(
-            "this node lacks segments {first} to {last}, which the store does not provide: \
-             {how}"
-        );
-        if self.lacks.send_replace(Some(detail.clone())).is_none() {
+        self.show(MissingSegments::new(first, last, how));
+    }
+
+    fn show(&self, missing: MissingSegments) {
+        let detail = missing.detail.clone();
+        if self.lacks.send_replace(Some(missing)).is_none() {
             // Manual: This node is missing segments that the store does not provide, so it requests
             // them from its peers. `/ready` shows the progress.
             tracing::warn!(detail, "log.fetching: /ready shows the progress");
@@ -370,7 +375,7 @@ impl Follower {
         let tell = move |how: String| self.tell(next, before.number, &how);
         // The reason why the last attempt failed stays visible during this one.
         let shown = self.lacks.borrow().clone();
-        if shown.is_none_or(|it| it.ends_with(UNCONFIRMED)) {
+        if shown.is_none_or(|missing| missing.awaits_confirmation) {
             tell("the node is asking its peers for them".to_owned());
         }
         let mut download = Download::new(&self.data_dir, next, before)?;

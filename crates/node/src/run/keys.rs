@@ -14,9 +14,10 @@ use crate::shared::keys::Keys;
 /// [`StartError`] if a file or a setting is unusable, or if a file holds another trustee's key.
 pub fn open_keys(config: &Config, rules: &Rules) -> Result<Keys, StartError> {
     let (own, sources, state) = (&config.node.node_id, &config.keys, &config.node.data_dir);
-    let member = rules
-        .member(own)
-        .ok_or_else(|| StartError::NotAMember(own.clone()))?;
+    let member = rules.member(own).ok_or_else(|| StartError::NotAMember {
+        node_id: own.clone(),
+        account: config.account_name().map(str::to_owned),
+    })?;
     let vote = |source: &KeySource| source.statement_key(&member.vote_key, state);
     let chain = |source: &KeySource| source.account_key(curve_of(rules), member.chain_key, state);
     let approver = config.chain.provider(rules).keys().approver;
@@ -30,7 +31,7 @@ pub fn open_keys(config: &Config, rules: &Rules) -> Result<Keys, StartError> {
             None
         },
     };
-    compare(&keys, rules, own)?;
+    compare(&keys, rules, own, config.account_name())?;
     Ok(keys)
 }
 
@@ -46,10 +47,16 @@ pub(crate) fn open_wallet(
 }
 
 /// Checks that these are the keys that the rules name for this trustee.
-pub(crate) fn compare(keys: &Keys, rules: &Rules, own: &NodeId) -> Result<(), StartError> {
-    let member = rules
-        .member(own)
-        .ok_or_else(|| StartError::NotAMember(own.clone()))?;
+pub(crate) fn compare(
+    keys: &Keys,
+    rules: &Rules,
+    own: &NodeId,
+    account: Option<&str>,
+) -> Result<(), StartError> {
+    let member = rules.member(own).ok_or_else(|| StartError::NotAMember {
+        node_id: own.clone(),
+        account: account.map(str::to_owned),
+    })?;
     let pairs = [
         ("node", Some(&keys.node), &member.node_key),
         ("vote", keys.vote.as_ref(), &member.vote_key),
@@ -59,6 +66,7 @@ pub(crate) fn compare(keys: &Keys, rules: &Rules, own: &NodeId) -> Result<(), St
             return Err(StartError::WrongKey {
                 key,
                 node_id: own.clone(),
+                account: account.map(str::to_owned),
             });
         }
     }

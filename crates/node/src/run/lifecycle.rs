@@ -15,6 +15,7 @@ mod threads;
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use quorate_engine::{Config as EngineConfig, Engine};
 use tokio::sync::{oneshot, watch};
 
@@ -55,9 +56,10 @@ impl Node {
     ///
     /// # Errors
     /// [`StartError`], for instance when another process uses the data directory.
-    pub async fn start(parts: Parts) -> Result<NodeHandle, StartError> {
-        // This future holds the whole engine, which is too large for its callers' stacks.
-        Box::pin(Self::start_in_place(parts)).await
+    pub fn start(parts: Parts) -> BoxFuture<'static, Result<NodeHandle, StartError>> {
+        // This future holds the whole engine, which is too large for its callers' stacks. Also, an
+        // `async fn` is compiled in each crate that awaits it, with that crate's optimisation.
+        Box::pin(Self::start_in_place(parts))
     }
 
     async fn start_in_place(mut parts: Parts) -> Result<NodeHandle, StartError> {
@@ -91,6 +93,10 @@ impl Node {
             rules,
             signs_votes: parts.keys.vote.is_some(),
             submits: parts.submits,
+            account_name: parts
+                .accounts
+                .as_ref()
+                .map(|accounts| accounts.name.clone()),
         };
         let mut engine = Engine::restore(config, durable, parts.verifier.clone())
             .approving(approvals)

@@ -50,21 +50,28 @@ pub enum StartError {
     /// A key that the rules do not know as this trustee's.
     #[error(
         "the {key} key does not match the one that the rules name for {node_id}: use the key \
-         that the member record was made with. If the key has been replaced since, have a \
-         trustee run `quorate rules export -o cluster.rules`, and pin that file with `quorate \
-         rules accept`"
+         that the member record was made with. If the key has been replaced since, {}",
+        fetch_rules(account.as_deref())
     )]
     WrongKey {
         /// "vote" or "node".
         key: &'static str,
         /// The trustee.
         node_id: NodeId,
+        /// The account's name, if the trustee runs several.
+        account: Option<String>,
     },
     /// This node is not among the members.
     #[error(
-        "{0} is not a member under these rules: if it has joined since, have a trustee run `quorate rules export -o cluster.rules`, and pin that file with `quorate rules accept`"
+        "{node_id} is not a member under these rules: if it has joined since, {}",
+        fetch_rules(account.as_deref())
     )]
-    NotAMember(NodeId),
+    NotAMember {
+        /// The trustee.
+        node_id: NodeId,
+        /// The account's name, if the trustee runs several.
+        account: Option<String>,
+    },
     /// Certificates.
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -134,6 +141,15 @@ pub enum StartError {
     /// The node's runtime could not be started.
     #[error("the node could not start: {0}")]
     Runtime(String),
+}
+
+/// The advice for a node whose rules file is outdated.
+fn fetch_rules(account: Option<&str>) -> String {
+    format!(
+        "have a trustee run {}, and pin that file with `quorate rules accept cluster.rules \
+         --cluster-id CLUSTER_ID --config FILE`",
+        quorate_protocol::command!(on account, "quorate rules export -o cluster.rules")
+    )
 }
 
 /// The components of one node. Tests and demonstrations may replace any of them.
@@ -303,7 +319,8 @@ impl Parts {
     /// [`StartError`] if a key, a certificate or the rules belong to another trustee.
     pub fn check(&self) -> Result<(), StartError> {
         let (rules, own) = (&self.rules, &self.node_id);
-        compare(&self.keys, rules, own)?;
+        let account = self.accounts.as_ref().map(|accounts| &*accounts.name);
+        compare(&self.keys, rules, own, account)?;
         check_identity(rules, own, &self.tls)?;
         let (total, threshold) = (rules.total(), rules.threshold());
         if let Some(warning) = quorate_protocol::words::weak_threshold(threshold, total) {

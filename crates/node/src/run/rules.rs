@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use quorate_chains::genesis::read_rules;
-use quorate_protocol::Rules;
+use quorate_protocol::{Rules, command};
 
 use crate::config::Config;
 use crate::run::parts::StartError;
@@ -52,9 +52,13 @@ pub fn pinned_rules(config: &Config) -> Result<Arc<Rules>, StartError> {
     if rules.cluster_id() != pinned {
         return Err(wrong(format!(
             "these rules belong to cluster {}, but {pinned} is pinned in consensus.cluster_id: \
-             use the rules of the pinned cluster, or pin these rules with `quorate rules \
-             accept`",
-            rules.cluster_id()
+             use the rules of the pinned cluster, or get the cluster id from the other trustees \
+             and pin these rules with {}",
+            rules.cluster_id(),
+            command!(
+                "quorate rules accept {} --cluster-id CLUSTER_ID --config FILE",
+                path
+            )
         )));
     }
     Ok(rules)

@@ -30,11 +30,11 @@ impl Keys {
         all.into_iter().filter_map(|(name, key)| Some((name, key?)))
     }
 
-    /// Has every key make a test signature. The result for a key that works says where it is.
-    pub async fn check(&self) -> Vec<(&'static str, Result<String, SignError>)> {
+    /// Has every key make a test signature. A key that works is returned.
+    pub async fn check(&self) -> Vec<(&'static str, Result<Arc<Key>, SignError>)> {
         let mut checks = Vec::new();
         for (name, key) in self.all() {
-            checks.push(async move { (name, key.check().await.map(|()| key.place())) });
+            checks.push(async move { (name, key.check().await.map(|()| key.clone())) });
         }
         join_all(checks).await
     }

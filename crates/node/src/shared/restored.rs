@@ -5,16 +5,22 @@
 
 use std::path::Path;
 
-use quorate_engine::{OperatorAct, Reject};
+use quorate_engine::{Engine, OperatorAct, Reject};
+use quorate_protocol::command;
 
 /// The file in `data_dir` that exists from a restore until its confirmation.
 pub const UNCONFIRMED: &str = "restore-unconfirmed";
 
 /// Why the trustee is paused, and how the pause ends.
-pub(crate) const WHY: &str = "this trustee was restored from a backup, which can revive a revoked \
-    TLS certificate, a gateway's old token, a looser policy or a removed payee (see `quorate \
-    addresses --proposed`). Check these, and then run `quorate resume --config FILE \
-    --revocations-checked --policy-checked` on the node's machine";
+pub(crate) fn why(account: Option<&str>) -> String {
+    format!(
+        "this trustee was restored from a backup, which can revive a revoked TLS certificate, a \
+         gateway's old token, a looser policy or a removed payee (see {}). Check these, and then \
+         run {} on the node's machine",
+        command!(on account, "quorate addresses --proposed"),
+        Engine::confirm_restore_command(account)
+    )
+}
 
 /// Whether the act would end the pause of an unconfirmed restore.
 pub(crate) fn forbids(data_dir: &Path, act: &OperatorAct) -> bool {
@@ -22,9 +28,22 @@ pub(crate) fn forbids(data_dir: &Path, act: &OperatorAct) -> bool {
         && data_dir.join(UNCONFIRMED).try_exists().unwrap_or(true)
 }
 
-pub(crate) fn refusal() -> Reject {
+pub(crate) fn refusal(account: Option<&str>) -> Reject {
     Reject::Policy {
         reason: "PAUSED",
-        why: WHY.to_owned(),
+        why: why(account),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn both_commands_after_a_restore_name_the_account() {
+        let advice = super::refusal(Some("sol")).to_string();
+        assert!(advice.contains("--proposed --account sol`"), "{advice}");
+        assert!(
+            advice.contains("--policy-checked --account sol`"),
+            "{advice}"
+        );
     }
 }

@@ -82,7 +82,7 @@ fn save(path: &Path, rules: &Rules) {
     if let Err(error) = file::write_atomic(path, &rules.file().encode_to_vec(), file::PUBLIC) {
         // Manual: The node could not write `latest.rules` or `decided-*.rules` in `data_dir`, so
         // `quorate chain check` and `quorate chain recover` may find only older rules.
-        tracing::warn!(%error, "rules.not_copied: `quorate chain check` and `quorate chain \
-             recover` may find only outdated rules");
+        tracing::warn!(%error, "rules.not_copied: `chain check` and `chain recover` may find only \
+             outdated rules");
     }
 }

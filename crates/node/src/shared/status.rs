@@ -36,6 +36,7 @@ use std::time::Duration;
 
 use quorate_engine::Reject;
 use quorate_protocol::TxId;
+use quorate_protocol::request::RequestError;
 use quorate_protocol::state::Refusal;
 use quorate_protocol::statement::StatementError;
 use tonic::{Code, Status};
@@ -132,6 +133,14 @@ pub(crate) fn invalid(field: &'static str, detail: impl ToString) -> ApiError {
 pub(crate) fn unavailable(reason: &'static str, why: impl ToString) -> ApiError {
     let (why, retry) = (why.to_string(), Duration::from_secs(1));
     ApiError::Unavailable { reason, why, retry }
+}
+
+/// The replicated log's refusal of a request, with the advice for this account.
+pub(crate) fn refused_request(error: &RequestError, account: Option<&str>) -> ApiError {
+    ApiError::NotPossible {
+        reason: error.reason(),
+        why: error.with_advice(account),
+    }
 }
 
 impl From<Reject> for ApiError {

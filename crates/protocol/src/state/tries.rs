@@ -130,7 +130,7 @@ impl LogState {
                 "{tx_id} decides a request, so it accepts only the requested value or an abstention"
             )),
             (None, Some(value)) if self.rules.batch_rules(value).is_some() => malformed(
-                "a batch of calls takes no direct votes: request it with `quorate request --batch`",
+                "a batch of calls takes no direct votes: request it with `request --batch`",
             ),
             (None, _)
                 if ballot.is_none()

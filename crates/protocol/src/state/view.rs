@@ -41,6 +41,7 @@ impl LogState {
             revision: ballot.revision,
             path: ballot.path.clone(),
             continued_as: String::new(),
+            replaceable: false,
             advice: String::new(),
             failure: ballot.failure().into(),
             undone_ms: ballot.undone_ms().unwrap_or(0),

@@ -20,7 +20,7 @@ use crate::world::{Outcome, World};
 
 pub use crate::world::panics::PANIC;
 pub use many::{Hunt, many, many_by};
-pub use tally::{Count, Found, Size, Tally, command};
+pub use tally::{Count, Found, Size, Tally, replay_command};
 
 /// How many clusters a runner caches. A long run uses about 17,000 different ones.
 const KEPT: usize = 256;

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_protocol::advice::Command;
+use quorate_protocol::command;
+
 use crate::plan::account::AccountAct;
 use crate::plan::draw::{self, Family};
 use crate::plan::{Act, ChainKind, Disk, Plan, Way};
@@ -23,17 +26,18 @@ pub struct Found {
 impl Found {
     /// The command that tells its story.
     pub fn replay(&self) -> String {
-        format!("{} --trace", command(self.seed, self.family))
+        replay_command(self.seed, self.family).line().to_owned()
     }
 }
 
-/// The command that runs the schedule of a seed in a family.
-pub fn command(seed: u64, family: Family) -> String {
-    if draw::family(seed) == family {
-        format!("quorate sim --seed {seed}")
-    } else {
-        format!("quorate sim --seed {seed} --scenario {}", family.name())
-    }
+/// The command that runs the schedule of a seed in a family, and tells its story.
+pub fn replay_command(seed: u64, family: Family) -> Command {
+    let scenario = (draw::family(seed) != family).then(|| family.name());
+    command!(
+        "quorate sim --seed {} --scenario {} --trace",
+        seed,
+        scenario
+    )
 }
 
 /// What the schedules of one family came to.

@@ -67,6 +67,7 @@ impl World {
             rules: place.keys.rules().clone(),
             signs_votes: true,
             submits: place.member < self.plan.shape.submitters,
+            account_name: None,
         };
         place.life += 1;
         place.unsynced.clear();

@@ -163,7 +163,7 @@ impl Authority {
             wanted: wanted.to_owned(),
         };
         let name = AuthorityName::of_certificate(&der)
-            .ok_or_else(|| wrong("a CA made by `quorate certs`"))?;
+            .ok_or_else(|| wrong("a CA made by the commands `setup` or `certs`"))?;
         let key = read_key(key_path)?;
         let parsed = identity::parse(&der).map_err(|_| wrong("a certificate"))?;
         if parsed.public_key().subject_public_key.data != key.der_bytes() {

@@ -90,9 +90,9 @@ pub enum PkiError {
     },
     /// A certificate that its CA has revoked is not renewed.
     #[error(
-        "{} is revoked and cannot be renewed: for a node, run `quorate certs renew --new-key` on \
-         a machine without the cluster CA's key to create a request with a new key; for a \
-         client, run `quorate certs issue` to create a new certificate",
+        "{} is revoked and cannot be renewed: for a node, run `quorate certs renew FILE --new-key` \
+         on a machine without the cluster CA's key to create a request with a new key; for a \
+         client, create a new certificate with `certs issue` (see docs/operate/certificates.md#roles)",
         .0.display()
     )]
     Revoked(PathBuf),

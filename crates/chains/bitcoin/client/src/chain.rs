@@ -137,6 +137,7 @@ impl Bitcoin {
         Standing {
             seen,
             demand: self.demand.borrow().clone(),
+            account_name: self.settings.remote.account_name().map(str::to_owned),
         }
     }
 
@@ -262,7 +263,7 @@ impl Bitcoin {
 
     async fn look(&self, nonce: u64, concluded: Option<Conclusion>) -> Result<Sighting, String> {
         let is_concluded = concluded.is_some();
-        let Standing { demand, seen } = self.settled().await?;
+        let Standing { demand, seen, .. } = self.settled().await?;
         let outcome = demand
             .work
             .map(|work| seen.scan.view.outcome(&work, nonce, is_concluded));

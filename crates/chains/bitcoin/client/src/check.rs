@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::follower::{final_height, scan_once};
 use crate::gap::remedy;
-use crate::rpc::{Rpc, RpcError, Tip, Unspent, refusal};
+use crate::rpc::{Rpc, RpcError, Tip, Unspent, refusal, refuses_data_output};
 use crate::scan::script_of;
 use crate::settings::BitcoinSettings;
 use crate::standing::{fee, no_estimate, no_root, stale};
@@ -29,9 +29,13 @@ const SCAN: Duration = Duration::from_secs(15);
 ///
 /// # Errors
 /// [`ChainError`] if no endpoint can tell.
-pub async fn check_root(rpc: &Rpc, rules: &Rules) -> Result<Finding, ChainError> {
+pub async fn check_root(
+    rpc: &Rpc,
+    rules: &Rules,
+    account_name: Option<&str>,
+) -> Result<Finding, ChainError> {
     let Some(root) = root_of(rules) else {
-        return Ok(Finding::new("root", Err(no_root(rules))));
+        return Ok(Finding::new("root", Err(no_root(rules, account_name))));
     };
     rpc.tip().await?;
     Ok(Finding::new(
@@ -132,7 +136,7 @@ async fn sending(rpc: &Rpc, rules: &Rules) -> Option<Finding> {
     };
     let refused = rpc.send(&serialize(&probe)).await.err();
     Some(match refused.as_ref().map(refusal) {
-        Some(Sent::Failed(why)) if why.contains("-datacarrier") => {
+        Some(Sent::Failed(why)) if refused.as_ref().is_some_and(refuses_data_output) => {
             Finding::new("sending", Err(why))
         }
         Some(Sent::Failed(why))
@@ -193,7 +197,7 @@ async fn coins(
         .find(|it| it.starts_afresh())
         .unwrap_or(rules.first());
     let root = match root_of(rules) {
-        None => Finding::warning("root", no_root(rules)),
+        None => Finding::warning("root", no_root(rules, settings.remote.account_name())),
         Some(at) => {
             let never_existed = view
                 .as_ref()

@@ -1,6 +1,7 @@
 //! Keeps the [`Scan`] at the endpoint's latest block, and publishes it once it is durable.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +11,7 @@ use bitcoin::{OutPoint, Transaction};
 use quorate_bitcoin_rules::{Coin, Mined, View, root_of};
 use quorate_chain::{ChainError, Ownership, Trouble, TroubleKind};
 use quorate_protocol::attempt::Work;
-use quorate_protocol::{Rules, RulesDigest};
+use quorate_protocol::{Rules, RulesDigest, command};
 use tokio::sync::watch;
 
 use crate::gap::Gap;
@@ -125,7 +126,14 @@ impl Follower {
     ) -> Result<Self, ChainError> {
         let read = |dir: &Path| {
             store::read(dir).map_err(|why| {
-                ChainError::Settings(format!("{}: {why}", dir.join(store::FILE).display()))
+                let mut detail = format!("{}: {why}", dir.join(store::FILE).display());
+                if why.kind() == ErrorKind::InvalidData {
+                    let account_name = settings.remote.account_name();
+                    let reconcile = command!(on account_name, "quorate reconcile --config FILE");
+                    detail +=
+                        &format!(": run {reconcile}, and the node will read the blocks again");
+                }
+                ChainError::Settings(detail)
             })
         };
         let scan = dir.map(read).transpose()?.unwrap_or_default();
@@ -235,10 +243,12 @@ impl Follower {
         if let Some(Mined { height, hash }) = self.scan.last_final
             && self.rpc.hash_at(height).await? != hash
         {
+            let account_name = self.settings.remote.account_name();
+            let reconcile = command!(on account_name, "quorate reconcile --config FILE");
             let why = format!(
                 "block {height} was final, but has been replaced by a different block, so nothing \
                  is observed, signed or sent. Compare with another endpoint and find out what \
-                 happened; then stop the node and run `quorate reconcile`"
+                 happened; then stop the node and run {reconcile}"
             );
             return Err(Trouble::new(TroubleKind::FinalityBroken, why));
         }

@@ -147,7 +147,7 @@ impl NetworkProvider for BitcoinSettings {
 #[async_trait]
 impl Starts for BitcoinSettings {
     async fn check_destination(&self, proposed: &Rules) -> Result<Finding, ChainError> {
-        check::check_root(&self.rpc(proposed)?, proposed).await
+        check::check_root(&self.rpc(proposed)?, proposed, self.remote.account_name()).await
     }
 
     async fn check_start(&self, proposed: &Rules) -> Result<Finding, ChainError> {

@@ -56,12 +56,17 @@ const RIVAL_WORDS: &[&str] = &[
     "in the memory pool",
 ];
 
+/// Whether an endpoint says that it does not relay the transaction's `OP_RETURN` output.
+pub(crate) fn refuses_data_output(error: &RpcError) -> bool {
+    error.mentions(&["scriptpubkey", "datacarrier"])
+}
+
 /// What a refused send says about its fee.
 pub(crate) fn refusal(error: &RpcError) -> Sent {
     match error.to_string() {
         why if error.mentions(RIVAL_WORDS) => Sent::RivalHeld(why),
         why if error.mentions(CHEAP_WORDS) => Sent::TooCheap(why),
-        why if error.mentions(&["scriptpubkey", "datacarrier"]) => Sent::Failed(format!(
+        why if refuses_data_output(error) => Sent::Failed(format!(
             "{why}; every transaction of the account has an OP_RETURN output of 34 bytes, so check \
              the endpoint's -datacarrier and -datacarriersize"
         )),

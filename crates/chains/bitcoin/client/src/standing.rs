@@ -12,8 +12,8 @@ use quorate_bitcoin_rules::{
 };
 use quorate_chain::{Cost, Doubt, Trouble, TroubleKind};
 use quorate_invoice::Finding;
-use quorate_protocol::Rules;
 use quorate_protocol::attempt::AttemptId;
+use quorate_protocol::{Rules, command};
 
 use crate::follower::{Demand, Rate, Seen};
 use crate::scan::{MOST_COINS, NOTABLE, script_of, scripts_of};
@@ -33,10 +33,10 @@ pub(crate) fn no_estimate(why: &str) -> String {
     )
 }
 
-pub(crate) fn no_root(rules: &Rules) -> String {
+pub(crate) fn no_root(rules: &Rules, account_name: Option<&str>) -> String {
+    let propose = command!(on account_name, "quorate rules propose --no-handover --start TXID:VOUT --config FILE");
     format!(
-        "the account has no root coin yet: send a deposit to {}, and name that coin with \
-         `quorate rules propose --no-handover --start TXID:VOUT`",
+        "the account has no root coin yet: send a deposit to {}, and name that coin with {propose}",
         rules.chain().account
     )
 }
@@ -65,6 +65,7 @@ pub(crate) fn fee(account: &Account, payments: usize, deposits: usize, rate: u64
 pub(crate) struct Standing {
     pub(crate) demand: Demand,
     pub(crate) seen: Seen,
+    pub(crate) account_name: Option<String>,
 }
 
 impl Standing {
@@ -167,7 +168,7 @@ impl Standing {
         // An old work lacks the latest attempts, and an old scan may lack the root.
         (self.demand.owners.is_current && self.is_checked()).then_some(())?;
         match root_of(self.rules()) {
-            None => Some(no_root(self.rules())),
+            None => Some(no_root(self.rules(), self.account_name.as_deref())),
             Some(_) => self.trail()?.trouble(),
         }
     }
@@ -197,7 +198,7 @@ impl Standing {
         } else {
             return None;
         };
-        Some(Doubt { reason, detail })
+        Some(Doubt::new(reason, detail))
     }
 
     pub(crate) fn unknown_spends(&self) -> Vec<AttemptId> {
@@ -232,15 +233,20 @@ impl Standing {
             .history()
             .filter(|it| told.insert(script_of(it)))
             .filter_map(|rules| {
-                let (script, epoch, address) =
-                    (script_of(rules)?, rules.epoch(), &rules.chain().account);
+                let script = script_of(rules)?;
+                let address = &rules.chain().account;
+                let recover = command!(
+                    on self.account_name.as_deref(),
+                    "quorate chain recover plan --epoch {} --config FILE --to ADDRESS",
+                    rules.epoch()
+                );
                 let coins = scan.view.coins.values().filter(|it| {
                     it.script == script && it.spent.is_none() && it.satoshis >= NOTABLE
                 });
                 let sum = btc(coins.map(|it| it.satoshis).reduce(u64::saturating_add)?);
                 Some(format!(
                     "{sum} is at the old address {address}, from which the old keys can spend: move \
-                     it with `quorate chain recover plan --epoch {epoch} --config FILE --to ADDRESS`"
+                     it with {recover}"
                 ))
             });
         let dropped = scan.dropped_from.map(|height| {

@@ -110,7 +110,7 @@ fn decode(bytes: &[u8]) -> Option<Scan> {
 }
 
 pub(crate) fn read(dir: &Path) -> io::Result<Scan> {
-    let damaged = "it is damaged: run `quorate reconcile`, and the node will read the blocks again";
+    let damaged = "it is damaged";
     match std::fs::read(dir.join(FILE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Scan::default()),
         bytes => decode(&bytes?).ok_or_else(|| io::Error::new(ErrorKind::InvalidData, damaged)),

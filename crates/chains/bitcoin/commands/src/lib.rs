@@ -1,6 +1,5 @@
 //! The flags and checks of `quorate` that exist only for Bitcoin.
 
-use std::fmt::Display;
 use std::path::Path;
 
 pub use bitcoin::OutPoint;
@@ -9,7 +8,7 @@ use quorate_chain::ChainError;
 use quorate_chain_bitcoin::Rpc;
 pub use quorate_chain_bitcoin::descriptor;
 use quorate_http::Endpoint;
-use quorate_protocol::{Rules, TxId};
+use quorate_protocol::{Rules, TxId, command};
 
 /// Whether the rules can name this network.
 pub fn is_network(name: &str) -> bool {
@@ -36,11 +35,18 @@ pub fn only_these(coins: &[OutPoint]) -> Vec<(String, String)> {
 }
 
 /// The steps that give an account its first root, if it is on Bitcoin and has none.
-pub fn root_steps(rules: &Rules, config: &dyn Display) -> Vec<String> {
+pub fn root_steps(rules: &Rules, config: &Path) -> Vec<String> {
     let chain = rules.chain();
     if Account::of(rules).is_none() || !chain.start.is_empty() {
         return Vec::new();
     }
+    let propose = command!(
+        "quorate rules propose --no-handover --start TXID:VOUT --config {}",
+        config
+    );
+    // Without the id, a vote after the decision would be one on the next change.
+    let tx_id = TxId::rules(rules.epoch() + 1, 1);
+    let vote = command!("quorate rules vote {} --config {} --allow", tx_id, config);
     vec![
         format!(
             "No node is ready until the account has a root, which is the coin that its first \
@@ -49,15 +55,11 @@ pub fn root_steps(rules: &Rules, config: &dyn Display) -> Vec<String> {
             chain.account
         ),
         format!(
-            "When that coin has {} confirmations, the same trustee proposes it: quorate rules \
-             propose --no-handover --start TXID:VOUT --config {config}",
-            chain.confirmations
+            "When that coin has {} confirmations, the same trustee proposes it: {}",
+            chain.confirmations,
+            propose.line()
         ),
-        // Without the id, a vote after the decision would be one on the next change.
-        format!(
-            "Every trustee votes for the root: quorate rules vote {} --config {config} --allow",
-            TxId::rules(rules.epoch() + 1, 1)
-        ),
+        format!("Every trustee votes for the root: {}", vote.line()),
     ]
 }
 

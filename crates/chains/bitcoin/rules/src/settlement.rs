@@ -128,8 +128,8 @@ impl Multisig for Bitcoin {
         self.payments.output(value)?;
         self.root.map(drop).ok_or_else(|| {
             format!(
-                "the account has no root coin yet: send a deposit to {}, and name that coin with \
-                 `quorate rules propose --no-handover --start TXID:VOUT`",
+                "the account has no root coin yet: send a deposit to {}, and name that coin in \
+                 the rules with --start. `quorate info` shows the whole command",
                 self.address
             )
         })

@@ -14,7 +14,7 @@ use quorate_cosmos_rules::{
 };
 use quorate_protocol::attempt::{Attempt, Work};
 use quorate_protocol::multisig::SimulationKey;
-use quorate_protocol::{Rules, RulesDigest};
+use quorate_protocol::{Rules, RulesDigest, command};
 
 use crate::price::Prices;
 use crate::results::IncludedTx;
@@ -117,6 +117,8 @@ pub(crate) struct Cosmos {
     pub(crate) node: Arc<Node>,
     pub(crate) terms: Terms,
     pub(crate) is_command: bool,
+    /// The name that advised commands give to `--account`.
+    account_name: Option<String>,
     pub(crate) state: Mutex<State>,
     pub(crate) history: Mutex<History>,
     /// One search runs at a time, because it finds the neighbours of its sequence too.
@@ -141,6 +143,7 @@ impl Cosmos {
                 ceilings: settings.ceilings(setup.rules)?,
             },
             is_command,
+            account_name: remote.account_name().map(str::to_owned),
             state: Mutex::new(State {
                 prices: Prices::new(settings.gas_price, setup.rules),
                 ..State::default()
@@ -236,13 +239,17 @@ impl Cosmos {
                 } else {
                     0
                 };
-                left_behind.extend((units > dust.into()).then(|| {
-                    format!(
-                        "{} is at {address}, the account of epoch {epoch}: move it with `quorate chain \
-                         recover plan --epoch {epoch}`",
-                        format.amount(denom, units)
-                    )
-                }));
+                if units > dust.into() {
+                    let amount = format.amount(denom, units);
+                    let recover = command!(
+                        on self.account_name.as_deref(),
+                        "quorate chain recover plan --epoch {} --config FILE --to ADDRESS",
+                        epoch
+                    );
+                    left_behind.push(format!(
+                        "{amount} is at {address}, the account of epoch {epoch}: move it with {recover}"
+                    ));
+                }
             }
         }
         let state = &mut *self.state.lock();

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_chain::recovery::{NEW_ID_ADVICE, Recovery};
+use quorate_chain::recovery::{Recovery, new_id_advice};
 use quorate_chain::{
     Chain, ChainClient, ChainError, ChainProvider, Creation, Finding, Founding, KeySources,
     Location, NetworkProvider, Payer, Profile, Remote, Setup, Starts, check_keys,
@@ -69,7 +69,8 @@ impl ChainProvider for CosmosSettings {
         let runtime = runtime.map_err(|error| ChainError::Unavailable(error.to_string()))?;
         match runtime.block_on(Cosmos::open(self, setup)) {
             Err(why @ ChainError::OtherChain { .. }) => {
-                Err(ChainError::Settings(format!("{why}. {NEW_ID_ADVICE}")))
+                let advice = new_id_advice(self.remote.account_name());
+                Err(ChainError::Settings(format!("{why}. {advice}")))
             }
             opened => Ok(Arc::new(opened?)),
         }

@@ -31,9 +31,11 @@ pub(crate) struct BankRecovery<'a>(pub(crate) &'a CosmosSettings);
 impl BankRecovery<'_> {
     async fn connect(&self, plan: &Plan) -> Result<Node, RecoveryError> {
         match Node::connect(&self.0.remote, chain_id(plan)).await {
-            Err(ChainError::OtherChain { found, expected }) => {
-                Err(RecoveryError::OtherId { found, expected })
-            }
+            Err(ChainError::OtherChain { found, expected }) => Err(RecoveryError::OtherId {
+                found,
+                expected,
+                account_name: self.0.remote.account_name().map(str::to_owned),
+            }),
             node => Ok(node?),
         }
     }

@@ -26,46 +26,114 @@ use quorate_ethereum_rules::contracts::{COURIER, Contract, FALLBACK, MULTI_SEND,
 use quorate_ethereum_rules::repair::SafeState;
 use quorate_ethereum_rules::versions::{HANDLERS, PROXIES, SINGLETONS};
 use quorate_ethereum_rules::{ChainAddress, Owners, Safe, Word, abi, keccak};
-use quorate_protocol::Rules;
+use quorate_protocol::{Rules, command};
 use serde_json::{Value, json};
 
 use super::rpc::{Endpoints, RpcError};
 
-/// What is wrong, in one text, or `None` when all is good.
-pub(super) fn wrong(findings: &[Finding]) -> Option<String> {
-    let wrong = |finding: &Finding| {
-        let why = finding.is.as_ref().err()?;
-        Some(format!("{}: {why}", finding.what))
-    };
-    let wrong: Vec<_> = findings.iter().filter_map(wrong).collect();
-    (!wrong.is_empty()).then(|| wrong.join("; "))
+/// Why a node approves nothing for the account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct AccountFault {
+    pub(super) kind: FaultKind,
+    /// Everything that is wrong, in one human-readable text.
+    pub(super) detail: String,
 }
 
-/// Whether nothing is wrong except the owners and the threshold, which change with the rules.
-pub(super) fn differs_only_in_owners(findings: &[Finding]) -> bool {
-    let mut wrong = findings.iter().filter(|finding| finding.is.is_err());
-    wrong.all(|finding| ["owners", "threshold"].contains(&&*finding.what))
+/// The faults that the follower treats differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FaultKind {
+    /// The account's creation or adoption is in a block that is not final yet.
+    NotFinal,
+    /// Nothing is wrong except the owners or the threshold, which change with the rules.
+    OtherOwners,
+    /// The chain has undone a handover, so the account has earlier owners again.
+    Rewound,
+    Other,
 }
 
-/// The message for an account whose creation is not final yet. The follower matches on this text.
-pub(super) const NOT_FINAL: &str = "was created, but its block is not final yet: wait for finality";
+impl AccountFault {
+    pub(super) fn rewound(account_name: Option<&str>) -> Self {
+        let repair = command!(on account_name, "quorate chain repair --config FILE");
+        Self {
+            kind: FaultKind::Rewound,
+            detail: format!(
+                "the chain has undone a change of the rules, so the Safe has its earlier owners \
+                 again. The nodes send the undone transactions again, and approve nothing new \
+                 until those are final. If this lasts, run {repair}"
+            ),
+        }
+    }
+}
 
-/// The message for an account whose handover was undone. The follower matches on this text.
-pub(super) const REWOUND: &str = "the chain has undone a change of the rules, so the Safe has its \
-    earlier owners again. The nodes send the undone transactions again, and approve nothing new \
-    until those are final. If this lasts, run `quorate chain repair`";
+/// Whether the cluster has its account at a block.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Present,
+    /// Only a later block shows its creation or adoption.
+    NotFinal,
+    Missing,
+}
+
+/// The result of [`check`].
+pub(super) struct AccountCheck {
+    pub(super) findings: Vec<Finding>,
+    presence: Presence,
+    /// How many of the failed findings are about the owners or the threshold.
+    owner_faults: usize,
+}
+
+impl AccountCheck {
+    fn new(findings: Vec<Finding>, presence: Presence) -> Self {
+        Self {
+            findings,
+            presence,
+            owner_faults: 0,
+        }
+    }
+
+    /// What is wrong, or `None` when all is good.
+    pub(super) fn fault(&self) -> Option<AccountFault> {
+        let wrong = |finding: &Finding| {
+            let why = finding.is.as_ref().err()?;
+            Some(format!("{}: {why}", finding.what))
+        };
+        let wrong: Vec<_> = self.findings.iter().filter_map(wrong).collect();
+        if wrong.is_empty() {
+            return None;
+        }
+        let kind = if self.presence == Presence::NotFinal {
+            FaultKind::NotFinal
+        } else if wrong.len() == self.owner_faults {
+            FaultKind::OtherOwners
+        } else {
+            FaultKind::Other
+        };
+        Some(AccountFault {
+            kind,
+            detail: wrong.join("; "),
+        })
+    }
+}
+
+/// The message for an account whose creation is not final yet.
+const NOT_FINAL: &str = "was created, but its block is not final yet: wait for finality";
 
 /// A longer list of owners is not read, because it comes from a faulty endpoint.
 const MOST_OWNERS: usize = 1_024;
 
 /// What to do about owners or a threshold that differ from the rules. The rules that this node
 /// knows may be out of date, and then "correcting" the account would restore a removed key.
-const OTHER_OWNERS: &str = "If the rules were changed, this node has not read that change yet: \
-    let it catch up with the replicated log, and change nothing on the chain. If the chain \
-    has undone final blocks, run `quorate chain repair`. If the trustees have run \
-    `quorate safe leave`, this cluster can never pay again, so stop its nodes. Otherwise the \
-    owners signed a transaction outside Quorate: agree with the other trustees on what \
-    happened before anybody undoes it, and never make a removed trustee's key an owner again";
+fn advice_on_owners(account_name: Option<&str>) -> String {
+    let repair = command!(on account_name, "quorate chain repair --config FILE");
+    format!(
+        "If the rules were changed, this node has not read that change yet: let it catch up with \
+         the replicated log, and change nothing on the chain. If the chain has undone final \
+         blocks, run {repair}. If the trustees have run `safe leave`, this cluster can never pay \
+         again, so stop its nodes. Otherwise the owners signed a transaction outside Quorate: \
+         agree with the other trustees on what happened before anybody undoes it, and never make \
+         a removed trustee's key an owner again"
+    )
+}
 
 /// The storage of a Safe, which is the same in all supported versions.
 mod slot {
@@ -229,25 +297,29 @@ async fn is_published_handler(
 /// Whether the Safe of these rules was handed to their cluster.
 pub(super) async fn is_adopted(
     endpoints: &Endpoints,
-    (rules, safe): (&Rules, &Safe),
+    rules: &Rules,
+    safe: &Safe,
     at: &Value,
 ) -> Result<bool, RpcError> {
     let slot = adoption::mark(&rules.cluster_id()).slot(&safe.account);
     Ok(endpoints.storage(&COURIER.address, &slot, at).await? != [0; 32])
 }
 
-/// Checks what is special about an adopted Safe. Also returns whether it belongs to the cluster yet.
+/// Checks what is special about an adopted Safe.
 async fn check_adopted(
     endpoints: &Endpoints,
-    (rules, safe): (&Rules, &Safe),
+    rules: &Rules,
+    safe: &Safe,
     at: &Value,
-) -> Result<(Vec<Finding>, bool), RpcError> {
-    let (account, latest) = (&safe.account, json!("latest"));
-    if !is_adopted(endpoints, (rules, safe), at).await? {
+) -> Result<AccountCheck, RpcError> {
+    let account = &safe.account;
+    let latest = json!("latest");
+    if !is_adopted(endpoints, rules, safe, at).await? {
         // The handover uses two nonces. This is read first, so that it is not mistaken for another.
         let next = nonce(endpoints, account, &latest).await?;
         let has_moved = safe.adopted_at.is_some_and(|first| next > first - 2);
-        let why = match is_adopted(endpoints, (rules, safe), &latest).await? {
+        let is_adopted_now = is_adopted(endpoints, rules, safe, &latest).await?;
+        let why = match is_adopted_now {
             true => format!("its marker {NOT_FINAL}"),
             false if has_moved => format!(
                 "the owners of {account} have used the nonce of the handover for something else, so \
@@ -255,10 +327,16 @@ async fn check_adopted(
                  docs/operate/move-from-a-safe.md"
             ),
             false => format!(
-                "the owners of {account} have not handed it to this cluster yet: see `quorate safe adopt`"
+                "the owners of {account} have not handed it to this cluster yet: see `quorate safe adopt --help`"
             ),
         };
-        return Ok((vec![Finding::new("adoption", Err(why))], false));
+        let presence = if is_adopted_now {
+            Presence::NotFinal
+        } else {
+            Presence::Missing
+        };
+        let findings = vec![Finding::new("adoption", Err(why))];
+        return Ok(AccountCheck::new(findings, presence));
     }
     let is = version(endpoints, account, at).await?;
     let guard = match endpoints
@@ -278,17 +356,25 @@ async fn check_adopted(
         ),
         Finding::new("module guard", guard),
     ];
-    Ok((findings, true))
+    Ok(AccountCheck::new(findings, Presence::Present))
 }
 
-/// Checks the code of a Safe that Quorate creates. Also returns whether it exists.
+/// Checks the code of a Safe that Quorate creates.
 async fn check_created(
     endpoints: &Endpoints,
     account: &ChainAddress,
     at: &Value,
-) -> Result<(Vec<Finding>, bool), RpcError> {
-    let (slot, mut findings) = (abi::number(slot::SINGLETON), Vec::new());
+) -> Result<AccountCheck, RpcError> {
+    let slot = abi::number(slot::SINGLETON);
+    let mut findings = Vec::new();
     let singleton = endpoints.storage(account, &slot, at).await?;
+    let presence = if singleton != [0; 32] {
+        Presence::Present
+    } else if endpoints.storage(account, &slot, &json!("latest")).await? != [0; 32] {
+        Presence::NotFinal
+    } else {
+        Presence::Missing
+    };
     let is = match singleton {
         word if word == abi::address(&SAFE.address) => Ok(format!("{account}, a Safe 1.4.1")),
         // The Safe's app offers this migration on Layer 2 networks, whose indexer needs it.
@@ -299,17 +385,13 @@ async fn check_created(
         word if word != [0; 32] => Err(format!(
             "{account} is not a Safe 1.4.1 any more, because its owners changed its code outside Quorate. Agree with the other trustees on moving its money to a new account"
         )),
-        _ => Err(
-            match endpoints.storage(account, &slot, &json!("latest")).await? == [0; 32] {
-                true => {
-                    format!("{account} does not exist yet: create it with `quorate safe create`")
-                }
-                false => format!("{account} {NOT_FINAL}"),
-            },
-        ),
+        _ if presence == Presence::NotFinal => Err(format!("{account} {NOT_FINAL}")),
+        _ => Err(format!(
+            "{account} does not exist yet: create it with `quorate safe create --config FILE`"
+        )),
     };
     findings.push(Finding::new("account", is));
-    Ok((findings, singleton != [0; 32]))
+    Ok(AccountCheck::new(findings, presence))
 }
 
 /// The account at a block, for a cluster in this epoch. Returns `None` if it is not a valid Safe.
@@ -364,7 +446,7 @@ pub(super) async fn code_of(
              chain"
         )),
         false if *contract == COURIER => Err(format!(
-            "missing at {at}: deploy it with `quorate safe create`. If you already did, wait \
+            "missing at {at}: deploy it with `quorate safe create --config FILE`. If you already did, wait \
              until that transaction is final"
         )),
         false => Err(format!(
@@ -378,10 +460,11 @@ pub(super) async fn code_of(
 pub(super) async fn check(
     endpoints: &Endpoints,
     rules: &Rules,
+    account_name: Option<&str>,
     at: &Value,
-) -> Result<Vec<Finding>, RpcError> {
+) -> Result<AccountCheck, RpcError> {
     let Some(safe) = rules.safe() else {
-        return Ok(Vec::new());
+        return Ok(AccountCheck::new(Vec::new(), Presence::Missing));
     };
     let account = safe.account;
     let read = async |slot: Word| endpoints.storage(&account, &slot, at).await;
@@ -391,13 +474,14 @@ pub(super) async fn check(
         .map(|contract| code_of(endpoints, contract, at));
     let mut findings = try_join_all(codes).await?;
 
-    let (own, is_there) = match safe.adopted_at {
-        Some(_) => check_adopted(endpoints, (rules, safe), at).await?,
+    let own = match safe.adopted_at {
+        Some(_) => check_adopted(endpoints, rules, safe, at).await?,
         None => check_created(endpoints, &account, at).await?,
     };
-    findings.extend(own);
-    if !is_there {
-        return Ok(findings);
+    findings.extend(own.findings);
+    let presence = own.presence;
+    if presence != Presence::Present {
+        return Ok(AccountCheck::new(findings, presence));
     }
 
     let members = rules.members().filter_map(|member| {
@@ -418,17 +502,19 @@ pub(super) async fn check(
         .map(|((who, owner), _)| format!("{who} ({owner})"))
         .collect();
     let count = number_in(&count).unwrap_or(u64::MAX);
+    let advice = advice_on_owners(account_name);
     let is = match (&*missing, count == members.len() as u64) {
         ([], true) => Ok(format!("the {count} members")),
         ([], false) => Err(format!(
-            "the account has {count}, and only {} of them are members. {OTHER_OWNERS}",
+            "the account has {count}, and only {} of them are members. {advice}",
             members.len()
         )),
         (missing, _) => Err(format!(
-            "the account's owners do not include {}. {OTHER_OWNERS}",
+            "the account's owners do not include {}. {advice}",
             missing.join(", ")
         )),
     };
+    let mut owner_faults = usize::from(is.is_err());
     findings.push(Finding::new("owners", is));
 
     let words = [
@@ -439,16 +525,21 @@ pub(super) async fn check(
     ];
     let words = try_join_all(words.map(read)).await?;
     let [threshold, guard, module, fallback] = &*words else {
-        return Ok(findings);
+        return Ok(AccountCheck {
+            findings,
+            presence,
+            owner_faults,
+        });
     };
     let t = rules.threshold() as u64;
     let is = match number_in(threshold) {
         Some(found) if found == t => Ok(t.to_string()),
         found => Err(format!(
-            "it is {}, and this node's rules say {t}. {OTHER_OWNERS}",
+            "it is {}, and this node's rules say {t}. {advice}",
             found.unwrap_or(u64::MAX)
         )),
     };
+    owner_faults += usize::from(is.is_err());
     findings.push(Finding::new("threshold", is));
     let is = match *guard == [0; 32] {
         true => Ok("none".to_owned()),
@@ -477,7 +568,11 @@ pub(super) async fn check(
         )),
     };
     findings.push(Finding::new("fallback handler", is));
-    Ok(findings)
+    Ok(AccountCheck {
+        findings,
+        presence,
+        owner_faults,
+    })
 }
 
 /// Where a mapping keeps what belongs to an address.

@@ -60,7 +60,7 @@ pub async fn is_adopted(
     rules: &Rules,
     safe: &Safe,
 ) -> Result<bool, RpcError> {
-    account::is_adopted(endpoints, (rules, safe), &json!("latest")).await
+    account::is_adopted(endpoints, rules, safe, &json!("latest")).await
 }
 
 /// Whether the courier is deployed. Without it an adoption succeeds, but leaves no marker.

@@ -104,6 +104,7 @@ impl Ethereum {
                 &safe,
                 wallet,
                 options.max_fee_gwei,
+                options.account_name.clone(),
             )
         });
         let demand = Arc::new(Demand::default());
@@ -114,6 +115,7 @@ impl Ethereum {
             options.data_dir.as_deref(),
             demand.clone(),
             options.requests.idle_gap(),
+            options.account_name.clone(),
         )
         .map_err(ChainError::Settings)?;
         let view = follower.view();
@@ -261,7 +263,7 @@ impl Monitor for Ethereum {
             .account
             .as_ref()
             .and_then(|account| account.as_ref().err());
-        let account = account.map(|why| Trouble::new(TroubleKind::AccountWrong, why));
+        let account = account.map(|fault| Trouble::new(TroubleKind::AccountWrong, &fault.detail));
         // A node that has not checked its account yet must not appear ready.
         let unread = view.looked.is_none().then(|| {
             let why = "the chain has not been read since this node started: wait";
@@ -356,7 +358,7 @@ impl ContractAccount for Ethereum {
                     .map_err(|e| ChainError::Key(e.to_string()))?;
                 Ok(signed.to_vec())
             }
-            (_, Some(Err(why))) => Err(ChainError::Account(why)),
+            (_, Some(Err(fault))) => Err(ChainError::Account(fault.detail)),
             (why, None) => {
                 let why = why.map_or("the account has not been checked yet".into(), |why| {
                     why.detail

@@ -79,8 +79,8 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
             "log queries",
             logs(&endpoints, safe, &last).await,
         ));
-        match account::check(&endpoints, rules, &at).await {
-            Ok(of_account) => findings.extend(of_account),
+        match account::check(&endpoints, rules, options.account_name.as_deref(), &at).await {
+            Ok(of_account) => findings.extend(of_account.findings),
             Err(error) => findings.push(Finding::new("account", Err(error.to_string()))),
         }
     }
@@ -94,7 +94,14 @@ pub async fn check_chain(options: &Options) -> Result<Vec<Finding>, ChainError> 
         Some(signer) => {
             let wallet = GasWallet::new(endpoints.clone(), signer.clone(), safe.chain_id);
             let owners = tokio::sync::watch::channel(rules.clone().into()).1;
-            let terms = Terms::new(owners, &options.node_id, safe, wallet, options.max_fee_gwei);
+            let terms = Terms::new(
+                owners,
+                &options.node_id,
+                safe,
+                wallet,
+                options.max_fee_gwei,
+                options.account_name.clone(),
+            );
             let found = delivery(&terms, network, first.ok()).await;
             let failed = |error: RpcError| vec![Finding::new("gas wallet", Err(error.to_string()))];
             findings.extend(found.unwrap_or_else(failed));

@@ -416,6 +416,7 @@ mod tests {
             approver: None,
             wallet: Some(key.unwrap().into()),
             max_fee_gwei: 100,
+            account_name: None,
             requests: Default::default(),
         }
     }

@@ -129,9 +129,6 @@ impl Deliverer {
     }
 }
 
-/// The advice for a blocked nonce that `give-up` cannot free.
-const REPAIR: &str = "If the chain has undone final blocks, run `quorate chain repair` instead";
-
 /// A transaction that succeeded in a simulation.
 struct Offer {
     bundle: Bundle,
@@ -399,9 +396,10 @@ impl Worker {
             )),
             GasError::Refused(_) | GasError::TooLarge { .. } => blocked(format!(
                 "what was approved for the account's nonce {nonce} is not sent, and all payments \
-                 behind it wait, because {error}. To cancel it, {} operators run `quorate give-up`. \
-                 {REPAIR}",
-                self.terms.threshold()
+                 behind it wait, because {error}. To cancel it, {} operators run {}. {}",
+                self.terms.threshold(),
+                self.terms.give_up_command(),
+                self.terms.repair_advice()
             )),
         };
         let terms = &self.terms;
@@ -501,12 +499,15 @@ impl Worker {
             && let Some(Refused { kind, words, times }) = self.queue.refused()
             && *times > 1
         {
-            let words = words.trim_end_matches(kind.advice()).trim_end_matches(". ");
-            troubles.push(refused(format!(
+            let mut detail = format!(
                 "the endpoint has not taken this node's last {times} transactions: {words}. The \
-                 node keeps trying, and other nodes deliver in their turn. {}",
-                kind.advice()
-            )));
+                 node keeps trying, and other nodes deliver in their turn"
+            );
+            // The pool of endpoints gives the remedy for an endpoint that does not answer.
+            if *kind != Refusal::Unanswered {
+                detail += &format!(". {}", kind.advice());
+            }
+            troubles.push(refused(detail));
         }
         if let Some(fees) = self.queue.lingering(head)
             && waits
@@ -526,8 +527,10 @@ impl Worker {
             troubles.push(blocked(format!(
                 "{} approved payments wait for the payment with nonce {nonce}, which {t} trustees \
                  have not approved yet. They continue when {t} of the trustees' nodes run, or \
-                 when {t} operators cancel that payment with `quorate give-up`. {REPAIR}",
-                self.queue.waiting(head)
+                 when {t} operators cancel that payment with {}. {}",
+                self.queue.waiting(head),
+                self.terms.give_up_command(),
+                self.terms.repair_advice()
             )));
         }
         if let Some(futile) = self.queue.futile(head)

@@ -12,6 +12,7 @@
 
 pub(super) mod pace;
 pub(super) mod trail;
+mod view;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -21,14 +22,15 @@ use std::{fs, io};
 
 use quorate_crypto::file::{self, PUBLIC};
 use quorate_ethereum_rules::Safe;
-use quorate_protocol::Rules;
+use quorate_protocol::{Rules, command};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use self::pace::{Demand, Steps};
-use self::trail::{Reading, Trail};
+use self::trail::Reading;
+pub(super) use self::view::View;
 use super::Head;
-use super::account::{self, NOT_FINAL, REWOUND, nonce_slot, number_in};
+use super::account::{self, AccountFault, FaultKind, nonce_slot, number_in};
 use super::blocks::{self, Header, LeftOut, away, by_hash};
 use super::encoding::{Bytes, Quantity, data};
 use super::network::Network;
@@ -54,38 +56,12 @@ const RETRIES: [u64; 3] = [1, 2, 8];
 /// The file in a node's data directory that holds the last final block that it accepted.
 const FILE: &str = "final-block.json";
 
-/// What this node knows of the chain.
-#[derive(Clone, Debug, Default)]
-pub(super) struct View {
-    /// When the last look ended.
-    pub(super) looked: Option<Instant>,
-    pub(super) latest: Option<Header>,
-    /// The account's next nonce at the latest block.
-    pub(super) nonce: u64,
-    /// The block that the endpoints call final.
-    pub(super) finalized: Option<Header>,
-    /// The newest final block at which the account's nonce is known.
-    pub(super) last: Option<Reading>,
-    /// Readings of final blocks, which are certain.
-    pub(super) finals: Trail,
-    /// Readings of latest blocks, which are closer together but may have been undone.
-    pub(super) recent: Trail,
-    /// Why nothing is observed now.
-    pub(super) unsure: Option<Trouble>,
-    /// What is wrong with the account, once that is known.
-    pub(super) account: Option<Result<(), String>>,
-    pub(super) block_seconds: f64,
-    pub(super) finality_seconds: f64,
-    /// The account's balance at the latest block, in wei.
-    pub(super) balance: Option<u128>,
-    /// What else is wrong.
-    pub(super) troubles: Vec<Trouble>,
-}
-
 pub(super) struct Follower {
     endpoints: Arc<Endpoints>,
     owners: watch::Receiver<Ownership>,
     safe: Safe,
+    /// See [`crate::Options::account_name`].
+    account_name: Option<String>,
     /// Where the last final block is stored.
     file: Option<PathBuf>,
     demand: Arc<Demand>,
@@ -136,10 +112,11 @@ pub(crate) fn forget_final_block(data_dir: &Path) -> io::Result<()> {
     }
 }
 
-fn read(file: &Path) -> Result<Option<Reading>, String> {
+fn read(file: &Path, account_name: Option<&str>) -> Result<Option<Reading>, String> {
     let damaged = |error| {
         let file = file.display();
-        format!("{file} is damaged ({error}): stop the node and run `quorate reconcile`")
+        let reconcile = command!(on account_name, "quorate reconcile --config FILE");
+        format!("{file} is damaged ({error}): stop the node and run {reconcile}")
     };
     match fs::read(file) {
         Ok(bytes) => serde_json::from_slice(&bytes).map_err(damaged).map(Some),
@@ -157,10 +134,15 @@ impl Follower {
         data_dir: Option<&Path>,
         demand: Arc<Demand>,
         idle_gap: Duration,
+        account_name: Option<String>,
     ) -> Result<Self, String> {
         let file = data_dir.map(|dir| dir.join(FILE));
+        let last = match &file {
+            Some(file) => read(file, account_name.as_deref())?,
+            None => None,
+        };
         let mut view = View {
-            last: file.as_deref().map(read).transpose()?.flatten(),
+            last,
             ..View::default()
         };
         view.last.inspect(|last| view.finals.note(*last));
@@ -168,6 +150,7 @@ impl Follower {
             endpoints,
             owners,
             safe,
+            account_name,
             file,
             demand,
             idle_gap,
@@ -208,10 +191,8 @@ impl Follower {
                 self.demand.hurry();
             }
             // The wait for a new account ends by itself, and its operator is watching.
-            if view
-                .account
-                .as_ref()
-                .is_some_and(|account| account.as_ref().is_err_and(|why| why.contains(NOT_FINAL)))
+            if let Some(Err(fault)) = &view.account
+                && fault.kind == FaultKind::NotFinal
             {
                 self.demand.want(None);
             }
@@ -268,9 +249,8 @@ impl Follower {
         if !view.is_broken() {
             view.unsure = unsure;
         }
-        let left_out = left_out.into_iter().map(|(host, why)| {
-            let why = why.trim_start_matches(&format!("endpoint {host}: "));
-            let detail = format!("{host} is left out: {why}");
+        let left_out = left_out.into_values().map(|why| {
+            let detail = format!("an endpoint is left out: {why}");
             Trouble::new(TroubleKind::EndpointLeftOut, detail)
         });
         let stale = view.latest.as_ref().and_then(blocks::stale);
@@ -378,18 +358,17 @@ impl Follower {
 
     /// Whether the account is as the rules require. Returns `None` while the chain and this
     /// node's rules may simply be at different points of a change of owners.
-    async fn check(&self, at: &Value) -> Result<Option<Result<(), String>>, RpcError> {
+    async fn check(&self, at: &Value) -> Result<Option<Result<(), AccountFault>>, RpcError> {
         let Ownership {
             rules,
             next,
             is_current,
         } = self.owners.borrow().clone();
-        let findings = account::check(&self.endpoints, &rules, at).await?;
-        let Some(why) = account::wrong(&findings) else {
+        let Some(fault) = self.fault(&rules, at).await? else {
             return Ok(Some(Ok(())));
         };
         // A node that lost its disk knows only the genesis until it has read the log again.
-        if !is_current && account::differs_only_in_owners(&findings) {
+        if !is_current && fault.kind == FaultKind::OtherOwners {
             return Ok(None);
         }
         if let Some(next) = next
@@ -403,18 +382,24 @@ impl Follower {
         {
             return Ok(None);
         }
-        if rules.previous().is_some() && account::differs_only_in_owners(&findings) {
+        if rules.previous().is_some() && fault.kind == FaultKind::OtherOwners {
             let nonce = account::nonce(&self.endpoints, &self.safe.account, at).await?;
             if *rules.at_nonce(nonce) != rules {
-                return Ok(Some(Err(REWOUND.into())));
+                let rewound = AccountFault::rewound(self.account_name.as_deref());
+                return Ok(Some(Err(rewound)));
             }
         }
-        Ok(Some(Err(why)))
+        Ok(Some(Err(fault)))
     }
 
     async fn fits(&self, rules: &Rules, at: &Value) -> Result<bool, RpcError> {
-        let findings = account::check(&self.endpoints, rules, at).await?;
-        Ok(account::wrong(&findings).is_none())
+        Ok(self.fault(rules, at).await?.is_none())
+    }
+
+    async fn fault(&self, rules: &Rules, at: &Value) -> Result<Option<AccountFault>, RpcError> {
+        let account_name = self.account_name.as_deref();
+        let checked = account::check(&self.endpoints, rules, account_name, at).await?;
+        Ok(checked.fault())
     }
 
     /// Accepts a final block, if the one that was accepted before is still in the chain. `tip`
@@ -428,11 +413,12 @@ impl Follower {
     ) -> Result<(), Trouble> {
         if let Some(last) = view.last {
             if !self.is_in_chain(of, block, &last).await? {
+                let account_name = self.account_name.as_deref();
+                let reconcile = command!(on account_name, "quorate reconcile --config FILE");
                 let why = format!(
                     "block {} was final, but has been replaced by a different block, so nothing \
                      is observed, approved or sent. Compare with another endpoint and ask your \
-                     endpoint's operator what happened; then stop the node and run `quorate \
-                     reconcile`",
+                     endpoint's operator what happened; then stop the node and run {reconcile}",
                     last.number
                 );
                 return Err(Trouble::new(TroubleKind::FinalityBroken, why));
@@ -553,7 +539,8 @@ impl Follower {
         let step = self.steps.at(Instant::now(), latest.number.0);
         // Removed keys own a rewound Safe, so its handover must be sent again quickly.
         let wrong = view.account.as_ref()?.as_ref().err();
-        let may_send = view.unsure.is_none() && wrong.is_none_or(|why| why == REWOUND);
+        let may_send =
+            view.unsure.is_none() && wrong.is_none_or(|fault| fault.kind == FaultKind::Rewound);
         may_send.then(|| Head {
             number: latest.number.0,
             step,
@@ -569,62 +556,4 @@ fn block_seconds(from: &Header, to: &Header) -> Option<f64> {
     let blocks = to.number.0.saturating_sub(from.number.0);
     let seconds = to.timestamp.0.saturating_sub(from.timestamp.0);
     (blocks > 0 && from.number.0 > 0).then(|| seconds as f64 / blocks as f64)
-}
-
-impl View {
-    fn is_unsure(&self, kind: TroubleKind) -> bool {
-        self.unsure
-            .as_ref()
-            .is_some_and(|trouble| trouble.kind == kind)
-    }
-
-    fn is_away(&self) -> bool {
-        self.is_unsure(TroubleKind::Away)
-    }
-
-    fn is_broken(&self) -> bool {
-        self.is_unsure(TroubleKind::FinalityBroken)
-    }
-
-    /// The account's next nonce at the final block.
-    fn final_nonce(&self) -> Option<u64> {
-        self.last.map(|last| last.nonce)
-    }
-
-    fn tell_change(&self, now: &Self) {
-        let kind = |view: &Self| view.unsure.as_ref().map(|unsure| unsure.kind);
-        match &now.unsure {
-            _ if kind(self) == kind(now) => {}
-            Some(Trouble { kind, detail }) => {
-                // Manual: The node cannot rely on its view of the chain at the moment, so it
-                // confirms no payment. The event gives the reason.
-                tracing::warn!(
-                    ?kind,
-                    why = detail,
-                    "chain.unsure: no payment is observed until the chain can be read reliably"
-                );
-            }
-            // Manual: The node can rely on its view of the chain again.
-            None => tracing::info!("chain.sure: the chain can be read reliably again"),
-        }
-        match &now.account {
-            Some(Err(why)) if self.account != now.account => {
-                // Manual: The paying account does not match the rules, so the node signs and sends
-                // no payment.
-                tracing::warn!(
-                    why,
-                    "chain.account_wrong: the paying account does not match the rules, so nothing \
-                     is approved or sent"
-                );
-            }
-            Some(Ok(())) if self.account != now.account => {
-                // Manual: The paying account matches the rules, so the node signs payments.
-                tracing::info!(
-                    "chain.account_good: the paying account matches the rules, so payments are \
-                     approved"
-                );
-            }
-            _ => {}
-        }
-    }
 }

@@ -118,6 +118,8 @@ pub struct Options {
     pub rules: Arc<Rules>,
     /// This node.
     pub node_id: NodeId,
+    /// The account's name in advised commands, if the trustee has several accounts.
+    pub account_name: Option<String>,
     /// The endpoints, in order of preference. An `https` endpoint must support TLS 1.3.
     pub endpoints: Vec<Endpoint>,
     /// CA certificates of the endpoints; the system's without it.

@@ -42,7 +42,7 @@ pub(super) async fn safe_at(
     found.ok_or_else(|| CreateError::Missing {
         name: "account",
         why: format!(
-            "{} is not a valid Safe: run `quorate chain check`",
+            "{} is not a valid Safe: run `quorate chain check --config FILE`",
             safe.account
         ),
     })

@@ -40,7 +40,7 @@ pub const CLIENT: ChainClient = ChainClient {
         needs_endpoint: false,
         signs_digests: false,
         gas_money: Some("ether for a few days of gas"),
-        creation: Creation::Command("safe create"),
+        creation: Creation::Safe,
         test_units: 0,
     }),
 };
@@ -99,6 +99,7 @@ impl EthereumSettings {
         Options {
             rules: setup.rules.clone(),
             node_id: setup.node_id.clone(),
+            account_name: self.remote.account_name().map(str::to_owned),
             endpoints: self.remote.endpoints.clone(),
             ca_path: self.remote.ca_path.clone(),
             data_dir: setup.data_dir.map(Path::to_owned),

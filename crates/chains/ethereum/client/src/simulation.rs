@@ -57,7 +57,7 @@ pub async fn simulate_call(
     safe: &Safe,
     call: &Call,
 ) -> Result<Option<Doubt>, RpcError> {
-    let doubt = |reason, detail| Ok(Some(Doubt { reason, detail }));
+    let doubt = |reason, detail: String| Ok(Some(Doubt::new(reason, detail)));
     let network = network(endpoints, safe).await?;
     if !call.data.is_empty() && endpoints.code(&call.to, &json!("latest")).await?.is_empty() {
         let to = call.to;

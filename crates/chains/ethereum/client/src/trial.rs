@@ -7,6 +7,9 @@
 
 use std::collections::BTreeSet;
 
+use quorate_protocol::message::Message;
+use quorate_protocol::compose;
+use quorate_protocol::wire::InputOption;
 use quorate_chain::rpc::Meaning;
 use quorate_chain::{Change, Doubt, Trial};
 use quorate_ethereum_rules::abi::{self, Arg};
@@ -163,13 +166,12 @@ pub(super) async fn try_calls(
     }
     if let Some(needs) = trial.gas.filter(|it| *it > signed_gas(gas)) {
         let advice = match needs > *CALL_GAS.end() {
-            true => format!("No batch can have that much. {SPLIT_ADVICE}"),
-            false => format!(
-                "Request them again with --gas {}",
+            true => format!("No batch can have that much. {SPLIT_ADVICE}").into(),
+            false => compose!("Request them again with ", Message::input(InputOption::Gas), " ",
                 (needs + needs / 2).min(*CALL_GAS.end())
             ),
         };
-        let why = format!("the calls take about {needs} gas, but get only {gas}. {advice}");
+        let why = compose!(format!("the calls take about {needs} gas, but get only {gas}. "), advice);
         trial.failure = Some(Doubt::new(Finding::GasTooSmall, why));
     }
     let records = match records {
@@ -201,15 +203,15 @@ pub(super) async fn try_calls(
             return Ok(trial);
         } else if is_standard(call) && record.number() == Some(0) {
             let why = format!(
-                "call {number}: {to} answers \"false\", so this call would do nothing while the others take effect"
+                "{to} answers \"false\", so this call would do nothing while the others take effect"
             );
-            trial.failure = Some(Doubt::new(Finding::AnswersFalse, why));
+            trial.failure = Some(Doubt::new(Finding::AnswersFalse, Message::of_call(number, why)));
             return Ok(trial);
         } else if !record.has_code && !call.data.is_empty() {
             let why = format!(
-                "call {number}: there is no contract at {to}, so the call would do nothing"
+                "there is no contract at {to}, so the call would do nothing"
             );
-            trial.warnings.push(Doubt::new(Finding::NoContract, why));
+            trial.warnings.push(Doubt::new(Finding::NoContract, Message::of_call(number, why)));
         }
     }
     if let Some(tokens) = tokens {
@@ -305,7 +307,7 @@ async fn changes(
                 after: after.unwrap_or(0),
             })
         });
-    let mut scope = "Your node has compared the account's ether, its balances of the called contracts and of \
+    let mut scope = "Quorate has compared the account's ether, its balances of the called contracts and of \
         the tokens in your address book, and the allowances that the calls name. Nothing else was compared, and \
         a contract can act differently later".to_owned();
     if is_cut {

@@ -17,6 +17,7 @@ use quorate_ethereum_rules::adoption::{self, Controls};
 use quorate_ethereum_rules::{ChainAddress, SafeRules as _};
 use quorate_node::Config;
 use quorate_protocol::Rules;
+use quorate_protocol::command;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -29,7 +30,7 @@ Examples:
   quorate safe adopt --config alice.toml                  the first trustee
   quorate safe adopt --config bob.toml --file adoption.json --remove-modules-and-guards
 
-The cluster must have been set up with `quorate setup invite --safe ADDRESS`. Every trustee runs
+The cluster must have been set up with the flag --safe of `quorate setup invite`. Every trustee runs
 this command once, and sends the file of signatures to the next. The last one gets a Transaction
 Builder file, which the Safe's owners execute. Nothing changes on the Safe before that.
 docs/operate/move-from-a-safe.md has all steps.";
@@ -122,7 +123,7 @@ pub async fn for_invitation(
     }
     show(&endpoints, &account, &found, 0, out).await?;
     for it in obstacles(&found.controls) {
-        out.note(format!("warning: {it}. Quorate cannot keep it, and `quorate safe adopt` removes it only if it is told to"));
+        out.note(format!("warning: {it}. Quorate cannot keep it, and `safe adopt` removes it only if it is told to"));
     }
     out.line(format!(
         "The owners must hand the Safe over with its nonce {nonce}. Tell them now to use that nonce for nothing else, \
@@ -228,7 +229,7 @@ pub(super) async fn run(
     let (rules, safe) = (known.first(), super::safe_of(known)?);
     let acceptance = adoption::acceptance(rules).ok_or_else(|| {
         Failure::usage("this cluster creates a Safe of its own, so it cannot adopt one")
-            .hint("set up a cluster with `quorate setup invite --safe ADDRESS`")
+            .hint("set up a new cluster as docs/operate/move-from-a-safe.md describes")
     })?;
     let report = |mut json: Value, status: &str, missing: usize, text: String| {
         (json["status"], json["missing_signatures"], json["message"]) =
@@ -244,17 +245,18 @@ pub(super) async fn run(
         .map_err(unavailable)?
     {
         let found = read_safe(&options, known).await.map_err(Failure::failed)?;
+        let check = command!("quorate chain check --config {}", args.config);
         if !found.is_owned_by(known) {
             let message = format!(
                 "this cluster has adopted {}, but the Safe has other owners now",
                 safe.account
             );
-            return Err(Failure::named("OTHER_OWNERS", message).hint(
-                "after `quorate safe leave`, only a new cluster can adopt it. Otherwise run `quorate chain check`",
-            ));
+            return Err(Failure::named("OTHER_OWNERS", message).hint(format!(
+                "after `safe leave`, only a new cluster can adopt it. Otherwise run {check}"
+            )));
         }
         let text = format!(
-            "The owners have handed {} to this cluster. `quorate chain check` passes once that is final.",
+            "The owners have handed {} to this cluster. {check} passes once that is final.",
             safe.account
         );
         return report(

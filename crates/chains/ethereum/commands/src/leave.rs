@@ -15,6 +15,7 @@ use quorate_ethereum_rules::{ChainAddress, Owners, Safe};
 use quorate_node::Config;
 use quorate_node::offline::repair::own_state;
 use quorate_protocol::Rules;
+use quorate_protocol::command;
 use quorate_protocol::rules::MAX_MEMBERS;
 use serde::{Deserialize, Serialize};
 
@@ -119,11 +120,19 @@ fn new_owners(args: &LeaveArgs, safe: &Safe) -> Outcome<Owners> {
 async fn check_settled(config: &Config, found: &SafeState, out: Out) -> Outcome {
     let state = read_log(own_state(config.clone()), out).await;
     match state.ok().filter(|it| it.revision() > 0) {
-        Some(state) if state.reserved_nonces().contains(&found.nonce) => Err(Failure::named(
-            "UNSETTLED",
-            format!("the Safe has not used {} yet", nonce_in_words(found.nonce, Some(&state))),
-        )
-        .hint("let the nodes send it, or end it with `quorate give-up`, and repeat this command. Nothing was signed")),
+        Some(state) if state.reserved_nonces().contains(&found.nonce) => {
+            let account = config.accounts.as_ref().map(|accounts| &*accounts.name);
+            let tx_id = state
+                .reserved_for(found.nonce)
+                .map_or("TX".to_owned(), |tx_id| tx_id.to_string());
+            let nonce = nonce_in_words(found.nonce, Some(&state));
+            let why = format!("the Safe has not used {nonce} yet");
+            Err(Failure::named("UNSETTLED", why).hint(format!(
+                "let the nodes send it, or end it with {}, and repeat this command. Nothing was \
+                 signed",
+                command!(on account, "quorate give-up {}", tx_id)
+            )))
+        }
         Some(_) => Ok(()),
         None => {
             out.note("warning: this node has no copy of the replicated log that can be read, so it is not known whether decided payments still wait. They are not made once the Safe has other owners");

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use quorate_chain_ethereum::{CreationOutcome, create_account, creation_calls};
 use quorate_node::Config;
 use quorate_protocol::Rules;
+use quorate_protocol::command;
 use serde_json::{Value, json};
 
 use quorate_console::failure::{Exit, Failure, Outcome};
@@ -109,8 +110,10 @@ async fn create(
     }
     if safe.adopted_at.is_some() {
         return Err(
-            Failure::usage("this cluster adopts a Safe that exists already")
-                .hint("run `quorate safe adopt`"),
+            Failure::usage("this cluster adopts a Safe that exists already").hint(format!(
+                "run {}",
+                command!("quorate safe adopt --config {}", path)
+            )),
         );
     }
     let options = super::options(&config, &rules).await?;
@@ -131,10 +134,9 @@ async fn create(
         safe.account, safe.chain_id
     ));
     out.line(format!(
-        "Next, each trustee starts its node and runs `quorate chain check --config \
-         {}`. Send money to the account only after that check passes. On Ethereum, a new account \
-         becomes final after about 15 minutes",
-        path.display()
+        "Next, each trustee starts its node and runs {}. Send money to the account only after \
+         that check passes. On Ethereum, a new account becomes final after about 15 minutes",
+        command!("quorate chain check --config {}", path)
     ));
     Ok(())
 }

@@ -33,7 +33,9 @@ pub struct Call {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The value is a number, but this cluster votes on calls.
-    #[error("this cluster votes on payments and calls, not on numbers: see `quorate vote --call`")]
+    #[error(
+        "this cluster votes on payments and calls, not on numbers: see --call in `quorate vote --help`"
+    )]
     Number,
     /// The value is bytes, but this cluster votes on numbers.
     #[error("this cluster votes on numbers, which it passes to {0}: vote for a number")]

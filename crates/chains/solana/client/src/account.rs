@@ -2,7 +2,7 @@
 
 use quorate_chain::rpc::RpcError;
 use quorate_chain::{ChainError, Finding};
-use quorate_protocol::Rules;
+use quorate_protocol::{Rules, command};
 use quorate_signer::AccountKey;
 use quorate_solana_rules::steps::{self, MINT_BYTES, MULTISIG_BYTES};
 use quorate_solana_rules::{Account, Payment, Pubkey, Stored, TOKEN, WRAPPED_SOL};
@@ -34,10 +34,14 @@ impl Fault {
         }
     }
 
-    pub(crate) fn advice(self) -> String {
+    pub(crate) fn advice(self, account_name: Option<&str>) -> String {
         let advice = match self {
-            Self::Missing => "one trustee runs `quorate chain create`. Send no money until then",
-            _ => "send no money, and follow \"When the account is wrong\" in docs/chains/solana.md",
+            Self::Missing => {
+                let create = command!(on account_name, "quorate chain create --config FILE");
+                format!("one trustee runs {create}. Send no money until then")
+            }
+            _ => "send no money, and follow \"When the account is wrong\" in docs/chains/solana.md"
+                .into(),
         };
         format!("{}: {advice}", self.what())
     }
@@ -122,7 +126,7 @@ pub(crate) async fn verify(
         let why = if is_proposed {
             fault.of_proposal()
         } else {
-            fault.advice()
+            fault.advice(node.account_name.as_deref())
         };
         return Ok(Finding::new("account", Err(why)));
     }
@@ -180,7 +184,7 @@ pub(crate) async fn unmovable(node: &Node, rules: &Rules) -> Result<Option<Strin
         .find_map(Result::err);
     Ok(refusal.map(|doubt| {
         format!(
-            "the handover would fail, because {}: name the other tokens with --move",
+            "the handover would fail, because {}: name the other tokens with `rules propose --move`",
             doubt.detail
         )
     }))

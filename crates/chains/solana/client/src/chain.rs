@@ -189,7 +189,12 @@ impl Follower for Solana {
             .left_behind
             .iter()
             .map(|why| Trouble::new(TroubleKind::MoneyLeftBehind, why)))
-        .chain(wrong.map(|fault| Trouble::new(TroubleKind::AccountWrong, fault.kind.advice())))
+        .chain(wrong.map(|fault| {
+            Trouble::new(
+                TroubleKind::AccountWrong,
+                fault.kind.advice(self.node.account_name.as_deref()),
+            )
+        }))
         .chain(refusal)
         .chain(
             state

@@ -12,7 +12,7 @@ use quorate_chain::rpc::RpcError;
 use quorate_chain::{ChainError, ChainTransaction, Doubt, Setup};
 use quorate_protocol::attempt::{Attempt, Ceilings, Item, Task, Work};
 use quorate_protocol::multisig::{Order, SimulationKey};
-use quorate_protocol::{NodeId, Rules, RulesDigest};
+use quorate_protocol::{NodeId, Rules, RulesDigest, command};
 use quorate_signer::AccountKey;
 use quorate_solana_rules::steps::TOKEN_ACCOUNT_BYTES;
 use quorate_solana_rules::{
@@ -273,7 +273,7 @@ impl Solana {
             && work.attempts.is_empty()
             && reserved == Some(work.items.len() as u64);
         let fault = fault_of(account, [multisig, mint], state.successor, is_new);
-        state.view.trouble = fault.map(Fault::advice);
+        state.view.trouble = fault.map(|fault| fault.advice(self.node.account_name.as_deref()));
         let slot = slot.max(highest);
         state.fault = fault.map(|kind| match state.fault {
             Some(earlier) => AccountFault { kind, ..earlier },
@@ -318,19 +318,20 @@ impl Solana {
                     .map(Some),
             );
             for mint in mints.into_iter().chain([None]) {
-                let (what, flag) = match (mint, self.node.balance(address, rent, mint).await?) {
-                    (None, lamports) if lamports > rent.of(TOKEN_ACCOUNT_BYTES) => {
-                        (sol(lamports), String::new())
-                    }
-                    (Some(mint), units @ 1..) => (
-                        format!("{units} units of the token {mint}"),
-                        format!(" --token {mint}"),
-                    ),
+                let what = match (mint, self.node.balance(address, rent, mint).await?) {
+                    (None, lamports) if lamports > rent.of(TOKEN_ACCOUNT_BYTES) => sol(lamports),
+                    (Some(mint), units @ 1..) => format!("{units} units of the token {mint}"),
                     _ => continue,
                 };
+                let recover = command!(
+                    on self.node.account_name.as_deref(),
+                    "quorate chain recover plan --epoch {} --token {} --config FILE --to ADDRESS \
+                     --signers NAMES",
+                    epoch,
+                    mint.as_ref().map(Pubkey::to_string)
+                );
                 left_behind.push(format!(
-                    "{what} is at {address}, the account of epoch {epoch}: move it with `quorate chain \
-                     recover plan --epoch {epoch}{flag}`"
+                    "{what} is at {address}, the account of epoch {epoch}: move it with {recover}"
                 ));
             }
         }

@@ -139,7 +139,7 @@ impl Solana {
             }
             // A marker that was set before any attempt proves nothing.
             if fault.kind == Fault::Used {
-                return Err(fault.kind.advice());
+                return Err(fault.kind.advice(self.node.account_name.as_deref()));
             }
         }
         Ok(match marker {

@@ -118,6 +118,8 @@ pub(crate) struct Node {
     pub(crate) endpoints: Pool,
     /// The operator's own price.
     pub(crate) own_price: Option<u64>,
+    /// The name that advised commands give to `--account`.
+    pub(crate) account_name: Option<String>,
 }
 
 /// The address of a chain key or a wallet.
@@ -216,6 +218,7 @@ impl Node {
         Ok(Self {
             endpoints: remote.pool(DIALECT, genesis)?,
             own_price: None,
+            account_name: remote.account_name().map(str::to_owned),
         })
     }
 

@@ -388,7 +388,7 @@ impl Planner {
     /// What the attempts of a nonce wait for. A failed send stays on show while its successor is signed.
     fn status(&self, next: &Conditions<'_>, sent: Option<&Attempt>) -> Wait {
         let Some(last) = next.rivals.last() else {
-            let why = "no trustee with a funded gas wallet has proposed a transaction yet: check the gas wallets with `quorate chain check`";
+            let why = "no trustee with a funded gas wallet has proposed a transaction yet: check the gas wallets with `quorate chain check --config FILE`";
             return Wait::new(Cause::Signatures, why);
         };
         let latest = next.own_rivals().next_back();

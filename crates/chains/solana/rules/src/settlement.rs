@@ -129,7 +129,7 @@ impl Multisig for Solana {
             (
                 "account",
                 format!(
-                    "a multisig of {t} of {n} trustees. `quorate chain check` verifies it and shows its address"
+                    "a multisig of {t} of {n} trustees. `quorate chain check --config FILE` verifies it and shows its address"
                 ),
             ),
             (

@@ -15,13 +15,14 @@ use tonic::Status;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::Out;
+use crate::reasons;
 
 /// The reasons for which a vote is repeated. Any other error is a result of the benchmark.
 const BUSY: [&str; 4] = [
-    "OVERLOADED",
-    "COORDINATOR_UNAVAILABLE",
-    "RATE_LIMITED",
-    "CLIENT_QUOTA",
+    reasons::OVERLOADED,
+    reasons::COORDINATOR_UNAVAILABLE,
+    reasons::RATE_LIMITED,
+    reasons::CLIENT_QUOTA,
 ];
 
 /// A vote, the time that it may take, and where its result goes.

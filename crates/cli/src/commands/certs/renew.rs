@@ -5,6 +5,8 @@ use std::time::SystemTime;
 
 use clap::Args;
 use quorate_protocol::NodeId;
+use quorate_protocol::advice::shell_word;
+use quorate_protocol::command;
 use quorate_tls::Role;
 use quorate_tls::pki::{self, LEAF_DAYS, NodeFiles, Renew, RequestAgain, Validity};
 use serde_json::json;
@@ -113,24 +115,29 @@ fn ask_again(args: &RenewArgs, dir: &Path, node_id: &NodeId, out: Out) -> Outcom
     .map_err(Failure::failed)?;
     out.json_pretty(&json!({ "cert": null, "key": key, "csr": csr, "sans": sans }));
     print_files(out, &[("new key (secret)", &key), ("request", &csr)]);
-    let (files, san_flags) = (
-        NodeFiles::in_dir(dir, node_id),
-        super::san_flags(node_id, &sans),
+    let files = NodeFiles::in_dir(dir, node_id);
+    let sign = command!(
+        "quorate certs sign --node-id {} --csr {} -o {} --san {}",
+        node_id,
+        format!("{node_id}-next.csr"),
+        format!("{node_id}-next.crt"),
+        super::extra_sans(node_id, &sans)
     );
+    let quoted = |path: &Path| shell_word(&files::absolute(path).to_string_lossy());
     out.line(format!(
         "names in the request: {}\n\
          Next: send {} to the holder of the cluster CA, who runs\n  \
-         quorate certs sign --node-id {node_id} --csr {}-next.csr -o {node_id}-next.crt{san_flags}\n\
+         {}\n\
          When you have received {}, install the new key and certificate:\n  \
          mv {} {} && mv {} {}",
         sans.join(", "),
         csr.display(),
-        node_id,
+        sign.line(),
         cert.display(),
-        key.display(),
-        files::absolute(&files.key).display(),
-        cert.display(),
-        files::absolute(&files.cert).display(),
+        quoted(&key),
+        quoted(&files.key),
+        quoted(&cert),
+        quoted(&files.cert),
     ));
     Ok(())
 }

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use quorate_crypto::{FileError, file, write_member};
 use quorate_protocol::NodeId;
+use quorate_protocol::advice::{Command, shell_word};
 use quorate_protocol::chain_key::ChainKey;
+use quorate_protocol::command;
 use quorate_tls::pki::{self, NodeFiles, Request, Requested, Validity};
 use serde_json::json;
 
@@ -84,7 +86,7 @@ pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
         return Err(match keys.new_chain_file() == Some(file) {
             true => failure.hint(format!(
                 "to continue with the existing chain key, add --chain-key {}",
-                file.display()
+                shell_word(&file.to_string_lossy())
             )),
             false => failure,
         });
@@ -135,26 +137,46 @@ pub(super) async fn request(args: RequestArgs, out: Out) -> Outcome {
             format!("  {key} = {value}")
         });
     }
+    let sans = super::extra_sans(&args.node_id, &made.sans);
     out.line(format!(
-        "Next: send {} to the holder of the cluster CA, who runs\n  \
-         quorate certs sign --node-id {}{}\n\
-         Also send {} to the person who creates the rules with\n  \
-         quorate rules init --cluster {}{} --protocol latest …",
+        "Next: send {} to the holder of the cluster CA, who runs\n  {}\n\
+         Also send {} to the person who creates the rules with\n  {}",
         files.csr.display(),
-        args.node_id,
-        super::san_flags(&args.node_id, &made.sans),
+        command!(
+            "quorate certs sign --node-id {} --san {}",
+            args.node_id,
+            sans
+        )
+        .line(),
         files.member.display(),
-        args.cluster,
-        match address {
-            Some(_) if args.chain.takes("--network") => format!(
-                " --chain {} --network <NAME> --endpoint <URL>",
-                args.chain.flag()
-            ),
-            Some(_) => " --chain-id <N> --endpoint <URL>".into(),
-            None => String::new(),
-        }
+        rules_init(&args).line()
     ));
     Ok(())
+}
+
+/// The command that creates the rules of the cluster for which the request was made.
+fn rules_init(args: &RequestArgs) -> Command {
+    if args.chain.takes("--network") {
+        command!(
+            "quorate rules init --cluster {} --chain {} --network NAME --endpoint URL \
+             --protocol latest --threshold T --members DIR -o genesis.rules",
+            args.cluster,
+            args.chain.flag()
+        )
+    } else if args.chain.takes("--chain-id") {
+        command!(
+            "quorate rules init --cluster {} --chain-id N --endpoint URL \
+             --protocol latest --threshold T --members DIR -o genesis.rules",
+            args.cluster
+        )
+    } else {
+        command!(
+            "quorate rules init --cluster {} --chain {} \
+             --protocol latest --threshold T --members DIR -o genesis.rules",
+            args.cluster,
+            args.chain.flag()
+        )
+    }
 }
 
 async fn make(

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use clap::Args;
 use quorate_protocol::NodeId;
+use quorate_protocol::command;
 use quorate_tls::pki::{self, CRL_DAYS, CrlFacts, IssuedRecord, Revoke, Validity};
 use quorate_tls::{Role, Serial};
 use serde_json::{Value, json};
@@ -175,7 +176,7 @@ pub(super) fn crl(args: CrlArgs, out: Out) -> Outcome {
         Some(node_id) => Issuer::of(Role::Client, node_id, &args.dir),
         None => Issuer::cluster(&args.dir),
     };
-    let crl = args.crl.unwrap_or_else(|| issuer.crl.clone());
+    let crl = args.crl.clone().unwrap_or_else(|| issuer.crl.clone());
     let lists = if args.renew {
         let list = Revoke {
             ca_cert: issuer.cert,
@@ -187,10 +188,15 @@ pub(super) fn crl(args: CrlArgs, out: Out) -> Outcome {
         vec![pki::sign_again(&list, args.days.is_some()).map_err(Failure::failed)?]
     } else {
         pki::show_crls(&crl).map_err(|error| {
-            Failure::failed(error).hint(
-                "create an empty list with `quorate certs crl --renew`, or revoke a certificate \
-                 with `quorate certs revoke`, which also creates the list",
-            )
+            let renew = command!(
+                "quorate certs crl --renew --dir {} --node-id {} --crl {}",
+                args.dir,
+                args.node_id,
+                args.crl
+            );
+            Failure::failed(error).hint(format!(
+                "create an empty list with {renew}. `certs revoke` also creates the list"
+            ))
         })?
     };
     out.json_pretty(&json!({

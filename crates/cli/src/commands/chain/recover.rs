@@ -14,6 +14,7 @@ use std::sync::Arc;
 use quorate_chain::recovery::{Recovery, RecoveryError, Rest, Scope, Wish};
 use quorate_console::configs;
 use quorate_protocol::Rules;
+use quorate_protocol::command;
 use serde_json::json;
 
 pub(super) use self::args::RecoverArgs;
@@ -147,7 +148,9 @@ async fn plan(mut args: PlanArgs, out: Out) -> Outcome {
     show(&file, out);
     let kind = if has_coins { "coin" } else { "token" };
     out.line(format!(
-        "Wrote {path}, which moves no other {kind}. Send it to the trustees, who run `quorate chain recover sign`."
+        "Wrote {path}, which moves no other {kind}. Send it to the trustees, who run {} with \
+         their own configuration of this account.",
+        command!("quorate chain recover sign {} --config FILE", args.output)
     ));
     out.json_pretty(&rest::added_to(report(&file), &rest, rules));
     Ok(())
@@ -218,10 +221,11 @@ async fn sign(args: SignArgs, out: Out) -> Outcome {
         ""
     };
     out.line(format!(
-        "Signed as {name}. {} has {} of {} signatures. Pass it to {next}whoever runs `quorate chain recover send`.",
+        "Signed as {name}. {} has {} of {} signatures. Pass it to {next}whoever runs {}.",
         path.display(),
         file.signatures.len(),
-        rules.threshold()
+        rules.threshold(),
+        command!("quorate chain recover send {} --config FILE", path)
     ));
     out.json_pretty(&report(&file));
     Ok(())

@@ -10,11 +10,13 @@ use quorate_wire::v1::{
 };
 use serde_json::json;
 
+use crate::accounts::read_each;
 use crate::args::parse_tx_id;
 use crate::client::Client;
 use crate::commands::requests::request::ValueArgs;
 use crate::failure::Outcome;
 use crate::output::{Out, Tone, clock, message_json};
+use crate::reasons;
 use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
@@ -44,7 +46,14 @@ pub(super) struct ExplainArgs {
 }
 
 pub(super) async fn run(args: ExplainArgs, out: Out) -> Outcome {
-    let client = Client::connect(&args.remote.target()?)?;
+    read_each(&args.remote, out, async |remote| {
+        show(&args, remote, out).await
+    })
+    .await
+}
+
+async fn show(args: &ExplainArgs, remote: &RemoteArgs, out: Out) -> Outcome {
+    let client = Client::connect(&remote.target()?)?;
     let mut values = Vec::from_iter(args.value.what()?);
     if let Some(id) = &args.id {
         let payments = client.get_payment(id.as_str()).await?.payments;
@@ -67,7 +76,11 @@ pub(super) async fn run(args: ExplainArgs, out: Out) -> Outcome {
             item,
             client: args.client.clone().unwrap_or_default(),
         };
-        explained.push(client.explain_policy(request).await?);
+        let answer = client.explain_policy(request).await;
+        explained.push(answer.map_err(|failure| match failure.reason() {
+            Some(reasons::UNKNOWN_ASSET) => failure.for_another_account(),
+            _ => failure,
+        })?);
     }
     let policy = client.get_policy(GetPolicyRequest {}).await?;
     let values: Vec<_> = explained

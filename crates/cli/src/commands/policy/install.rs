@@ -12,6 +12,7 @@ use quorate_crypto::file;
 use quorate_node::Config;
 use quorate_node::policy::{Loaded, PolicyError, STARTING_BOOK, load_draft, starting_policy};
 use quorate_protocol::Rules;
+use quorate_protocol::command;
 use quorate_wire::v1::GetPolicyRequest;
 use serde_json::json;
 
@@ -20,7 +21,7 @@ use crate::client::Client;
 use crate::commands::chain::configured;
 use crate::failure::{Failure, Outcome};
 use crate::files;
-use crate::output::{Out, clock_ms, on_account};
+use crate::output::{Out, clock_ms};
 use crate::remote::RemoteArgs;
 use crate::waiting::until_some;
 
@@ -141,28 +142,32 @@ pub(super) fn init(draft: &Path, account: &AccountArgs, out: Out) -> Outcome {
         out.line(format!("Name your payees in {}.", book.display()));
     }
     out.json_pretty(&json!({ "path": draft }));
-    let draft = crate::shell::word(draft);
+    let shown = draft.display();
     out.line(match path {
         Some(path) => format!(
-            "Wrote {draft}. Edit it, and run `quorate policy apply {draft} --config {}`.",
-            crate::shell::word(path)
+            "Wrote {shown}. Edit it, and run {}.",
+            command!("quorate policy apply {} --config {}", draft, path)
         ),
         None => format!(
-            "Wrote {draft} for Ethereum, because neither --account nor --config names an account. \
-             Edit it, and run `quorate policy check {draft}`."
+            "Wrote {shown} for Ethereum, because neither --account nor --config names an account. \
+             Edit it, and run {}.",
+            command!("quorate policy check {}", draft)
         ),
     });
     Ok(())
+}
+
+/// The cluster ids for which a policy says that it was written.
+pub(super) fn written_for(text: &str) -> impl Iterator<Item = &str> {
+    text.split(['\n', '\r'])
+        .filter_map(|line| line.trim().strip_prefix(WRITTEN_FOR))
 }
 
 /// Reads a draft as this node would read it, and returns its text too.
 pub(super) fn checked(draft: &Path, config: &Config, rules: &Rules) -> Outcome<(String, Loaded)> {
     let (text, node) = (files::read_text(draft)?, &config.node);
     let own = rules.cluster_id().to_string();
-    let mut named = text
-        .split(['\n', '\r'])
-        .filter_map(|it| it.trim().strip_prefix(WRITTEN_FOR));
-    if let Some(other) = named.find(|it| !it.eq_ignore_ascii_case(&own)) {
+    if let Some(other) = written_for(&text).find(|it| !it.eq_ignore_ascii_case(&own)) {
         let why = format!(
             "{} was written for another account: its cluster id is {other}, and this one's is {own}",
             draft.display()
@@ -276,7 +281,7 @@ async fn refusal(client: &Client, fingerprint: &str, before: &str) -> Outcome<Op
         })
     };
     let read = until_some("the node to take the policy", client.timeout(), has_read).await;
-    let hint =
-        "the file is installed. `quorate policy explain` shows the node's file and its error";
-    read.map_err(|it| it.hint(on_account(hint, client.account())))
+    let explain = command!(on client.account(), "quorate policy explain");
+    let hint = format!("the file is installed. {explain} shows the node's file and its error");
+    read.map_err(|failure| failure.hint(hint))
 }

@@ -10,6 +10,7 @@ use quorate_wire::v1::ListPaymentsRequest;
 use serde_json::json;
 
 use super::{FileArgs, warn};
+use crate::accounts::read_each;
 use crate::client::Client;
 use crate::commands::requests::count;
 use crate::failure::{Failure, Outcome};
@@ -102,8 +103,18 @@ async fn history(client: &Client, rules: &Rules, from_ms: u64, out: Out) -> Outc
 }
 
 pub(super) async fn run(args: ReplayArgs, out: Out) -> Outcome {
+    read_each(&args.remote, out, async |remote| {
+        replay(&args, remote, out).await
+    })
+    .await
+}
+
+async fn replay(args: &ReplayArgs, remote: &RemoteArgs, out: Out) -> Outcome {
+    if out.section_account().is_some() && args.policy.names_its_account() {
+        args.policy.check_account(remote).await?;
+    }
     let from_ms = clock_ms().saturating_sub(u64::from(args.days) * 86_400_000);
-    let (loaded, node) = args.policy.load_for(&args.remote).await?;
+    let (loaded, node) = args.policy.load_for(remote).await?;
     let (client, rules) = node?;
     let (policy, known) = (
         &loaded.policy,

@@ -6,16 +6,18 @@ use std::path::Path;
 use clap::Args;
 use quorate_invoice::Status;
 use quorate_node::policy::{Deposit, Sight};
+use quorate_protocol::command;
 use quorate_protocol::{Rules, TxId, Value};
 use quorate_review::has_threshold;
 use quorate_wire::v1::Payment;
 use serde_json::json;
 
 use super::FileArgs;
+use crate::accounts::read_each;
 use crate::client::Client;
 use crate::commands::requests::count;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::{Out, Tone, on_account};
+use crate::output::{Out, Tone};
 use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
@@ -49,11 +51,21 @@ pub(super) struct UnpaidArgs {
 }
 
 pub(super) async fn run(args: UnpaidArgs, out: Out) -> Outcome {
+    read_each(&args.remote, out, async |remote| {
+        list(&args, remote, out).await
+    })
+    .await
+}
+
+async fn list(args: &UnpaidArgs, remote: &RemoteArgs, out: Out) -> Outcome {
     let wanted = args.from_block.unwrap_or(0)..=args.to_block.unwrap_or(u64::MAX);
     if wanted.is_empty() {
         return Err(Failure::usage("--from-block must not be after --to-block"));
     }
-    let (loaded, node) = args.file.load_for(&args.remote).await?;
+    if out.section_account().is_some() {
+        args.file.check_account(remote).await?;
+    }
+    let (loaded, node) = args.file.load_for(remote).await?;
     let mut watchers = loaded.watchers;
     if watchers.is_empty() {
         return Err(Failure::usage("the policy has no watcher")
@@ -90,10 +102,10 @@ pub(super) async fn run(args: UnpaidArgs, out: Out) -> Outcome {
                 &rules,
                 &deposit,
                 &payments(&client, &rules, &deposit).await?,
+                client.account(),
             ) else {
                 continue;
             };
-            let advice = on_account(&advice, client.account());
             let (place, tx_id) = (deposit.place, deposit.tx_id.as_ref().map(TxId::as_str));
             let name = tx_id.map_or(place.to_string(), |id| {
                 format!("{id} in block {}", place.block)
@@ -166,7 +178,12 @@ async fn payments(client: &Client, rules: &Rules, deposit: &Deposit) -> Outcome<
 }
 
 /// The status of a deposit and what to do about it, unless it is paid.
-fn judge(rules: &Rules, deposit: &Deposit, payments: &[Payment]) -> Option<(&'static str, String)> {
+fn judge(
+    rules: &Rules,
+    deposit: &Deposit,
+    payments: &[Payment],
+    account: Option<&str>,
+) -> Option<(&'static str, String)> {
     let checked = deposit.value.clone().and_then(|it| {
         rules
             .settlement()
@@ -174,9 +191,19 @@ fn judge(rules: &Rules, deposit: &Deposit, payments: &[Payment]) -> Option<(&'st
             .map(|_| it)
             .map_err(|why| why.to_string())
     });
-    let (id, value) = match (&deposit.tx_id, &checked) {
-        (Some(id), Ok(Value::Data(data))) => (id, format!("--data 0x{}", hex::encode(data))),
-        (Some(id), Ok(Value::Number(number))) => (id, format!("--value {number}")),
+    let status_of = |id: &str| command!(on account, "quorate status {}", id);
+    let (id, request) = match (&deposit.tx_id, &checked) {
+        (Some(id), Ok(Value::Data(data))) => {
+            let data = format!("0x{}", hex::encode(data));
+            (
+                id,
+                command!(on account, "quorate request {} --data {}", id, data),
+            )
+        }
+        (Some(id), Ok(Value::Number(number))) => (
+            id,
+            command!(on account, "quorate request {} --value {}", id, number.to_string()),
+        ),
         // People have settled it under its id.
         (Some(_), Err(_))
             if payments
@@ -219,31 +246,34 @@ fn judge(rules: &Rules, deposit: &Deposit, payments: &[Payment]) -> Option<(&'st
         (
             "ID_USED",
             format!(
-                "Its id was used for another value. Run `quorate status {id}`, and settle the difference \
-             with the other trustees."
+                "Its id was used for another value. Run {}, and settle the difference \
+             with the other trustees.",
+                status_of(id.as_str())
             ),
         )
     } else if let Some(open) = own.iter().find(|it| is_open(it)) {
         (
             "WAITING",
             format!(
-                "Its payment is {}. `quorate status {}` says what it waits for.",
-                open.status, open.tx_id
+                "Its payment is {}. {} says what it waits for.",
+                open.status,
+                status_of(&open.tx_id)
             ),
         )
     } else if let Some(failed) = own.iter().rfind(|it| Status::of(it) == Status::Failed) {
         (
             "FAILED",
             format!(
-                "Its payment has failed, and `quorate status {}` gives the cause. {}",
-                failed.tx_id, failed.advice
+                "Its payment has failed, and {} gives the cause. {}",
+                status_of(&failed.tx_id),
+                failed.advice
             ),
         )
     } else {
         (
             "NOT_REQUESTED",
             format!(
-                "It has no open request. Run `quorate request {id} {value}`, and the watchers check and \
+                "It has no open request. Run {request}, and the watchers check and \
              approve it."
             ),
         )

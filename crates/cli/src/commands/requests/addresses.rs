@@ -11,13 +11,14 @@ use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::as_operator;
 use crate::output::{Out, Tone, message_json};
+use crate::scope::Scope;
 
 const EXAMPLES: &str = "\
 Examples:
   quorate addresses
   quorate addresses --json | jq .assets
   quorate addresses --import safe-address-book.csv --into data/address-book.toml
-  quorate addresses --proposed --all-accounts
+  quorate addresses --proposed
   quorate addresses --stop 5f1c0e7a9b3d2468 --reason \"Acme knows nothing of it\"
 
 The address book is the file address-book.toml in the node's data directory. The node reads it
@@ -51,6 +52,12 @@ pub(crate) struct AddressesArgs {
 
     #[command(flatten)]
     nodes: AccountsArgs,
+}
+
+impl AddressesArgs {
+    pub(crate) fn scope(&self) -> Scope {
+        Scope::all_unless(self.stop.is_some() || self.import.import.is_some())
+    }
 }
 
 pub(crate) async fn run(args: AddressesArgs, out: Out) -> Outcome {
@@ -92,12 +99,11 @@ fn print_proposals(out: Out, all: &[PayeeProposal]) {
     for it in all {
         let state = it.state().as_str_name().replace("PAYEE_STATE_", "");
         out.line(format!("{}  {state}  {}  {:?}", it.id, it.address, it.name));
-        let people = [&*it.proposed_by, &it.confirmed_by].join(" and ");
-        out.line(format!(
-            "  Signed by {}. {}",
-            people.trim_end_matches(" and "),
-            it.detail
-        ));
+        let people = match it.confirmed_by.as_str() {
+            "" => it.proposed_by.clone(),
+            second => format!("{} and {second}", it.proposed_by),
+        };
+        out.line(format!("  Signed by {people}. {}", it.detail));
     }
 }
 

@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_protocol::TxId;
-use quorate_review::{Answered, Pick, Skipped, exact, has_threshold, is_open, is_unconfirmed};
+use quorate_protocol::{TxId, command};
+use quorate_review::{
+    Answered, Held, Pick, Skipped, exact, has_threshold, is_open, is_unconfirmed,
+};
 use quorate_wire::v1::{Payment, RequestAct, RequestItem};
 use serde_json::{Value, json};
 
@@ -17,7 +19,7 @@ use crate::args::parse_tx_id;
 use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::as_operator;
-use crate::output::{Out, Tone, on_account};
+use crate::output::{Out, Tone};
 use crate::remote::{RemoteArgs, Target};
 
 const APPROVE: &str = "\
@@ -154,10 +156,8 @@ impl Which {
                 Exit::NotFound => it.hint("check the id. `quorate inbox` lists the open requests"),
                 _ => it,
             };
-            let chosen = known
-                .map_err(explain)
-                .and_then(|it| self.choose(id, it.payments, act));
-            let payment = chosen.map_err(|it| client.advised(it))?;
+            let known = known.map_err(explain)?;
+            let payment = self.choose(id, known.payments, act, client.account())?;
             if seen.insert(payment.tx_id.clone()) {
                 found.push(payment);
             }
@@ -165,7 +165,13 @@ impl Which {
         Ok(found)
     }
 
-    fn choose(&self, id: &TxId, mut all: Vec<Payment>, act: RequestAct) -> Outcome<Payment> {
+    fn choose(
+        &self,
+        id: &TxId,
+        mut all: Vec<Payment>,
+        act: RequestAct,
+        account: Option<&str>,
+    ) -> Outcome<Payment> {
         all.retain(|it| it.request.is_some() && self.digest.is_none_or(|d| it.digest == d));
         let is_answered = |it: &Payment| {
             it.own_answer() != RequestAct::Unspecified || !it.approved_by_people.is_empty()
@@ -197,7 +203,8 @@ impl Which {
         all.pop().ok_or_else(|| {
             let with = self.digest.map_or("", |_| " with this digest");
             Failure::failed(format!("{id} has no request{with}")).hint(format!(
-                "run `quorate status {id}`. A ballot without a request takes `quorate vote`"
+                "run {}. A ballot without a request takes the command `vote`",
+                command!(on account, "quorate status {}", id)
             ))
         })
     }
@@ -214,10 +221,9 @@ async fn send(
         .session(&progress(out, "signing"))
         .answer(act, reason, &picks)
         .await;
-    let mut report = report.or_else(|it| client.interrupted(it))?;
-    review::name_account(client, &mut report.skipped);
-    for (tx_id, why) in &report.held {
-        let why = on_account(why, client.account());
+    let report = report.or_else(|it| client.interrupted(it))?;
+    for Held { tx_id, ruling } in &report.held {
+        let why = &ruling.message;
         out.line(out.paint(Tone::Warn, format!("held: {tx_id}: {why}")));
     }
     review::print_skipped(out, &report.skipped);
@@ -260,15 +266,18 @@ fn finish(client: &Client, report: &Answered, out: Out, (label, done): (&str, &s
     if let [only] = &report.recorded[..]
         && !only.waits_for.is_empty()
     {
-        let waits_for = on_account(&only.waits_for, client.account());
-        out.line(format!("{}: {waits_for}", only.tx_id));
+        out.line(format!("{}: {}", only.tx_id, only.waits_for));
     }
     match report.skipped.len() {
         0 => Ok(()),
-        skipped => Err(client.advised(
-            Failure::failed(format!("{} could not be {done}", count(skipped, "item")))
-                .hint("the output says why for each, and `quorate status ID` shows the details"),
-        )),
+        skipped => {
+            let status = command!(on client.account(), "quorate status ID");
+            let hint = format!("the output says why for each, and {status} shows the details");
+            Err(
+                Failure::failed(format!("{} could not be {done}", count(skipped, "item")))
+                    .hint(hint),
+            )
+        }
     }
 }
 
@@ -343,7 +352,7 @@ async fn approve_part(
     json["held"] = report
         .held
         .iter()
-        .map(|(tx_id, why)| json!({ "tx_id": tx_id, "message": why }))
+        .map(|held| json!({ "tx_id": held.tx_id, "message": held.ruling.message }))
         .collect();
     json["already_paid"] = report.paid.into();
     Ok((report, json))

@@ -17,11 +17,13 @@ use quorate_wire::v1::{
 use serde_json::json;
 
 use super::{count, payments_json};
-use crate::accounts::AccountsArgs;
+use crate::accounts::{AccountsArgs, own_file, read_each};
 use crate::client::Client;
 use crate::doctor::upkeep::wrong_decimals;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{self, Out, message_json};
+use crate::reasons;
+use crate::remote::RemoteArgs;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -40,7 +42,10 @@ it is listed under `undone`. It counts as a payment only if it was paid again.
 
 A statement also has the opening and closing balances, the deposits, the fees, and money that has left
 without an approval. What these do not explain, and what no endpoint has any more, gets a line of its
-own. See docs/pay/statements.md.";
+own. See docs/pay/statements.md.
+
+With several accounts, the payments go into one file, and each statement into its own, such as
+march.bitcoin.xlsx.";
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -121,27 +126,50 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
         (None, None) if out.is_json() => Format::Json,
         (None, _) => Format::Csv,
     };
+    if !args.statement {
+        return write_export(&args, &args.nodes, path, format, out).await;
+    }
+    // Statements on standard output follow --format, whatever --json says.
+    let out = match path {
+        Some(_) => out,
+        None => Out::new(format == Format::Json),
+    };
+    // The balances of different accounts do not add up, so each has its own statement.
+    let write_one = async |remote: &RemoteArgs| {
+        let path = path.map(|path| own_file(path, out)).transpose()?;
+        write_export(&args, &remote.clone().into(), path.as_deref(), format, out).await
+    };
+    read_each(&args.nodes.remote, out, write_one).await
+}
+
+/// Writes one export to `path`, or to standard output.
+async fn write_export(
+    args: &ExportArgs,
+    nodes: &AccountsArgs,
+    path: Option<&Path>,
+    format: Format,
+    out: Out,
+) -> Outcome {
     let is_json = format == Format::Json;
     let request = ListPaymentsRequest {
         scope: PaymentScope::History.into(),
         from_ms: args.from.unwrap_or(0),
         until_ms: args.to.map_or(0, |day| day + DAY_MS),
-        payee: args.payee.unwrap_or_default(),
-        asset: args.asset.unwrap_or_default(),
+        payee: args.payee.clone().unwrap_or_default(),
+        asset: args.asset.clone().unwrap_or_default(),
         confirmed_only: true,
         chain_details: true,
         page_size: PAGE,
         ..ListPaymentsRequest::default()
     };
     let mut source = Source {
-        clients: args
-            .nodes
+        clients: nodes
             .targets(out)
             .await?
             .iter()
             .map(Client::connect)
             .collect::<Outcome<_>>()?,
-        names_accounts: args.nodes.all_accounts,
+        names_accounts: nodes.covers_all(),
     };
     keep_accounts_with(&mut source, &request.asset).await?;
     warn_of_unknown_names(&source, &request, out).await?;
@@ -172,6 +200,7 @@ pub(crate) async fn run(args: ExportArgs, out: Out) -> Outcome {
             Ok(())
         };
         match statement {
+            Some(wanted) if out.section_account().is_some() => statement::print(wanted).await?,
             Some(wanted) => {
                 let summary = statement::export(wanted, is_json, print).await?;
                 let totals = statement::totals(&summary);
@@ -265,7 +294,7 @@ async fn keep_accounts_with(source: &mut Source, asset: &str) -> Outcome {
             .await
             .map_err(|it| it.on_account(client.account()))
         {
-            Err(it) if it.reason() == Some("UNKNOWN_ASSET") => {
+            Err(it) if it.reason() == Some(reasons::UNKNOWN_ASSET) => {
                 refusal = Some(it.ending(Exit::Usage))
             }
             answer => answer.map(|_| source.clients.push(client))?,

@@ -6,6 +6,8 @@ use std::path::Path;
 
 use clap::Args;
 use quorate_invoice::amount::Mark;
+use quorate_protocol::advice::Command;
+use quorate_protocol::command;
 use quorate_review::MAX_BATCH_FILE_LEN;
 use quorate_sheet::{COLUMNS, MAX_FILE_LEN, Note, Options, Sheet};
 use quorate_wire::v1::CallsOrder;
@@ -64,32 +66,36 @@ fn heading(text: &str) -> Result<(&'static str, String), String> {
 }
 
 impl ReadArgs {
-    /// The given flags as a shell takes them, each with a space before it.
-    pub(super) fn flags(&self) -> String {
-        let columns = self
-            .column
-            .iter()
-            .map(|(name, it)| ("column", Some(format!("{name}={it}"))));
-        let all = [
-            ("sheet", self.sheet.clone()),
-            (
-                "id-prefix",
-                self.id_prefix.as_ref().map(ToString::to_string),
+    /// The command that approves another copy of the file, and reads it in the same way.
+    pub(super) fn approval(&self, account: Option<&str>) -> Command {
+        let Self {
+            sheet,
+            column,
+            id_prefix,
+            asset,
+            decimal_mark,
+            round_down,
+        } = self;
+        let mark = decimal_mark.map(|mark| mark.name());
+        let columns = Vec::from_iter(
+            column
+                .iter()
+                .map(|(name, heading)| format!("{name}={heading}")),
+        );
+        match round_down {
+            false => command!(
+                on account,
+                "quorate approve --file FILE --sheet {} --id-prefix {} --asset {} \
+                 --decimal-mark {} --column {}",
+                sheet, id_prefix, asset, mark, columns
             ),
-            ("asset", self.asset.clone()),
-            (
-                "decimal-mark",
-                self.decimal_mark.map(|it| it.name().to_owned()),
+            true => command!(
+                on account,
+                "quorate approve --file FILE --sheet {} --id-prefix {} --asset {} \
+                 --decimal-mark {} --column {} --round-down",
+                sheet, id_prefix, asset, mark, columns
             ),
-        ];
-        let flag = |(name, text): (&str, Option<String>)| {
-            let text = text?;
-            let gap = if text.starts_with('-') { '=' } else { ' ' };
-            Some(format!(" --{name}{gap}{}", crate::shell::word(text)))
-        };
-        let all = all.into_iter().chain(columns).filter_map(flag);
-        all.chain(self.round_down.then(|| " --round-down".to_owned()))
-            .collect()
+        }
     }
 
     /// Reads a file, and returns its rows for each account with that account's node. A column named
@@ -198,8 +204,8 @@ mod tests {
             round_down: true,
         };
         assert_eq!(
-            args.flags(),
-            r" --sheet 'Ann'\''s' --asset sat --column 'amount=Sum $' --round-down"
+            args.approval(None).line(),
+            r"quorate approve --file FILE --sheet 'Ann'\''s' --asset sat --column 'amount=Sum $' --round-down"
         );
     }
 }

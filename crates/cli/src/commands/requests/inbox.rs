@@ -1,6 +1,7 @@
 //! `quorate inbox` lists what waits for this trustee, and the command that answers each entry.
 
 use clap::Args;
+use quorate_protocol::{TxId, command};
 use quorate_review::is_open;
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::{Choice, ListPaymentsRequest, ListPaymentsResponse, Payment, PaymentScope};
@@ -10,12 +11,13 @@ use crate::accounts::AccountsArgs;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::output::{Out, message_json};
+use crate::scope::Scope;
 
 const EXAMPLES: &str = "\
 Examples:
   quorate inbox
   quorate inbox --all                        also the requests that you have answered
-  quorate inbox --all-accounts               if you run several accounts
+  quorate inbox --account bitcoin            only one of several accounts
   quorate inbox --json | jq -r '.payments[].tx_id'
 
 The inbox has the requests that this trustee has not answered, the ballots that other trustees
@@ -46,7 +48,18 @@ pub(crate) struct InboxArgs {
     nodes: AccountsArgs,
 }
 
+impl InboxArgs {
+    /// A page token belongs to the list of one account.
+    pub(crate) fn scope(&self) -> Scope {
+        Scope::all_unless(self.page_token.is_some())
+    }
+}
+
 pub(crate) async fn run(args: InboxArgs, out: Out) -> Outcome {
+    if args.scope() == Scope::OneAccount {
+        // This fails unless the flags select one account.
+        args.nodes.remote.target()?;
+    }
     let (scope, nothing) = match args.all {
         true => (PaymentScope::Open, "there are no open requests"),
         false => (PaymentScope::Inbox, "nothing waits for this trustee"),
@@ -70,7 +83,7 @@ pub(crate) async fn run(args: InboxArgs, out: Out) -> Outcome {
 
 fn print(out: Out, page: &ListPaymentsResponse, account: Option<&str>) {
     let on = &account.map_or(String::new(), |it| format!(" --account {it}"));
-    review::print_around(out, &review::notices(&page.payments), account, || {
+    review::print_around(out, &review::notices(&page.payments), || {
         show::print_table(out, &page.payments)
     });
     let unchecked = page.payments.iter().filter(|it| it.unchecked);
@@ -80,12 +93,18 @@ fn print(out: Out, page: &ListPaymentsResponse, account: Option<&str>) {
             "Not compared with the chain yet, so a review may have more warnings: {unchecked}"
         ));
     }
-    for advice in page.payments.iter().filter_map(|it| vote_advice(it, on)) {
-        out.line(advice + on);
+    for advice in page
+        .payments
+        .iter()
+        .filter_map(|payment| vote_advice(payment, account))
+    {
+        out.line(advice);
     }
     if (page.payments.iter()).any(|it| is_open(it) && it.due_vote.is_none()) {
         out.line(format!(
-            "To answer a request, run `quorate approve ID{on}` or `quorate decline ID{on}`."
+            "To answer a request, run {} or {}.",
+            command!(on account, "quorate approve ID"),
+            command!(on account, "quorate decline ID")
         ));
     }
     if !page.next_page_token.is_empty() {
@@ -99,37 +118,42 @@ fn print(out: Out, page: &ListPaymentsResponse, account: Option<&str>) {
 }
 
 /// Says how to vote, for an entry that needs a vote instead of an approval.
-fn vote_advice(payment: &Payment, on: &str) -> Option<String> {
+fn vote_advice(payment: &Payment, account: Option<&str>) -> Option<String> {
     let id = &payment.tx_id;
     if let Some(due) = &payment.due_vote {
         return Some(format!(
             "{id}: your vote is due, and this node does not hold the vote key. Have the client \
              that holds the key sign and submit the equivalent of:\n  {}",
-            vote_command(&due.tx_id, due.value.as_ref())?
+            vote_command(&due.tx_id, due.value.as_ref(), account)?
         ));
     }
     if payment.request.is_some() {
         return None;
     }
-    if id.starts_with("rules:") {
+    if TxId::new(id).is_ok_and(|id| id.is_rules()) {
         return Some(format!(
-            "{id} changes the rules. Review it with `quorate rules diff{on}`. Then vote, or add \
-             --abstain to decline:\n  \
-             quorate rules vote {id}"
+            "{id} changes the rules. Review it with {}. Then vote, or add \
+             --abstain to decline:\n  {}",
+            command!(on account, "quorate rules diff"),
+            command!(on account, "quorate rules vote {}", id).line()
         ));
     }
     Some(format!(
         "{id} is a direct ballot. A vote is final, and a vote for a value that loses can get this \
          trustee banned. If your own records show this value, run:\n  {}",
-        vote_command(id, payment.value.as_ref())?
+        vote_command(id, payment.value.as_ref(), account)?
     ))
 }
 
-fn vote_command(id: &str, value: Option<&Choice>) -> Option<String> {
-    let value = match value?.kind.as_ref()? {
-        Kind::Number(number) => format!("--value {number}"),
-        Kind::Data(data) => format!("--data {}", hex::encode(data)),
-        Kind::Abstention(_) => "--abstain".into(),
+fn vote_command(id: &str, value: Option<&Choice>, account: Option<&str>) -> Option<String> {
+    let vote = match value?.kind.as_ref()? {
+        Kind::Number(number) => {
+            command!(on account, "quorate vote --tx-id {} --value {}", id, number)
+        }
+        Kind::Data(data) => {
+            command!(on account, "quorate vote --tx-id {} --data {}", id, hex::encode(data))
+        }
+        Kind::Abstention(_) => command!(on account, "quorate vote --tx-id {} --abstain", id),
     };
-    Some(format!("quorate vote --tx-id {id} {value}"))
+    Some(vote.line().to_owned())
 }

@@ -4,9 +4,10 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use quorate_protocol::TxId;
+use quorate_invoice::Finding;
 use quorate_protocol::request::MAX_LIFETIME_MS;
-use quorate_review::{Entry, Plan, has_threshold, is_unconfirmed};
+use quorate_protocol::{TxId, command};
+use quorate_review::{Entry, NoticeKind, Plan, has_threshold, is_unconfirmed};
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::request_item::What;
 use quorate_wire::v1::{
@@ -321,24 +322,23 @@ async fn create(
             .iter()
             .flat_map(|it| &it.rows)
             .any(|it| it.account.is_some());
-        let on = client
-            .account()
-            .filter(|_| !is_in_file)
-            .map(|it| format!(" --account {it}"))
-            .unwrap_or_default();
-        let which = match &args.file {
-            Some(_) => format!(
-                "--file FILE{}{on}` with its own copy of the file",
-                args.reading.flags()
-            ),
-            None if args.value.batch.is_some() => format!(
-                "{}{on} --batch FILE` with its own copy of the file",
-                new[0].tx_id
-            ),
-            None => format!("{}{on}`", new[0].tx_id),
+        // A file that names its accounts is approved on all of them at once.
+        let account = if is_in_file { None } else { client.account() };
+        let has_file = args.file.is_some() || args.value.batch.is_some();
+        let approve = match &args.file {
+            Some(_) => args.reading.approval(account),
+            None if has_file => {
+                command!(on account, "quorate approve {} --batch FILE", new[0].tx_id)
+            }
+            None => command!(on account, "quorate approve {}", new[0].tx_id),
+        };
+        let copy = if has_file {
+            " with its own copy of the file"
+        } else {
+            ""
         };
         out.line(format!(
-            "A request is not an approval. Each trustee can now run `quorate approve {which}."
+            "A request is not an approval. Each trustee can now run {approve}{copy}."
         ));
     }
     let json = json!({
@@ -353,15 +353,20 @@ async fn create(
 /// Whether a single request has a warning that must be confirmed.
 fn needs_confirmation(plan: &Plan, out: Out) -> bool {
     // Scripts rely on making such requests without --yes, so these stop only a person.
-    const FOR_A_PERSON: [&str; 5] = [
-        "ACCOUNT_UNCHECKED",
-        "AMBIGUOUS_AMOUNT",
-        "DECLINED_BEFORE",
-        "LIMIT_WAIT",
-        "SIMILAR_ID",
+    const FOR_A_PERSON: [Finding; 5] = [
+        Finding::AccountUnchecked,
+        Finding::AmbiguousAmount,
+        Finding::DeclinedBefore,
+        Finding::LimitWait,
+        Finding::SimilarId,
     ];
-    let mut warnings = plan.notices.iter().filter(|it| it.kind == "warning");
-    warnings.any(|it| crate::prompt::can_ask(out) || !FOR_A_PERSON.contains(&&*it.reason))
+    let mut warnings = plan
+        .notices
+        .iter()
+        .filter(|it| it.kind == NoticeKind::Warning);
+    warnings.any(|notice| {
+        crate::prompt::can_ask(out) || FOR_A_PERSON.iter().all(|finding| notice.reason != *finding)
+    })
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! Shows a review on the terminal, and asks for its confirmation.
 
-use quorate_review::{Entry, Group, Interrupted, Notice, Plan, Skipped, Source, groups};
+use quorate_review::{
+    Entry, Group, Interrupted, Notice, NoticeKind, Plan, Skipped, Source, groups,
+};
 use quorate_sheet::Sheet;
 use quorate_wire::v1::{Payment, Request, RequestAct, RequestItem};
 use serde_json::{Value, json};
@@ -9,7 +11,7 @@ use super::{count, file, progress, show};
 use crate::accounts::Results;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
-use crate::output::{Out, Tone, message_json, on_account};
+use crate::output::{Out, Tone, message_json};
 use crate::prompt;
 use crate::remote::{RemoteArgs, Target};
 
@@ -81,16 +83,7 @@ impl Part {
 async fn plan(client: &Client, act: RequestAct, source: Source<'_>, out: Out) -> Outcome<Plan> {
     let plan = Plan::new(client.session(&progress(out, "checking")), act, source).await;
     let plan = plan.or_else(|error| client.interrupted(Interrupted { done: 0, error }));
-    let mut plan = plan.map_err(|it| it.on_account(client.account()))?;
-    name_account(client, &mut plan.skipped);
-    Ok(plan)
-}
-
-/// Adds the account to the commands that the node's refusals quote.
-pub(super) fn name_account(client: &Client, all: &mut [Skipped]) {
-    for Skipped { error, .. } in all {
-        error.message = on_account(&error.message, client.account());
-    }
+    plan.map_err(|failure| failure.on_account(client.account()))
 }
 
 /// Prints the plans, and has the user confirm them unless `yes` does. `yes` cannot accept a doubt.
@@ -99,7 +92,7 @@ pub(super) async fn confirm(out: Out, parts: &[Part], verb: &str, yes: bool) -> 
     let is_refused = !doubts.is_empty() && (yes || !prompt::can_ask(out));
     for part in parts.iter().filter(|_| !(is_refused && yes)) {
         part.client.announce(out).await?;
-        print(out, &part.plan, part.client.account());
+        print(out, &part.plan);
     }
     if is_refused {
         let message = format!(
@@ -127,7 +120,7 @@ pub(super) async fn confirm(out: Out, parts: &[Part], verb: &str, yes: bool) -> 
     )
 }
 
-fn print(out: Out, plan: &Plan, account: Option<&str>) {
+fn print(out: Out, plan: &Plan) {
     let with_memo = |it: &Entry| {
         let mut payment = it.payment.clone();
         payment.request.get_or_insert_with(|| Request {
@@ -136,7 +129,7 @@ fn print(out: Out, plan: &Plan, account: Option<&str>) {
         });
         payment
     };
-    print_around(out, &plan.notices, account, || {
+    print_around(out, &plan.notices, || {
         for Entry { row, payment, .. } in &plan.done {
             let place = row.map(|row| format!("row {row}, ")).unwrap_or_default();
             let standing = quorate_invoice::status::standing(payment);
@@ -211,22 +204,32 @@ pub(super) fn notices(payments: &[Payment]) -> Vec<Notice> {
         .collect()
 }
 
+/// The word with which the line of a notice begins.
+fn label(kind: NoticeKind) -> &'static str {
+    match kind {
+        NoticeKind::Warning => "warning",
+        NoticeKind::Doubt => "doubt",
+        NoticeKind::Signal => "signal",
+        NoticeKind::Cost => "cost",
+        NoticeKind::Policy => "policy",
+        NoticeKind::ReportedPolicy => "policy (only reported)",
+    }
+}
+
 /// Prints the notices that could change a decision, then the payments, and then the other notices.
-pub(super) fn print_around(
-    out: Out,
-    notices: &[Notice],
-    account: Option<&str>,
-    print_payments: impl FnOnce(),
-) {
+pub(super) fn print_around(out: Out, notices: &[Notice], print_payments: impl FnOnce()) {
     let print = |group: &Group<'_>| {
         let tone = if group.is_decisive {
             Tone::Bad
         } else {
             Tone::Warn
         };
-        let shown = group.shown.iter().map(|it| format!("{}: {it}", it.kind));
+        let shown = group
+            .shown
+            .iter()
+            .map(|it| format!("{}: {it}", label(it.kind)));
         for line in shown.chain(group.rest().map(|it| format!("warning: {it}"))) {
-            out.line(out.paint(tone, on_account(&line, account)));
+            out.line(out.paint(tone, line));
         }
     };
     let groups = groups(notices);
@@ -241,15 +244,15 @@ pub(super) fn add_to(mut json: Value, plan: &Plan) -> Value {
     let general = plan
         .notices
         .iter()
-        .filter(|it| it.tx_id.is_empty() && it.kind != "cost");
-    let notice = |it: &Notice| json!({ "tx_id": it.tx_id, "row": it.row, "reason": it.reason, "message": it.message });
+        .filter(|it| it.tx_id.is_empty() && it.kind != NoticeKind::Cost);
+    let notice = |it: &Notice| json!({ "tx_id": it.tx_id, "row": it.row, "reason": it.reason, "message": it.message.text });
     json["totals"] = plan
         .totals
         .iter()
         .map(|it| message_json("Total", it))
         .collect();
     json["warnings"] = general
-        .map(|it| json!({ "reason": it.reason, "message": it.message }))
+        .map(|it| json!({ "reason": it.reason, "message": it.message.text }))
         .collect();
     let calls = plan
         .entries

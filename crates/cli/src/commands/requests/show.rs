@@ -5,7 +5,7 @@ use quorate_review::{is_open, lines_of};
 use quorate_wire::v1::{Ballot, NameSource, Payment};
 
 use super::review::{notices, print_around};
-use crate::output::{Out, Tone, ago, clock, clock_ms, on_account, state_word};
+use crate::output::{Out, Tone, ago, clock, clock_ms, state_word};
 
 /// A longer list becomes several tables, because laying out a table takes much memory.
 const TABLE_ROWS: usize = 1_000;
@@ -120,12 +120,7 @@ fn people(payment: &Payment) -> String {
 }
 
 /// Prints a request with its answers and its tries. `ballots` are the ballots of its id.
-pub(crate) fn print_request(
-    out: Out,
-    payment: &Payment,
-    ballots: &[Ballot],
-    account: Option<&str>,
-) {
+pub(crate) fn print_request(out: Out, payment: &Payment, ballots: &[Ballot]) {
     let Some(request) = &payment.request else {
         return;
     };
@@ -163,13 +158,13 @@ pub(crate) fn print_request(
     }
     fact("transaction", &payment.transaction_hash);
     if !payment.waits_for.is_empty() {
-        out.line(format!("  {}", on_account(&payment.waits_for, account)));
+        out.line(format!("  {}", payment.waits_for));
     }
     print_calls(out, payment);
     let mut notices = notices(std::slice::from_ref(payment));
     // The node reports a lack of money in both places.
-    notices.retain(|it| !payment.waits_for.starts_with(&it.message));
-    print_around(out, &notices, account, || ());
+    notices.retain(|it| !payment.waits_for.starts_with(&it.message.text));
+    print_around(out, &notices, || ());
     if payment.unchecked {
         out.line("It is not compared with the chain yet, so a review may have more warnings.");
     }

@@ -11,7 +11,7 @@ use quorate_bitcoin_commands::{OutPoint, parse_coin};
 use quorate_crypto::Ed25519Verifier;
 use quorate_crypto::member::read_member;
 use quorate_protocol::rules::{Member, Settings};
-use quorate_protocol::{NodeId, Rules, TxId};
+use quorate_protocol::{NodeId, Rules, TxId, command};
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{
     InfoRequest, PeersRequest, ProposeRulesRequest, RulesProposal, SignedMemberRecord,
@@ -24,6 +24,7 @@ use super::review::{Review, at_present, preview};
 use super::start;
 use super::start::Access;
 use super::voter::{ALLOW, Voter, request};
+use crate::accounts::read_each;
 use crate::chains::{confirm_threshold, needs_verified_creation};
 use crate::client::{Client, current};
 use crate::commands::vote::{Wait, cast};
@@ -236,7 +237,9 @@ impl ProposeArgs {
                 return Err(Failure::usage(format!(
                     "{file} contains the keys that {node_id} already has"
                 ))
-                .hint("create new keys with `quorate certs request`, in an empty directory"));
+                .hint(
+                    "create new keys as \"Replace a lost key\" in docs/operate/rules.md describes",
+                ));
             }
             name(&member.node_id, true)?;
             records.insert(member.node_id, record);
@@ -349,7 +352,7 @@ pub(super) async fn check_and_propose(
     let answer = node.propose_rules(ProposeRulesRequest { document }).await?;
     let connected = peers.iter().filter(|it| it.connected);
     let running = Vec::from_iter(connected.map(|it| &*it.node_id).chain([&*info.node_id]));
-    warnings.extend(at_present(next, &info, &running));
+    warnings.extend(at_present(next, &info, &running, node.account()));
     Ok((answer.proposal.unwrap_or_default(), info.protocol, warnings))
 }
 
@@ -365,13 +368,13 @@ pub(super) async fn propose(mut args: ProposeArgs, out: Out) -> Outcome {
             true => Some("each proposal gets another address, so send no money to this one".into()),
             false => start::check(&access, &next).await?,
         };
-        preview(&next, in_force.protocol, about_start, out);
+        preview(&next, in_force.protocol, target.account(), about_start, out);
         return Ok(());
     }
     confirm_threshold(&next, args.yes, out)?;
     let owners = |it: &Rules| (it.threshold(), it.records());
     if !target.context.accounts.is_empty() && owners(&next) != owners(&now) {
-        out.note("warning: this changes only one of your accounts. `quorate rules change` changes the members on all");
+        out.note("warning: this changes only one of your accounts. `rules change` changes the members on all");
     }
     let node = Client::connect(&target)?;
     let (proposal, protocol, warnings) = check_and_propose(&node, &next, &access, out).await?;
@@ -396,14 +399,19 @@ pub(super) async fn reviews(client: &Client) -> Outcome<(u64, Vec<Review>)> {
 
 pub(super) async fn diff(mut args: DiffArgs, out: Out) -> Outcome {
     args.remote.pair(&mut args.access.config)?;
-    let target = args.remote.target()?;
+    let diff_one = async |remote: &RemoteArgs| diff_at(&args, remote, out).await;
+    read_each(&args.remote, out, diff_one).await
+}
+
+async fn diff_at(args: &DiffArgs, remote: &RemoteArgs, out: Out) -> Outcome {
+    let target = remote.target()?;
     let (epoch, mut all) = reviews(&Client::connect(&target)?).await?;
     for review in all.iter_mut().filter(|it| it.is_open()) {
         review.voter(&target).await?;
         let checked = review.check_start(&args.access.or_of(&target)).await;
         review.warnings.extend(checked.unwrap_or_else(|it| {
             Some(match it.reason() {
-                Some("BAD_ROOT") => format!("do not vote for these rules: {}", it.message()),
+                Some(start::BAD_ROOT) => format!("do not vote for these rules: {}", it.message()),
                 _ if start::is_numbered(&review.next) => {
                     format!("the starting point was not checked: {}", it.message())
                 }
@@ -431,7 +439,7 @@ pub(super) async fn vote(mut args: VoteArgs, out: Out) -> Outcome {
     let voted = vote_at(args, &client, targets, out).await;
     voted.map_err(|it| match it.reason() {
         Some("POLICY_REFUSED") => it.hint(ALLOW),
-        _ => client.advised(it),
+        _ => it,
     })
 }
 
@@ -475,9 +483,10 @@ async fn vote_at(args: VoteArgs, client: &Client, mut targets: Vec<Target>, out:
         return Err(Failure::usage(
             "there has been more than one proposal, so you must name the one to vote for",
         )
-        .hint(
-            "list the proposals with `quorate rules diff`, and then run `quorate rules vote TX`",
-        ));
+        .hint(format!(
+            "list the proposals with `quorate rules diff`, and then run {}",
+            command!(on client.account(), "quorate rules vote TX")
+        )));
     }
     let tx_id = args.tx_id.unwrap_or(first);
     let mut review = all

@@ -8,10 +8,12 @@ use clap::Args;
 use prost::Message as _;
 use quorate_bitcoin_commands::descriptor;
 use quorate_protocol::Rules;
+use quorate_protocol::command;
 use quorate_protocol::statement::{VoteBody, parse};
 use serde_json::json;
 
 use super::with_segments;
+use crate::accounts::{own_file, read_each};
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::files;
@@ -28,7 +30,8 @@ A trustee that joins the cluster, or that has new keys, starts its node with thi
 contains no secrets, and `quorate rules accept` verifies its rules against the cluster id. The file
 also names the segment that began the epoch, which its receiver compares with other trustees.")]
 pub(super) struct ExportArgs {
-    /// The file to write the rules to
+    /// The file to write the rules to. With several accounts, each file gets its account's name
+    /// before the extension
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
 
@@ -37,9 +40,18 @@ pub(super) struct ExportArgs {
 }
 
 pub(super) async fn export(args: ExportArgs, out: Out) -> Outcome {
-    let rules = with_segments(&Client::connect(&args.remote.target()?)?.rules().await?)?;
-    files::write_atomically(&args.output, &rules.file().encode_to_vec())?;
-    let (file, epoch) = (args.output.display().to_string(), rules.epoch());
+    read_each(&args.remote, out, async |remote| {
+        write(&args, remote, out).await
+    })
+    .await
+}
+
+async fn write(args: &ExportArgs, remote: &RemoteArgs, out: Out) -> Outcome {
+    let rules = with_segments(&Client::connect(&remote.target()?)?.rules().await?)?;
+    let path = own_file(&args.output, out)?;
+    files::write_atomically(&path, &rules.file().encode_to_vec())?;
+    let file = path.display().to_string();
+    let epoch = rules.epoch();
     out.json_pretty(&json!({
         "file": file,
         "epoch": epoch,
@@ -49,8 +61,12 @@ pub(super) async fn export(args: ExportArgs, out: Out) -> Outcome {
     handover::print(out, &rules);
     out.line(format!(
         "wrote the rules of epoch {epoch} to {file}. Next, the trustee who receives the file \
-         runs:\n  \
-         quorate rules accept {file} --cluster-id <64 hex digits> --config <its configuration>"
+         runs:\n  {}",
+        command!(
+            "quorate rules accept {} --cluster-id HEX --config FILE",
+            path
+        )
+        .line()
     ));
     Ok(())
 }

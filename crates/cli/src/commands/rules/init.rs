@@ -12,6 +12,7 @@ use quorate_crypto::member::{member_files, read_member};
 use quorate_engine::PROTOCOL_VERSION;
 use quorate_ethereum_commands::init::EthereumArgs;
 use quorate_protocol::Rules;
+use quorate_protocol::command;
 use quorate_protocol::rules::{FIRST_PROTOCOL, chain_of};
 use quorate_protocol::wire::{DissentPolicy, LedgerAsset, SilencePolicy};
 use quorate_protocol::words::weak_threshold;
@@ -230,14 +231,14 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
     let place = place.unwrap_or(Place(Chain::Ledger, String::new()));
     let params = params(&args, &place, &records, out).await?;
     let invalid = |error: &dyn std::fmt::Display| {
-        let flag = place
-            .0
-            .curve()
-            .map(|_| format!(" --chain {}", place.0.flag()));
+        let chain = place.0.curve().map(|_| place.0.flag());
+        let request = command!(
+            "quorate certs request --chain {} --cluster {} --node-id ID",
+            chain,
+            args.cluster
+        );
         Failure::usage(format!("the rules were not created: {error}")).hint(format!(
-            "check that each trustee created its member record with `quorate certs request{}`, \
-             and with this cluster's name",
-            flag.unwrap_or_default()
+            "check that each trustee created its member record with {request}"
         ))
     };
     let rules = preview(&params, &records).map_err(|error| invalid(&error))?;
@@ -270,12 +271,16 @@ pub(super) async fn init(args: InitArgs, out: Out) -> Outcome {
             minutes % 60
         ));
     }
+    let accept = command!(
+        "quorate rules accept {} --cluster-id {} --config FILE",
+        args.output,
+        rules.cluster_id()
+    );
     let output = args.output.display();
     out.line(format!(
         "written to {output}. Next, every trustee compares the cluster id with the others, and \
-         runs:\n  \
-         quorate rules accept {output} --cluster-id {} --config <its config.toml>",
-        rules.cluster_id()
+         runs this with its node's configuration:\n  {}",
+        accept.line()
     ));
     Ok(())
 }

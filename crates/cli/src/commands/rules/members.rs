@@ -8,7 +8,7 @@ use std::sync::Arc;
 use clap::{ArgGroup, Args};
 use quorate_console::configs;
 use quorate_protocol::statement::{VoteBody, parse};
-use quorate_protocol::{NodeId, Rules, TxId};
+use quorate_protocol::{NodeId, Rules, TxId, command};
 use quorate_wire::v1::{BallotState, GetRulesResponse};
 use serde_json::{Value, json};
 
@@ -21,14 +21,19 @@ use crate::accounts::{Results, warn_of_missed};
 use crate::client::{Client, current};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::as_operator;
-use crate::output::{Out, on_account};
+use crate::output::Out;
 use crate::prompt;
 use crate::remote::{RemoteArgs, Target};
 use crate::setup_files::Enrolment;
 
 /// The way past a proposal that this command would make or choose again each time.
-const BY_NAME: &str = "one trustee runs `quorate rules propose`, and all vote for that proposal \
-    with `quorate rules vote TX`";
+fn vote_by_name(account: Option<&str>) -> String {
+    format!(
+        "one trustee makes its own proposal, as `quorate rules propose --help` describes, and all \
+         vote for that proposal with {}",
+        command!(on account, "quorate rules vote TX")
+    )
+}
 
 /// Change the trustees or t on all of your accounts: propose the change, and vote for it
 #[derive(Debug, Args)]
@@ -138,7 +143,7 @@ impl ChangeArgs {
         match all.iter().find(|it| Some(count(it)) < most) {
             Some(it) => Err(Failure::usage("an enrolment is missing, so nothing was changed")
                 .on_account(it.context.account.as_deref())
-                .hint("a new trustee joins each account with `quorate setup join`. Give all of its enrolments to --add")),
+                .hint("a new trustee joins each account with `setup join`. Give all of its enrolments to --add")),
             None => Ok(()),
         }
     }
@@ -210,15 +215,16 @@ impl ChangeArgs {
         loop {
             let failure = match self.step(&client, &answer, (target, access), out).await {
                 Ok(stage) => return Ok(stage),
-                Err(failure) if failure.reason() == Some("BAD_ROOT") => failure.hint(format!(
-                    "nothing was signed. For another starting point or handover, {BY_NAME}"
+                Err(failure) if failure.reason() == Some(start::BAD_ROOT) => failure.hint(format!(
+                    "nothing was signed. For another starting point or handover, {}",
+                    vote_by_name(client.account())
                 )),
                 Err(failure) => failure,
             };
             // A step takes several calls, and fails if the handover ends between two of them.
             match client.rules().await {
                 Ok(later) if later.summary != answer.summary => answer = later,
-                _ => return Err(client.advised(failure)),
+                _ => return Err(failure),
             }
         }
     }
@@ -275,7 +281,8 @@ impl ChangeArgs {
             {
                 review.warnings.push(format!(
                     "{by} proposes to remove its own keys, and can replace this proposal until it \
-                     is decided. If you do not trust {by}, {BY_NAME}"
+                     is decided. If you do not trust {by}, {}",
+                    vote_by_name(client.account())
                 ));
             }
         }
@@ -313,8 +320,7 @@ impl ChangeArgs {
                 );
             }
         };
-        let reason = on_account(&ballot.reason, client.account());
-        out.line(format!("  {stage:<8} {reason}"));
+        out.line(format!("  {stage:<8} {}", ballot.reason));
         Ok(
             json!({ "stage": stage, "epoch": now.epoch(), "waits_for": ballot.reason, "proposal": review.json() }),
         )

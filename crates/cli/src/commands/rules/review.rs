@@ -6,15 +6,15 @@ use std::sync::Arc;
 use quorate_crypto::Ed25519Verifier;
 use quorate_pbft::quorum;
 use quorate_protocol::ballot::state_name;
-use quorate_protocol::{Rules, TxId};
+use quorate_protocol::{Rules, TxId, command};
 use quorate_review::rules_warnings;
 use quorate_wire::v1::{BallotCount, InfoResponse};
 use quorate_wire::v1::{BallotState, RulesProposal};
 use serde_json::{Value, json};
 
+use super::rules_json;
 use super::start::Access;
 use super::voter::Voter;
-use super::{on_account, rules_json};
 use crate::chains::confirm_threshold;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
@@ -23,8 +23,12 @@ use crate::prompt;
 use crate::remote::Target;
 
 /// What becomes of the ballots that a change ends.
-const REPEAT: &str = "The nodes try an approved request again by themselves. Repeat a direct vote \
-    as `quorate status TX` advises";
+fn how_to_repeat(account: Option<&str>) -> String {
+    format!(
+        "The nodes try an approved request again by themselves. Repeat a direct vote as {} advises",
+        command!(on account, "quorate status TX")
+    )
+}
 
 /// A proposal that was checked against the rules in force.
 pub(super) struct Review {
@@ -40,7 +44,12 @@ pub(super) struct Review {
 
 /// What a change would do to the cluster as an operator's node sees it. `running` are the
 /// members whose nodes it reaches, and itself.
-pub(super) fn at_present(next: &Rules, info: &InfoResponse, running: &[&str]) -> Vec<String> {
+pub(super) fn at_present(
+    next: &Rules,
+    info: &InfoResponse,
+    running: &[&str],
+    account: Option<&str>,
+) -> Vec<String> {
     let Some(now) = next.previous() else {
         return Vec::new();
     };
@@ -66,15 +75,25 @@ pub(super) fn at_present(next: &Rules, info: &InfoResponse, running: &[&str]) ->
     let fails = (open > 0 && now.settlement().has_owners()).then(|| {
         format!(
             "{open} ballots are open. Each one that has no nonce when the change is decided ends \
-             FAILED. {REPEAT}"
+             FAILED. {}",
+            how_to_repeat(account)
         )
     });
     stops.into_iter().chain(fails).collect()
 }
 
 /// Shows rules that nobody has proposed yet.
-pub(super) fn preview(next: &Rules, protocol: u32, about_root: Option<String>, out: Out) {
-    let (changes, mut warnings) = (next.changes_in_words(), rules_warnings(next, protocol));
+pub(super) fn preview(
+    next: &Rules,
+    protocol: u32,
+    account: Option<&str>,
+    about_root: Option<String>,
+    out: Out,
+) {
+    let (changes, mut warnings) = (
+        next.changes_in_words(),
+        rules_warnings(next, protocol, account),
+    );
     warnings.extend(about_root);
     out.json_pretty(
         &json!({ "changes": changes, "warnings": warnings, "rules": rules_json(next) }),
@@ -107,7 +126,7 @@ impl Review {
     ) -> Outcome<Self> {
         let next = now.proposed(&proposal.document, &Ed25519Verifier);
         let next = next.map_err(|error| Failure::failed(format!("{}: {error}", proposal.tx_id)))?;
-        let mut warnings = rules_warnings(&next, protocol);
+        let mut warnings = rules_warnings(&next, protocol, client.account());
         let of_node = [&proposal.problem, &proposal.warning];
         warnings.extend(of_node.into_iter().filter(|it| !it.is_empty()).cloned());
         Ok(Self {
@@ -174,18 +193,20 @@ impl Review {
             ..
         } = self;
         let tx_id = &proposal.tx_id;
+        let account = self.account.as_deref();
         let mut steps = vec![match proposal.state() {
             _ if self.is_open() => {
                 let members = now.members().map(|member| member.node_id.to_string());
                 let others: Vec<_> = members.filter(|id| !proposal.voters.contains(id)).collect();
-                // A node whose policy refuses the change abstains after half of the timeout.
-                let (flag, share) = if self.needs_allow {
-                    (" --allow", 2)
+                let vote = if self.needs_allow {
+                    command!(on account, "quorate rules vote {} --allow", tx_id)
                 } else {
-                    ("", 1)
+                    command!(on account, "quorate rules vote {}", tx_id)
                 };
+                // A node whose policy refuses the change abstains after half of the timeout.
+                let share = if self.needs_allow { 2 } else { 1 };
                 format!(
-                    "each of {} runs `quorate rules vote {tx_id}{flag}`, or declines with --abstain, \
+                    "each of {} runs {vote}, or declines with --abstain, \
                      within {} s of each other. The change needs {} of them, and a trustee that \
                      does neither counts as silent",
                     others.join(", "),
@@ -195,8 +216,9 @@ impl Review {
             }
             _ if self.is_decided() => {
                 format!(
-                    "the change is decided, and `quorate status {tx_id}` shows what it is \
-                     waiting for. Every other trustee still votes or abstains"
+                    "the change is decided, and {} shows what it is waiting for. Every other \
+                     trustee still votes or abstains",
+                    command!(on account, "quorate status {}", tx_id)
                 )
             }
             state => {
@@ -221,14 +243,16 @@ impl Review {
         } else if now.settlement().has_owners() {
             steps.push(format!(
                 "payments pause until the change of the account's owners is final. Ballots \
-                 without a nonce then end FAILED. {REPEAT}"
+                 without a nonce then end FAILED. {}",
+                how_to_repeat(account)
             ));
         }
         for member in next.members_not_in(now) {
             steps.push(format!(
                 "then {} starts its node with the founder's new cluster file, or with the file \
-                 from `quorate rules export -o cluster.rules`",
-                member.node_id
+                 from {}",
+                member.node_id,
+                command!(on account, "quorate rules export -o cluster.rules")
             ));
         }
         let (when, unless) = match self.account {
@@ -245,15 +269,7 @@ impl Review {
                 member.node_id
             ));
         }
-        self.on_account(&steps)
-    }
-
-    fn on_account(&self, texts: &[String]) -> Vec<String> {
-        Vec::from_iter(
-            texts
-                .iter()
-                .map(|it| on_account(it, self.account.as_deref())),
-        )
+        steps
     }
 
     pub(super) fn json(&self) -> Value {
@@ -319,7 +335,7 @@ impl Review {
         if !proposal.voters.is_empty() {
             out.line(format!("  voted    {}", proposal.voters.join(", ")));
         }
-        print_warnings(&self.on_account(&self.warnings), out);
+        print_warnings(&self.warnings, out);
         for step in steps {
             out.line(format!("  next     {step}"));
         }
@@ -346,7 +362,7 @@ mod tests {
                 coordinator: coordinator.into(),
                 ..InfoResponse::default()
             };
-            at_present(next.rules(), &info, &ids[..running]).concat()
+            at_present(next.rules(), &info, &ids[..running], None).concat()
         };
         assert!(told("pbft", 3).contains("PBFT needs 4 of 5 nodes, and only 3"));
         assert_eq!([told("pbft", 4), told("etcd", 3)], ["", ""]);
@@ -358,7 +374,7 @@ mod tests {
         for (n, t, is_open) in [(6, 5, true), (5, 3, true), (4, 4, false), (5, 5, false)] {
             let next = now.successor(n, t, Options::default());
             let warns = |protocol| {
-                rules_warnings(next.rules(), protocol)
+                rules_warnings(next.rules(), protocol, None)
                     .concat()
                     .contains("forks")
             };
@@ -373,8 +389,9 @@ mod tests {
     #[test]
     fn rules_that_are_not_sensible_are_named() {
         let now = Cluster::new(5, 4);
-        let told =
-            |n, t| rules_warnings(now.successor(n, t, Options::default()).rules(), 8).join("; ");
+        let told = |n, t| {
+            rules_warnings(now.successor(n, t, Options::default()).rules(), 8, None).join("; ")
+        };
         assert_eq!(told(6, 5), "");
         assert!(!told(5, 5).contains("rolling limit"));
         for (n, t) in [(6, 4), (4, 3)] {

@@ -17,6 +17,9 @@ use crate::failure::{Failure, Outcome};
 use crate::output::Out;
 use crate::remote::Target;
 
+/// The reason with which a command refuses a starting point that the chain contradicts.
+pub(super) const BAD_ROOT: &str = "BAD_ROOT";
+
 /// How a command reaches the chain.
 #[derive(Clone, Debug, Default, Args)]
 #[command(mut_arg("rpc_cookie_path", |it| it.requires("rpc_url").conflicts_with("config")))]
@@ -167,7 +170,8 @@ pub(super) async fn check(access: &Access, next: &Rules) -> Outcome<Option<Strin
         }
         let flags = match next.epoch() {
             1 => "--endpoint",
-            _ => "--config or --rpc-url",
+            // `rules change` gets here too, and has no --rpc-url.
+            _ => "--config",
         };
         return Ok(Some(match is_numbered(next) {
             true => format!(
@@ -183,7 +187,7 @@ pub(super) async fn check(access: &Access, next: &Rules) -> Outcome<Option<Strin
     let found = starts.check_start(next).await.map_err(failure)?;
     match found.is {
         Err(why) if !found.is_warning => {
-            Err(Failure::named("BAD_ROOT", why).hint("nothing was signed"))
+            Err(Failure::named(BAD_ROOT, why).hint("nothing was signed"))
         }
         is => Ok(is.err()),
     }

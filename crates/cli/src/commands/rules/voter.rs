@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_console::configs;
 use quorate_node::policy::permit;
-use quorate_protocol::{RulesDigest, TxId, Value};
+use quorate_protocol::{RulesDigest, TxId, Value, command};
 use quorate_wire::v1::request_item::What;
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{
@@ -111,11 +111,12 @@ impl Voter {
                 "{} has paused this trustee, so it votes for no change",
                 it.client
             );
-            return Err(refused("PAUSED", why).hint(
-                "an operator can end the pause with `quorate resume`. The node then signs all \
+            return Err(refused("PAUSED", why).hint(format!(
+                "an operator can end the pause with {}. The node then signs all \
                  SUBMITTED payments, and its policy can approve open requests. So first decline \
                  the unwanted requests, and have t trustees give up the unwanted payments",
-            ));
+                command!(on client.account(), "quorate resume")
+            )));
         }
         if state.mode() == PolicyMode::Unusable || !state.error.is_empty() && self.refusal.is_some()
         {

@@ -15,7 +15,7 @@ use quorate_node::config::Explained;
 use quorate_node::run::keys::open_keys;
 use quorate_protocol::chain_key::ChainKey;
 use quorate_protocol::rules::Member;
-use quorate_protocol::{Address, ClusterId, NodeId, Rules};
+use quorate_protocol::{Address, ClusterId, NodeId, Rules, command};
 use quorate_tls::Identity;
 use quorate_tls::pki::{self, NodeFiles};
 
@@ -32,7 +32,7 @@ use crate::setup_files::{ClusterFile, Envelope, Invitation, SetupFile as _};
 
 const EXAMPLES: &str = "\
 Example:
-  quorate setup accept treasury.cluster --fingerprint <64 hex digits>
+  quorate setup accept treasury.cluster --fingerprint HEX
 
 Every trustee must accept the same fingerprint, so compare it with all of them over a channel that
 you trust. Otherwise the founder could give you rules in which it holds the others' keys.
@@ -87,7 +87,11 @@ fn own_name(home: &Home) -> Outcome<NodeId> {
             "cannot read node.node_id from {}",
             home.config().display()
         ))
-        .hint("run `quorate setup join` first, as the same user and with the same --dir")
+        .hint(format!(
+            "first run {} with your invitation. If you have joined, repeat this command as the \
+             same user and with the same --dir",
+            command!("quorate setup join FILE --dir {}", home.dir_flag())
+        ))
     })
 }
 
@@ -505,8 +509,8 @@ fn check_rules(rules: &Arc<Rules>, invitation: &Invitation, own: &Member) -> Res
         true => Ok(()),
         false => Err(
             "its trustees, threshold, chain, timeouts or first protocol differ from your \
-             invitation. If the founder has sent a new invitation, read it and repeat `quorate \
-             setup join`"
+             invitation. If the founder has sent a new invitation, read it and repeat \
+             `setup join` with it"
                 .into(),
         ),
     }

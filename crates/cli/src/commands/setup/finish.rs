@@ -12,7 +12,7 @@ use quorate_chains::genesis::make_genesis;
 use quorate_crypto::Ed25519Verifier;
 use quorate_protocol::rules::Member;
 use quorate_protocol::wire::SignedMemberRecord;
-use quorate_protocol::{Address, NodeId, Rules};
+use quorate_protocol::{Address, NodeId, Rules, command};
 use quorate_tls::pki::{self, NodeFiles, PkiError, Renew, SignRequest, Validity};
 use serde_json::json;
 
@@ -172,7 +172,7 @@ fn check(args: &FinishArgs, is_whole: bool, out: Out) -> Outcome<Vec<Account>> {
             "{} does not continue the rules of this cluster",
             path.display()
         ))
-        .hint("export the current rules with `quorate rules export`, adding --account NAME if you have several")),
+        .hint("export the current rules with `quorate rules export -o FILE`")),
     }
 }
 
@@ -190,9 +190,9 @@ fn keep_members(
             return Err(Failure::usage(why).hint(format!(
                 "if the change of the rules is already SUBMITTED, only wait until it is CONFIRMED, and \
                  repeat this command. Otherwise the trustees must accept these keys first, with \
-                 `quorate rules change --add {file} --allow`, adding --remove NAME to replace a \
-                 trustee, or with --replace-key. To start over with a cluster that has never run, \
-                 use another --founder-dir"
+                 {}, adding --remove NAME to replace a trustee, or with --replace-key. To start \
+                 over with a cluster that has never run, use another --founder-dir",
+                command!("quorate rules change --add {} --allow", stranger.path)
             )));
         }
         out.note(format!("warning: {why} any more, so they are left out"));
@@ -206,7 +206,7 @@ pub(super) async fn run(mut args: FinishArgs, out: Out) -> Outcome {
     let is_whole = choose(&mut args)?;
     let (founder, dir) = (&args.founder, &args.founder.founder_dir);
     let invitation = Invitation::read(&founder.invitation()).map_err(|it| {
-        it.hint("run this command where you ran `quorate setup invite`, or give --founder-dir. If the founder has left, run `quorate setup invite --take-over`")
+        it.hint("run this command where you ran `setup invite`, or give --founder-dir. If the founder has left, run `quorate setup invite --take-over`")
     })?;
     let accounts = check(&args, is_whole, out)?;
     renew_crl(
@@ -278,7 +278,10 @@ pub(super) async fn run(mut args: FinishArgs, out: Out) -> Outcome {
             "Give them the {compared} in another way, where all of them see the same one, such as in a call."
         ),
     };
-    out.line(format!("Next, send {file} to the trustees. {call}\nEach trustee then runs:\n  quorate setup accept {file}"));
+    out.line(format!(
+        "Next, send {file} to the trustees. {call}\nEach trustee then runs:\n  {}",
+        command!("quorate setup accept {}", file).line()
+    ));
     Ok(())
 }
 

@@ -35,7 +35,7 @@ pub(super) fn newer(one: Arc<Rules>, other: Arc<Rules>) -> Outcome<Arc<Rules>> {
             one.epoch(),
             one.cluster_id()
         ))
-        .hint("compare `quorate rules show --history` with the other trustees, adding --account NAME if you have several")),
+        .hint("compare `quorate rules show --history` with the other trustees")),
     }
 }
 
@@ -85,6 +85,7 @@ pub(super) async fn newest(
         let context = context.ok_or_else(|| Failure::usage("no context names this cluster"))?;
         let target = Target {
             name: context.endpoint.clone(),
+            trustee_name: None,
             context,
             timeout: NODE_TIMEOUT,
         };

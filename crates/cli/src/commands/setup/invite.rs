@@ -15,7 +15,7 @@ use quorate_pbft::{MAX_MEMBERS, quorum};
 use quorate_protocol::chain_key::Curve;
 use quorate_protocol::rules::FIRST_PROTOCOL;
 use quorate_protocol::words::weak_threshold;
-use quorate_protocol::{NodeId, Rules};
+use quorate_protocol::{NodeId, Rules, command};
 use quorate_review::start_warning;
 use quorate_tls::pki;
 use serde_json::json;
@@ -179,7 +179,7 @@ fn inherit(args: &mut InviteArgs) -> Outcome<Option<AccountNames>> {
         return Ok(None);
     };
     let rules = rules::read(&args.founder.first().rules()).map_err(|it| {
-        it.hint("an account is added to trustees whose set-up is finished. Run this command where you ran `quorate setup finish`, or leave out --account")
+        it.hint("an account is added to trustees whose set-up is finished. Run this command where you ran `setup finish`, or leave out --account")
     })?;
     let usual = Invitation::read(&args.founder.first().invitation())?.usual_name();
     let first = args
@@ -266,10 +266,10 @@ pub(super) async fn run(mut args: InviteArgs, out: Out) -> Outcome {
         .filter(|_| all.is_whole() && args.on.is_empty() && !args.take_over);
     out.line(format!(
         "The cluster CA is in {}. Keep that directory private, and back it up.\n\
-         Next, send {file} to {}. Each of them runs this on its own server:\n  \
-         quorate setup join {file}",
+         Next, send {file} to {}. Each of them runs this on its own server:\n  {}",
         files::absolute(&args.founder.founder_dir).display(),
-        newcomers.map_or(invitation.names(), |it| Vec::from_iter(it.0).join(", "))
+        newcomers.map_or(invitation.names(), |it| Vec::from_iter(it.0).join(", ")),
+        command!("quorate setup join {}", file).line()
     ));
     Ok(())
 }
@@ -280,8 +280,9 @@ fn is_taken(founder: &Founder, cluster: &str) -> Failure {
         founder.founder_dir.display()
     ))
     .hint(
-        "to add a trustee, give only --trustees. To change that cluster, use `quorate rules \
-         propose`. To pay on another chain too, give --on NAME=CHAIN:NETWORK with a new name. To found another cluster, give another --founder-dir",
+        "to add a trustee, give only --trustees. To change that cluster, follow \
+         docs/operate/rules.md. To pay on another chain too, give --on NAME=CHAIN:NETWORK with a \
+         new name. To found another cluster, give another --founder-dir",
     )
 }
 

@@ -11,7 +11,7 @@ use clap::Args;
 use quorate_crypto::file;
 use quorate_http::Endpoint;
 use quorate_protocol::ids::check_cluster_name;
-use quorate_protocol::{Address, NodeId};
+use quorate_protocol::{Address, NodeId, command};
 use quorate_signer::KeySource;
 use quorate_tls::pki::{self, NodeFiles};
 use serde_json::{Value, json};
@@ -203,9 +203,8 @@ async fn join(args: &Given<'_>, invitation: &Invitation, out: Out) -> Outcome<(E
     }
     if let Some(other) = contexts.current.filter(|it| *it != joining.context_name()) {
         out.note(format!(
-            "warning: commands still use the context {other}. Switch with \
-             `quorate config use-context {}`",
-            joining.context_name()
+            "warning: commands still use the context {other}. Switch with {}",
+            command!("quorate config use-context {}", joining.context_name())
         ));
     }
     if home.added.is_some() && is_new && (!args.is_whole || home.first().pinned().is_some()) {
@@ -282,7 +281,14 @@ impl<'a> Joining<'a> {
                 "all accounts share one TLS certificate, which is for {}",
                 known.host()
             ))
-            .hint("give that host in --address, with any free port. To change the host, run `quorate setup join --address HOST:PORT` without a file"));
+            .hint(format!(
+                "give that host in --address, with any free port. To change the host, run {} \
+                 without a file",
+                command!(
+                    "quorate setup join --address HOST:PORT --dir {}",
+                    home.dir_flag()
+                )
+            )));
         }
         let all: IpAddr = match address.host().contains(':') {
             true => Ipv6Addr::UNSPECIFIED.into(),
@@ -400,10 +406,7 @@ impl<'a> Joining<'a> {
                 "{} is already set up with {what}, so nothing was changed",
                 home.dir.display()
             ))
-            .hint(
-                "use another --dir. Do not delete this one if its \
-                 keys are in the rules of a cluster",
-            ))
+            .hint(how_to_start_over(home)))
         };
         let earlier = Invitation::read(&home.invitation()).ok();
         let ca = |it: &Invitation| String::from_iter(it.ca.split_whitespace());
@@ -444,5 +447,17 @@ impl<'a> Joining<'a> {
             Some((key, _)) => refuse(&format!("another {key}")),
             None => Ok(()),
         }
+    }
+}
+
+/// What to do when the directory belongs to another node.
+fn how_to_start_over(home: &Home) -> &'static str {
+    // The package's services would never start a node from another directory.
+    if home.is_system() {
+        "check the invitation and the flags. To replace a rehearsal, follow \"From the rehearsal \
+         to production\" in docs/operate/deploy.md. Do not delete this directory if its keys are \
+         in the rules of a cluster"
+    } else {
+        "use another --dir. Do not delete this one if its keys are in the rules of a cluster"
     }
 }

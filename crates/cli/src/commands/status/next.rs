@@ -4,34 +4,33 @@ use std::path::Path;
 
 use quorate_console::configs;
 use quorate_engine::Engine;
+use quorate_protocol::advice::{Argument as _, Command, shell_word};
+use quorate_protocol::command;
 
 use super::trustee::Account;
 use crate::doctor::Level;
 use crate::remote::RemoteArgs;
-use crate::shell::{self, word};
+use crate::shell;
 
 /// Returns the reason for the most urgent step, and its command.
 pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (String, String) {
     let node = node_flags(remote, trustee);
-    let run = |why: &str, words: &str| (why.to_owned(), format!("quorate {words}{node}"));
-    let on = |it: &Account| {
-        it.name
-            .as_ref()
-            .map(|it| format!(" --account {it}"))
-            .unwrap_or_default()
-    };
-    let (every, chosen) = match all {
-        [one] => (on(one), on(one)),
-        _ => (" --all-accounts".to_owned(), String::new()),
+    // No step has a positional argument, so the flags can follow it.
+    let run = |why: &str, command: Command| (why.to_owned(), format!("{}{node}", command.line()));
+    // A step for several accounts says --all-accounts, so that QUORATE_ACCOUNT cannot narrow it.
+    let has_several = all.len() > 1;
+    let chosen = match all {
+        [one] => one.name.as_deref(),
+        _ => None,
     };
     let examine = |it: &Account, why: &str| match it.is_operator {
         true => run(
             &format!("{why} Find out what to do:"),
-            &format!("doctor{chosen}"),
+            command!(on chosen, "quorate doctor"),
         ),
         false => run(
             &format!("{why} Tell your operator, and then look again:"),
-            &format!("status{chosen}"),
+            command!(on chosen, "quorate status"),
         ),
     };
     let first = |is: &dyn Fn(&Account) -> bool| all.iter().find(|it| is(it));
@@ -41,7 +40,9 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
         return match &it.config {
             Some(config) => (
                 "A node does not answer. Check its machine:".into(),
-                format!("quorate doctor --config {}{}", word(config), on(it)),
+                command!(on it.name.as_deref(), "quorate doctor --config {}", config)
+                    .line()
+                    .to_owned(),
             ),
             None => examine(it, "A node does not answer."),
         };
@@ -57,28 +58,32 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
     if let Some(it) = first(&is_restored) {
         let Some(config) = it.config.as_ref().filter(|_| it.is_operator) else {
             let why = "An operator must confirm the restore on the node's machine (see docs/recover/data.md). Then look again:";
-            return run(why, &format!("status{chosen}"));
+            return run(why, command!(on chosen, "quorate status"));
         };
         // Another account may be paused on purpose.
-        let scope = if all.iter().all(is_restored) {
-            every
+        let resume = if has_several && all.iter().all(is_restored) {
+            command!(
+                "quorate resume --config {} --all-accounts --revocations-checked --policy-checked",
+                config
+            )
         } else {
-            on(it)
+            command!(
+                on it.name.as_deref(),
+                "quorate resume --config {} --revocations-checked --policy-checked",
+                config
+            )
         };
         return run(
             "The restore may have revived a revoked TLS certificate, a gateway's old token, a looser \
              policy or a removed payee (see `quorate addresses --proposed`). \
              The node also signs all SUBMITTED payments when it resumes. Check these, and then confirm:",
-            &format!(
-                "resume --config {}{scope} --revocations-checked --policy-checked",
-                word(config)
-            ),
+            resume,
         );
     }
     if all.iter().any(|it| it.is_quarantined) {
         return run(
             "A node is in quarantine, which ends by itself. Do not restart it, because the wait would begin again. See the time left, and any other problem:",
-            &format!("doctor{chosen}"),
+            command!(on chosen, "quorate doctor"),
         );
     }
     if let Some(it) = first(&|it| it.findings.count(Level::Bad) > 0) {
@@ -87,7 +92,7 @@ pub(super) fn step(all: &[Account], remote: &RemoteArgs, trustee: &str) -> (Stri
     if let Some(it) = first(&|it| it.paused.is_some()) {
         return run(
             "This trustee is paused. Read why before an operator resumes it:",
-            &format!("policy explain{}", on(it)),
+            command!(on it.name.as_deref(), "quorate policy explain"),
         );
     }
     if let Some(it) = failing("certificate") {
@@ -104,7 +109,10 @@ shell::backup(first.as_ref().filter(|it| it.exists()).unwrap_or(config)));
     if all.iter().any(|it| it.inbox > 0) {
         run(
             "Review what waits for your answer:",
-            &format!("inbox{every}"),
+            match has_several {
+                true => command!("quorate inbox --all-accounts"),
+                false => command!(on chosen, "quorate inbox"),
+            },
         )
     } else if let Some(it) = first(&|it| !it.findings.0.is_empty()) {
         examine(it, "A node works, but needs attention.")
@@ -113,12 +121,15 @@ shell::backup(first.as_ref().filter(|it| it.exists()).unwrap_or(config)));
     } else if all.iter().any(|it| it.open > 0) {
         run(
             "Nothing waits for you. See what the open requests wait for:",
-            &format!("inbox --all{every}"),
+            match has_several {
+                true => command!("quorate inbox --all --all-accounts"),
+                false => command!(on chosen, "quorate inbox --all"),
+            },
         )
     } else if let Some(it) = first(&|it| it.submitted > 0) {
         run(
             "Nothing waits for you. See what is being paid:",
-            &format!("list --state submitted{}", on(it)),
+            command!(on it.name.as_deref(), "quorate list --state submitted"),
         )
     } else {
         (
@@ -139,16 +150,16 @@ fn node_flags(remote: &RemoteArgs, trustee: &str) -> String {
     let endpoint = remote.endpoint.as_ref().filter(|_| remote.nodes.is_empty());
     let is_named = endpoint.is_none() && (remote.context.is_some() || !remote.nodes.is_empty());
     let flags = [
-        ("node", is_named.then(|| word(trustee))),
-        ("endpoint", endpoint.map(word)),
-        ("context", endpoint.and(remote.context.as_ref()).map(word)),
-        ("cluster-id", remote.cluster_id.map(|it| it.to_string())),
-        ("cacert", remote.cacert.as_ref().map(word)),
-        ("cert", remote.cert.as_ref().map(word)),
-        ("key", remote.key.as_ref().map(word)),
+        ("node", is_named.then_some(trustee).texts()),
+        ("endpoint", endpoint.texts()),
+        ("context", endpoint.and(remote.context.as_ref()).texts()),
+        ("cluster-id", remote.cluster_id.texts()),
+        ("cacert", remote.cacert.texts()),
+        ("cert", remote.cert.texts()),
+        ("key", remote.key.texts()),
     ];
     flags
         .into_iter()
-        .filter_map(|(flag, value)| Some(format!(" --{flag} {}", value?)))
+        .filter_map(|(flag, values)| Some(format!(" --{flag} {}", shell_word(values.first()?))))
         .collect()
 }

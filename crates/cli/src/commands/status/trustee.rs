@@ -21,13 +21,36 @@ use crate::doctor::{Findings, Level, expiry, health, upkeep};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::as_operator;
 use crate::output::{Out, Tone, ago, clock_ms, message_json, stream_word};
+use crate::reasons;
 use crate::remote::{RemoteArgs, Target};
 
 const NO_OPERATOR: &str = "only an operator can read this";
-const NO_ANSWER: &str = "the node did not answer";
 
 /// A value, or why it could not be read.
-type Read<T> = Result<T, String>;
+type Read<T> = Result<T, Unread>;
+
+#[derive(Clone, PartialEq, Eq)]
+enum Unread {
+    NoAnswer,
+    Because(String),
+}
+
+impl Unread {
+    fn text(&self) -> &str {
+        match self {
+            Self::NoAnswer => "the node did not answer",
+            Self::Because(why) => why,
+        }
+    }
+}
+
+/// A row of an account's table.
+struct Row {
+    label: String,
+    tone: Tone,
+    text: String,
+    is_unanswered: bool,
+}
 
 /// What is known about one account.
 #[derive(Default)]
@@ -48,16 +71,18 @@ pub(super) struct Account {
     /// Whether something is unknown that every client may read.
     pub(super) is_incomplete: bool,
     pub(super) findings: Findings,
-    rows: Vec<(String, Tone, String)>,
+    rows: Vec<Row>,
     json: Value,
 }
 
 impl Account {
     /// Adds a field to the JSON, and its row to the table unless the text is empty.
     fn row(&mut self, field: &str, read: Read<(Value, String)>) {
+        let is_unanswered = matches!(read, Err(Unread::NoAnswer));
         let (json, tone, text) = match read {
             Ok((json, text)) => (json, Tone::Plain, text),
-            Err(why) => {
+            Err(unread) => {
+                let why = unread.text();
                 self.json["unread"][field] = json!(why);
                 (Value::Null, Tone::Faint, format!("unknown: {why}"))
             }
@@ -66,20 +91,24 @@ impl Account {
         let label = field.trim_end_matches("_ms").replace('_', " ");
         match self.rows.last_mut() {
             _ if text.is_empty() => {}
-            Some(last) if last.2 == text && text.ends_with(NO_ANSWER) => {
-                last.0 = "its state".into()
-            }
-            _ => self.rows.push((label, tone, text)),
+            // One row stands for everything that a silent node has not told.
+            Some(last) if last.is_unanswered && is_unanswered => last.label = "its state".into(),
+            _ => self.rows.push(Row {
+                label,
+                tone,
+                text,
+                is_unanswered,
+            }),
         }
     }
 
     fn read<T>(&self, answer: Outcome<T>) -> Read<T> {
         answer.map_err(|it| match it.code() {
-            _ if self.failure.is_some() => NO_ANSWER.to_owned(),
-            Some(Code::PermissionDenied) if it.reason() == Some("WRONG_ROLE") => {
-                NO_OPERATOR.to_owned()
+            _ if self.failure.is_some() => Unread::NoAnswer,
+            Some(Code::PermissionDenied) if it.reason() == Some(reasons::WRONG_ROLE) => {
+                Unread::Because(NO_OPERATOR.to_owned())
             }
-            _ => it.message().to_owned(),
+            _ => Unread::Because(it.message().to_owned()),
         })
     }
 }
@@ -98,7 +127,10 @@ pub(super) async fn run(remote: &RemoteArgs, out: Out) -> Outcome {
     let all = futures_util::future::try_join_all(targets.iter().map(look)).await?;
     for (target, account) in targets.iter().zip(&all) {
         out.line(out.bold(&target.name));
-        let rows = account.rows.iter().map(|it| (&*it.0, it.1, it.2.clone()));
+        let rows = account
+            .rows
+            .iter()
+            .map(|row| (&*row.label, row.tone, row.text.clone()));
         out.line(format!("{}\n", out.pairs(rows).trim_fmt()));
     }
     if !remote.names_an_account() && all.iter().all(|it| it.failure.is_none()) {
@@ -163,12 +195,12 @@ async fn look(target: &Target) -> Outcome<Account> {
             .as_ref()
             .filter(|it| it.with_file_name("invitation.toml").exists());
         it.failure = Some(match set_up {
-            Some(config) if failure.message().contains("Connection refused") => {
+            Some(config) if failure.is_connection_refused() => {
                 failure.hint(super::next::start(config))
             }
             _ => failure,
         });
-        NO_ANSWER.to_owned()
+        Unread::NoAnswer
     });
     it.json["error"] = json!(it.failure.as_ref().map(Failure::to_json));
     let (info, peers, policy) = (it.read(info), it.read(peers), it.read(policy));
@@ -277,7 +309,7 @@ async fn look(target: &Target) -> Outcome<Account> {
     let backup = config.clone().and_then(upkeep::last_backup);
     it.row(
         "last_backup_ms",
-        backup.clone().map(|at| {
+        backup.clone().map_err(Unread::Because).map(|at| {
             (
                 json!(at.unwrap_or(0)),
                 at.map_or("none recorded".into(), when),
@@ -288,6 +320,7 @@ async fn look(target: &Target) -> Outcome<Account> {
     if let Ok(info) = &info {
         health::examine(
             name,
+            target.context.account.as_deref(),
             info,
             &peers.unwrap_or_default().peers,
             None,
@@ -320,16 +353,18 @@ fn address(
     info: Option<&InfoResponse>,
     takes_votes: bool,
 ) -> Read<(Value, String)> {
-    let rules = current(answer).map_err(|it| it.to_string())?;
+    let rules = current(answer).map_err(|failure| Unread::Because(failure.to_string()))?;
     let is_member = rules
         .members()
         .any(|it| it.node_id.as_str() == answer.node_id);
     if !is_member || info.is_some_and(health::has_left) {
-        return Err("this node is no longer a member".into());
+        return Err(Unread::Because("this node is no longer a member".into()));
     }
     let has = |cause: &str| info.is_some_and(|it| it.causes.iter().any(|it| it.cause == cause));
     if !takes_votes {
-        return Err("the node takes no votes now, so it may be out of date".into());
+        return Err(Unread::Because(
+            "the node takes no votes now, so it may be out of date".into(),
+        ));
     }
     let Some(address) = rules.settlement().account() else {
         return Ok((
@@ -383,7 +418,10 @@ fn next_expiry(
         }
         (json!({ "at_ms": at, "of": what, "unread": unread }), text)
     });
-    account.row("next_expiry", first.ok_or(unread.join(", ")));
+    account.row(
+        "next_expiry",
+        first.ok_or(Unread::Because(unread.join(", "))),
+    );
 }
 
 fn when(ms: u64) -> String {

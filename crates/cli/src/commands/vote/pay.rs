@@ -28,7 +28,9 @@ impl Typed<'_> {
             let failure = Failure::named("BAD_ADDRESS", format!("--pay {payee:?}: {why}"));
             match format.is_address(payee) {
                 true => failure,
-                false => failure.hint("only `quorate request` takes names from the address book"),
+                false => {
+                    failure.hint("only the command `request` takes names from the address book")
+                }
             }
         })?;
         let mut value = format

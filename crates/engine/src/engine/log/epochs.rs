@@ -1,11 +1,11 @@
 //! Proposes changes of rules for this node's operator, and moves the engine into a new epoch. All
 //! streams are closed when an epoch ends, so both ends of a stream always use the same rules.
 
-use quorate_protocol::TxId;
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::statement::OperatorActBody;
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{GoodbyeReason, OperatorActKind, SignedProposal, SignedStatement};
+use quorate_protocol::{TxId, command};
 
 use crate::api::{Alert, Effect, Now, Reject};
 use crate::engine::peers::accusations::Accusations;
@@ -93,11 +93,17 @@ impl Engine {
         } else if since.is_member(own) {
             format!(
                 "{own} has had new keys since epoch {epoch}: start the node with those keys and \
-                 with the rules from `quorate rules export`"
+                 with the rules from {}",
+                command!(on self.account_name(), "quorate rules export -o cluster.rules")
             )
         } else {
             format!("the trustees removed {own} in epoch {epoch}: stop this node")
         })
+    }
+
+    /// Whether a change of the rules has removed this node's trustee, or has replaced its keys.
+    pub fn has_left_rules(&self) -> bool {
+        self.not_a_member().is_some() && !self.is_early()
     }
 
     /// Stops signing and writing if this node's keys were removed from the rules. The node keeps

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use quorate_protocol::statement::RequestBody;
-use quorate_protocol::{TxId, Value};
+use quorate_protocol::{TxId, Value, reasons};
 
 use crate::api::{Consents, Now, Reject};
 use crate::engine::Engine;
@@ -52,7 +52,7 @@ impl Engine {
         let (tx_id, expires_ms) = (said.tx_id.clone(), said.expires_ms);
         let result = self.say_request(now, said, consents);
         if let Err(Reject::Policy {
-            reason: "OTHER_ACCOUNT",
+            reason: reasons::OTHER_ACCOUNT,
             ..
         }) = &result
         {

@@ -8,11 +8,12 @@ use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use quorate_protocol::message::Message;
 use quorate_protocol::request::{Request, Requested};
 use quorate_protocol::statement::{RequestBody, request_digest};
 use quorate_protocol::wire::{PolicyRuling, RequestAct};
 use quorate_protocol::words::duration;
-use quorate_protocol::{TxId, Value};
+use quorate_protocol::{TxId, Value, compose, reasons};
 
 use crate::api::{Accepted, Approver, Caller, Consent, Consents, Now, Record, Reject};
 use crate::engine::Engine;
@@ -259,6 +260,9 @@ impl Engine {
                 Verdict::Hold(hold) => {
                     let (grant, words) = consent.held(hold, now_ms);
                     view.message += &words;
+                    let names = consent.approvers.iter().map(|approver| &approver.name);
+                    let uncounted = names.filter(|name| consent.excludes(hold, name).is_some());
+                    view.uncounted_people = uncounted.cloned().collect();
                     grant
                 }
                 Verdict::Refuse => match best(ruling.call).unwrap_or(ruling) {
@@ -284,7 +288,9 @@ impl Engine {
         let mut named = BTreeSet::from([view.rule.clone()]);
         for (other, it) in all.filter(|_| grant < Grant::No) {
             if other != Grant::Yes && it.result == "hold" && named.insert(it.rule) {
-                view.message += &format!(". Also, {}", it.message);
+                compose!(". Also, ", Message::new(&it.message, &it.mentions))
+                    .append_to(&mut view.message, &mut view.mentions);
+                view.uncounted_people.extend(it.uncounted_people);
             }
         }
         if is_replacement && !consent.has_person() && grant < Grant::No {
@@ -302,7 +308,8 @@ impl Engine {
             && let Some(why) = self.gate.screenings.hold(tx_id, consent)
         {
             view.result = "hold".into();
-            view.message += &format!(", but this node does not approve it without a person: {why}");
+            view.message += ", but this node does not approve it without a person: ";
+            why.clone().append_to(&mut view.message, &mut view.mentions);
             return Some((Grant::Doubted, view));
         }
         Some((grant, view))
@@ -380,15 +387,15 @@ impl Engine {
                     "this trustee has declined {id}. To change that, review and approve it by its id"
                 );
                 return Err(Reject::Policy {
-                    reason: "DECLINED",
+                    reason: reasons::DECLINED,
                     why,
                 });
             }
             RequestAct::Approve => {
-                if let Some(why) = self.admit_approval(now, &said, consent, client)? {
+                if let Some(hold) = self.admit_approval(now, &said, consent, client)? {
                     self.keep_consents(&said.tx_id, Some(consents));
                     self.revisit(now, &said.tx_id);
-                    return Ok(Accepted::Held(why));
+                    return Ok(Accepted::Held(Box::new(hold)));
                 }
             }
             _ => consent.veto(&said, client.name),
@@ -449,7 +456,7 @@ impl Engine {
             passkey,
             ..
         }: Caller,
-    ) -> Result<Option<String>, Reject> {
+    ) -> Result<Option<PolicyRuling>, Reject> {
         self.shut()
             .or_else(|| self.not_signing(now))
             .map_or(Ok(()), Err)?;
@@ -472,9 +479,14 @@ impl Engine {
         let Some((grant, ruling)) = self.grant(now.wall_ms, asked, consent) else {
             return Ok(None);
         };
-        let (why, is_enforced) = (ruling.message.clone(), ruling.enforced);
+        let is_enforced = ruling.enforced;
         if grant == Grant::Yes && self.gate.screenings.awaits(&said.tx_id, consent) {
-            return Ok(Some("this node is checking the payment".into()));
+            return Ok(Some(PolicyRuling {
+                result: "hold".into(),
+                message: "this node is checking the payment".into(),
+                enforced: true,
+                ..PolicyRuling::default()
+            }));
         }
         // A replacement or a finding needs a person even if the hold names only programs.
         if is_enforced
@@ -484,12 +496,12 @@ impl Engine {
         {
             *consent = before;
         }
-        self.report_ruling("approval", asked, client, ruling);
+        self.report_ruling("approval", asked, client, ruling.clone());
         match grant {
-            Grant::From(_) | Grant::Doubted | Grant::Wanting if is_enforced => Ok(Some(why)),
+            Grant::From(_) | Grant::Doubted | Grant::Wanting if is_enforced => Ok(Some(ruling)),
             Grant::No | Grant::Never if is_enforced => Err(Reject::Policy {
-                reason: "POLICY_REFUSED",
-                why,
+                reason: reasons::POLICY_REFUSED,
+                why: ruling.message,
             }),
             _ => Ok(None),
         }

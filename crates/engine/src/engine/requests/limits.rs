@@ -11,9 +11,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use quorate_protocol::message::Message;
 use quorate_protocol::wire::{BallotState, PolicyRuling, StateChanged};
 use quorate_protocol::words::duration;
-use quorate_protocol::{TxId, Value};
+use quorate_protocol::{TxId, Value, compose};
 
 use crate::api::Now;
 use crate::engine::log::start::Phase;
@@ -316,9 +317,16 @@ impl Engine {
             until += &format!(". The request expires before then, in {left}");
         }
         let rule = usage.limit.name.clone();
+        let message = compose!(
+            format!("the policy's limit \"{rule}\" has no room for "),
+            Message::this_value(),
+            format!(" {until}")
+        );
         Some(PolicyRuling {
             result: "wait".to_owned(),
-            message: format!("the policy's limit \"{rule}\" has no room for this value {until}"),
+            message: message.text,
+            mentions: message.mentions,
+            uncounted_people: Vec::new(),
             rule,
             enforced: self.enforces(),
         })

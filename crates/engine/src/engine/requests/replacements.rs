@@ -4,9 +4,10 @@
 //! replacement can therefore pay twice, so a person must approve it. The guards depend on the id
 //! alone, because a requester can type that id and a lying trustee can write it to the log.
 
+use quorate_protocol::message::Message;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::FailureEvidence;
-use quorate_protocol::{Rules, TxId, Value};
+use quorate_protocol::{Rules, TxId, Value, command, compose, reasons};
 
 use crate::api::Reject;
 use crate::engine::Engine;
@@ -45,17 +46,24 @@ impl Engine {
     /// # Errors
     /// [`Reject::Policy`] with the reason `NOT_FAILED`.
     pub fn check_replacement(&self, tx_id: &TxId, value: &Value) -> Result<(), Reject> {
-        let mut earlier = predecessors(self.state.rules(), tx_id);
-        match earlier.find(|it| failed_value(&self.state, it).as_ref() != Some(value)) {
+        match self.replacement_obstacle(tx_id, value) {
             None => Ok(()),
-            Some(id) => Err(Reject::Policy {
-                reason: "NOT_FAILED",
-                why: format!(
-                    "{tx_id} would replace {id}, which is not a FAILED payment with the same payee \
-                     and amount: see `quorate status {id}`"
-                ),
+            Some(why) => Err(Reject::Policy {
+                reason: reasons::NOT_FAILED,
+                why: why.text,
             }),
         }
+    }
+
+    /// Why [`Self::check_replacement`] refuses an id, if it does.
+    pub fn replacement_obstacle(&self, tx_id: &TxId, value: &Value) -> Option<Message> {
+        let mut earlier = predecessors(self.state.rules(), tx_id);
+        let id = earlier.find(|id| failed_value(&self.state, id).as_ref() != Some(value))?;
+        Some(compose!(
+            format!("{tx_id} would replace {id}, which is not a FAILED payment"),
+            " with the same payee and amount: see ",
+            Message::lookup(&id, self.account_name())
+        ))
     }
 
     /// Refuses a client's vote for a replacement, unless this trustee has approved its request.
@@ -66,10 +74,11 @@ impl Engine {
         match self.owed_vote(&ballot.user_id()) {
             Some((release, _)) if release.ballot == *ballot => Ok(()),
             _ => Err(Reject::Policy {
-                reason: "POLICY_REFUSED",
+                reason: reasons::POLICY_REFUSED,
                 why: format!(
-                    "a replacement can pay twice, so it takes no direct votes: run `quorate \
-                     request --replace {failed}`, and approve that request"
+                    "a replacement can pay twice, so it takes no direct votes: run {}, and \
+                     approve that request",
+                    command!(on self.account_name(), "quorate request --replace {}", failed)
                 ),
             }),
         }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::TxId;
+use quorate_protocol::message::Message;
 use quorate_protocol::request::{Request, Requested};
 
 use crate::api::{Consent, Now, Screening};
@@ -57,7 +58,7 @@ impl Screenings {
     }
 
     /// The finding because of which only a person may approve.
-    pub(crate) fn hold(&self, tx_id: &TxId, consent: &Consent) -> Option<&str> {
+    pub(crate) fn hold(&self, tx_id: &TxId, consent: &Consent) -> Option<&Message> {
         match self.found.get(&(tx_id.clone(), consent.digest.clone()))? {
             Screening::Held(why) => Some(why),
             Screening::Passed | Screening::Unchecked => None,

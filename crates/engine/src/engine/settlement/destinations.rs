@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate_protocol::TxId;
 use quorate_protocol::attempt::{Cause, Exclusion, Waiting};
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::wire::BallotState;
+use quorate_protocol::{TxId, command};
 
 use crate::api::{Destination, Now, Reject, Verification};
 use crate::engine::Engine;
@@ -115,8 +115,9 @@ impl Engine {
             Some(found @ Verification::Wrong(_)) => (
                 Cause::Failure,
                 format!(
-                    "{}. This node does not sign the handover, so cancel it with `quorate give-up {tx_id}`",
-                    found.problem()?
+                    "{}. This node does not sign the handover, so cancel it with {}",
+                    found.problem()?,
+                    command!(on self.account_name(), "quorate give-up {}", tx_id)
                 ),
             ),
             Some(found) => (Cause::Unavailable, found.problem()?),

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use quorate_protocol::TxId;
 use quorate_protocol::attempt::{Attempt, Cause, Exclusion};
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::wire::{RelatedChoice, RelatedPayment};
+use quorate_protocol::{TxId, command};
 
 use crate::api::{Now, Reject};
 use crate::engine::Engine;
@@ -173,7 +173,8 @@ impl Engine {
                 format!("This trustee has given {ahead} up, so ask the others to do the same")
             }
             true => format!(
-                "Run `quorate give-up {later} --dry-run` to list such payments, and then choose with `--let-pay` or `--also`"
+                "Run {} to list such payments, and then choose with `--let-pay` or `--also`",
+                command!(on self.account_name(), "quorate give-up {} --dry-run", later)
             ),
             false => format!(
                 "No signed transaction can pay {ahead}, so give it up too, or end the pause if all waiting payments are wanted"

@@ -7,9 +7,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use quorate_protocol::advice::Command;
 use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::wire::{Paused, PolicyRuling};
-use quorate_protocol::{Choice, TxId, Value};
+use quorate_protocol::{Choice, TxId, Value, command};
 
 use super::clients::unavailable;
 use crate::api::{Effect, Mandate, Now, PolicyRecords, Record, Reject, Ruled, Trust};
@@ -51,6 +52,7 @@ pub(crate) struct Gate {
 
 impl Engine {
     /// The client that has paused a restored trustee. No TLS certificate can have this name.
+    /// Journals store the name, so it must not change.
     pub const RESTORER: &str = "`quorate restore`";
 
     /// Sets the policy that the engine starts with, and loads its records from the journal.
@@ -79,6 +81,25 @@ impl Engine {
         self.gate.kept.paused.as_ref()
     }
 
+    /// Whether a restore has paused the trustee, and not one of its clients.
+    pub fn is_paused_by_restore(&self) -> bool {
+        self.paused()
+            .is_some_and(|pause| pause.client == Self::RESTORER)
+    }
+
+    /// The command that ends the pause. After a restore, the node refuses the plain command.
+    fn resume_command(&self) -> Command {
+        match self.is_paused_by_restore() {
+            true => Self::confirm_restore_command(self.account_name()),
+            false => command!(on self.account_name(), "quorate resume"),
+        }
+    }
+
+    /// The command with which an operator confirms a restore, on the node's machine.
+    pub fn confirm_restore_command(account: Option<&str>) -> Command {
+        command!(on account, "quorate resume --config FILE --revocations-checked --policy-checked")
+    }
+
     /// Whether the node refuses every approval and every vote for a value.
     pub(crate) fn is_shut(&self) -> bool {
         self.paused().is_some() || self.lacks_policy()
@@ -91,7 +112,8 @@ impl Engine {
                 "PAUSED",
                 format!(
                     "{client} has paused this trustee, so it approves, votes for and decides \
-                     nothing until an operator runs `quorate resume`"
+                     nothing until an operator runs {}",
+                    self.resume_command()
                 ),
             ),
             (None, Err(why)) => (
@@ -145,7 +167,7 @@ impl Engine {
         self.attempts.let_pay.clear();
         // The first reason stays, so that a thief cannot overwrite it. But a restore's pause gives
         // way, because operators end it as a matter of routine.
-        let is_routine = self.paused().is_some_and(|it| it.client == Self::RESTORER);
+        let is_routine = self.is_paused_by_restore();
         if paused.is_some() == self.paused().is_some() && !is_routine {
             return;
         }

@@ -50,7 +50,7 @@ fn shown(view: &View, it: &PayeeProposal) -> Markup {
         @for (name, value) in [("id", &it.id), ("name", &it.name), ("address", &it.address)] { input type="hidden" name=(name) value=(value); }
         dl .facts {
             dt { "Address" } dd { span .address { (it.address) } }
-            dt { "Network" } dd { (view.network().trim_start_matches("on ")) @if !view.accounts.is_empty() { ", paid from " (view.node.account) } }
+            dt { "Gets paid" } dd { (view.network()) @if !view.accounts.is_empty() { ", from " (view.node.account) } }
             @if !it.id.is_empty() { dt { "Proposed by" } dd { (it.proposed_by) } }
             @if !it.confirmed_by.is_empty() { dt { "Confirmed by" } dd { (it.confirmed_by) } }
             @if it.effective_ms > 0 { dt { "Takes effect" } dd { (view.time(it.effective_ms)) " at the earliest" } }

@@ -1,5 +1,6 @@
 //! Writes the message that announces a new payee, or confirms that it was stopped.
 
+use quorate_protocol::command;
 use quorate_protocol::wire::{PayeeProposal, PayeeState};
 use quorate_protocol::words::span;
 use serde_json::json;
@@ -15,9 +16,7 @@ pub(crate) fn announcement(
     delay_ms: u64,
 ) -> Message {
     let (id, address) = (&it.id, &it.address);
-    let flag = account
-        .map(|it| format!(" --account {it}"))
-        .unwrap_or_default();
+    let stop = command!(on account, "quorate addresses --stop {}", id);
     let (kind, mut lines) = match it.state() {
         PayeeState::Stopped => ("stopped", vec![format!(
             "The payee {id} in {cluster} at {node_id} was stopped or removed. Its address was {address}"
@@ -32,7 +31,8 @@ pub(crate) fn announcement(
              differs, or if these colleagues know nothing of it, stop it and tell your operator.".into(),
             format!(
                 "Any approver can stop it on the Payees page. If the pages may be lying, only this \
-                 command is sure to stop it: quorate addresses --stop {id}{flag}"
+                 command is sure to stop it: {}",
+                stop.line()
             ),
         ]),
     };

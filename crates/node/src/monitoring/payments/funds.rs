@@ -8,7 +8,7 @@ use quorate_invoice::amount;
 use quorate_protocol::TxId;
 use quorate_protocol::payment::{Denomination, Token};
 
-use super::{BLOCKED, Payments};
+use super::Payments;
 use crate::monitoring::metrics::number;
 
 /// How many requests a warning names.
@@ -23,7 +23,7 @@ impl Payments {
     ) -> Option<String> {
         match funding {
             Funding::Covered { .. } => None,
-            Funding::Unknown(why) if why.starts_with(BLOCKED) => {
+            Funding::Unknown(why) if self.seen.lock().was_blocked => {
                 Some(format!("waits, because {why}"))
             }
             Funding::Fails(why) => Some(format!(
@@ -63,6 +63,8 @@ impl Payments {
         asset_of: impl Fn(&Token) -> Denomination,
         funding: &BTreeMap<TxId, Funding>,
     ) {
+        let is_blocked = self.blocked().is_some();
+        self.seen.lock().was_blocked = is_blocked;
         let troubles = self.chain.report().into_iter().flat_map(|it| it.troubles);
         let uncounted = troubles.filter(|it| it.kind == TroubleKind::MoneyLeftBehind);
         self.seen.lock().uncounted = uncounted.map(|it| format!(". But {}", it.detail)).collect();

@@ -31,9 +31,6 @@ const WITHHELD: Duration = Duration::from_secs(60);
 /// How long requests wait for money before that raises an alert.
 const UNFUNDED: Duration = Duration::from_secs(60);
 
-/// How the text of [`Payments::blocked`] begins.
-const BLOCKED: &str = "the account takes no new payments";
-
 /// Turns the chain's reports into readiness causes, metrics and alerts.
 pub(crate) struct Payments {
     chain: Arc<dyn Chain>,
@@ -59,6 +56,8 @@ struct Seen {
     unrecorded: Option<String>,
     /// Which requests wait for money.
     unfunded: Option<String>,
+    /// Whether [`Payments::blocked`] kept the balances from being read for those requests.
+    was_blocked: bool,
     /// Sentences about money that the balance does not include.
     uncounted: String,
     /// Why this node signs nothing for a change of the rules that has votes.
@@ -84,6 +83,7 @@ impl Payments {
             head: None,
             unrecorded: None,
             unfunded: None,
+            was_blocked: false,
             uncounted: String::new(),
             unverified: None,
         };
@@ -181,7 +181,10 @@ impl Payments {
             .troubles
             .into_iter();
         let wrong = troubles.find(|it| it.kind == TroubleKind::AccountWrong)?;
-        Some(format!("{BLOCKED}: {}", wrong.detail))
+        Some(format!(
+            "the account takes no new payments: {}",
+            wrong.detail
+        ))
     }
 
     /// The chain that is paid on.

@@ -11,12 +11,12 @@ use quorate_chain::contracts::Signature;
 use quorate_chains::CONTRACTS;
 use quorate_invoice::Finding;
 use quorate_invoice::amount;
-use quorate_invoice::warning::item_error;
-use quorate_protocol::Rules;
+use quorate_invoice::warning::{item_error, of_call};
 use quorate_protocol::payment::{Action, Address, Asset, ContractCall, Kind, Movement, Token};
 use quorate_protocol::wire::{
-    AccountChange, Attachment, CallLine, CallReview, ItemError, NameSource, Payment, Warning,
+    AccountChange, Attachment, CallLine, CallReview, ItemError, NameSource, Payment,
 };
+use quorate_protocol::{Rules, reasons};
 
 use super::Book;
 use super::arguments::{Decoded, Names, hex_of, line};
@@ -55,15 +55,10 @@ impl Book {
                 let why = format!(
                     "the address book has both a payee and a contract named {text:?}: give the address"
                 );
-                Err(item_error("payee", "BAD_ADDRESS", why))
+                Err(item_error("payee", reasons::BAD_ADDRESS, why))
             }
             Some(address) => Ok(address),
-            None => self.payee(text).map_err(|mut error| {
-                error.message = error
-                    .message
-                    .replace("no payee", "no contract, token or payee");
-                error
-            }),
+            None => self.payee_sought_as("contract, token or payee", text),
         }
     }
 
@@ -117,12 +112,9 @@ impl Book {
             let lines = self.describe_call(names, (number, part), &mut claims, &mut own);
             payment
                 .warnings
-                .extend(own.warnings.into_iter().map(|it| match action.batch {
-                    Some(_) => Warning {
-                        message: format!("call {number}: {}", it.message),
-                        ..it
-                    },
-                    None => it,
+                .extend(own.warnings.into_iter().map(|warning| match action.batch {
+                    Some(_) => of_call(number, &warning),
+                    None => warning,
                 }));
             payment.calls.push(CallReview {
                 number,
@@ -345,7 +337,12 @@ impl Book {
                 write(after)
             ),
         };
+        let outflow = match spender.is_none() && after < before {
+            true => self.sum(&token, before - after),
+            false => String::new(),
+        };
         AccountChange {
+            outflow,
             token: token.map(|it| it.to_string()).unwrap_or_default(),
             spender: spender.map(|it| it.to_string()).unwrap_or_default(),
             before: write(before),

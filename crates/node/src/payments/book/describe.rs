@@ -8,22 +8,27 @@ use quorate_invoice::warning::item_error;
 use quorate_protocol::payment::{Address, Denomination, Transfer};
 use quorate_protocol::statement::request_digest;
 use quorate_protocol::wire::{Attachment, ItemError, Payment, PaymentOrder};
-use quorate_protocol::{Rules, TxId, Value};
+use quorate_protocol::{Rules, TxId, Value, reasons};
 
 use super::Book;
 
 impl Book {
     /// Reads a payee's name, or an address.
     pub(crate) fn payee(&self, payee: &str) -> Result<Address, ItemError> {
+        self.payee_sought_as("payee", payee)
+    }
+
+    /// The same, where `sought` tells the reader of an error what was looked for.
+    pub(super) fn payee_sought_as(&self, sought: &str, payee: &str) -> Result<Address, ItemError> {
         Ok(match self.payees.get(&payee.to_lowercase()) {
             Some(address) => address.clone(),
             None if self.format.is_address(payee) => {
                 let address = self.format.address(payee);
-                address.map_err(|error| item_error("payee", "BAD_ADDRESS", error))?
+                address.map_err(|error| item_error("payee", reasons::BAD_ADDRESS, error))?
             }
             None => {
                 let payee: String = payee.chars().take(60).collect();
-                let message = format!("this trustee's address book has no payee {payee:?}");
+                let message = format!("this trustee's address book has no {sought} {payee:?}");
                 return Err(item_error("payee", "UNKNOWN_PAYEE", message));
             }
         })
@@ -41,7 +46,7 @@ impl Book {
             let message = format!(
                 "{symbol} is the smallest unit of {own}: convert the amount, and write it in {own}"
             );
-            return Err(item_error("asset", "UNKNOWN_ASSET", message));
+            return Err(item_error("asset", reasons::UNKNOWN_ASSET, message));
         }
         self.asset(symbol).ok_or_else(|| {
             let symbol: String = symbol.chars().take(60).collect();
@@ -49,7 +54,7 @@ impl Book {
             let known = known.join(", ");
             let message =
                 format!("this trustee's address book has no asset {symbol:?}, only {known}");
-            item_error("asset", "UNKNOWN_ASSET", message)
+            item_error("asset", reasons::UNKNOWN_ASSET, message)
         })
     }
 
@@ -95,7 +100,7 @@ impl Book {
         pay(units).map_err(|why| {
             match pay(10_u128.saturating_pow(self.asset_of(&asset.token).decimals)) {
                 Ok(_) => item_error("amount", "BAD_AMOUNT", why),
-                Err(_) => item_error("payee", "BAD_ADDRESS", why),
+                Err(_) => item_error("payee", reasons::BAD_ADDRESS, why),
             }
         })
     }
@@ -112,6 +117,7 @@ impl Book {
             tx_id: tx_id.to_string(),
             digest: request_digest(rules.cluster_id(), tx_id, value).to_vec(),
             value: Some(value.into()),
+            states_facts: true,
             ..Payment::default()
         };
         let Some(action) = rules

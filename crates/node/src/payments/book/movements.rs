@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use quorate_invoice::warning::of_call;
 use quorate_invoice::{Finding, amount};
-use quorate_protocol::Rules;
+use quorate_protocol::message::Message;
 use quorate_protocol::payment::{Action, Address, Movement, Transfer};
-use quorate_protocol::wire::{self, Payment, Warning};
+use quorate_protocol::wire::{self, InputOption, Payment, Warning};
+use quorate_protocol::{Rules, compose};
 
 use super::Book;
 
@@ -62,8 +64,8 @@ impl Book {
                          duplicate, unless it is meant to be paid more than once"
                     ))
                 }));
-                for it in &mut found {
-                    it.message = format!("call {number}: {}", it.message);
+                for warning in &mut found {
+                    *warning = of_call(number, warning);
                 }
             }
             payment.warnings.extend(found);
@@ -77,9 +79,16 @@ impl Book {
     /// Finds a payment without a chain memo to a payee that needs one.
     pub(crate) fn missing_memo(&self, transfer: &Transfer) -> Option<Warning> {
         let why = "this trustee's address book says that the payee needs a chain memo to credit the \
-                   payment. The requester must give it with --chain-memo, or in the column chain_memo";
+                   payment. The requester must give it with ";
+        let message = || {
+            compose!(
+                why,
+                Message::input(InputOption::ChainMemo),
+                ", or in the column chain_memo"
+            )
+        };
         (transfer.memo.is_empty() && self.needs_memo.contains(&transfer.payee))
-            .then(|| Finding::ChainMemoRequired.warning(why))
+            .then(|| Finding::ChainMemoRequired.warning(message()))
     }
 
     pub(crate) fn has_token(&self, token: &Address) -> bool {

@@ -6,9 +6,10 @@ use quorate_engine::{Engine, Funding, Holding};
 use quorate_invoice::Finding;
 use quorate_invoice::warning::rank;
 use quorate_protocol::ballot::{is_final, state_name};
+use quorate_protocol::message::{Fact, Message};
 use quorate_protocol::wire::{self, BallotState, Payment, RequestAct, RequestState};
 use quorate_protocol::words::{duration, request_word};
-use quorate_protocol::{NodeId, Rules, TxId};
+use quorate_protocol::{NodeId, Rules, TxId, compose};
 
 use super::{Facts, UnderId};
 use crate::payments::Assessor;
@@ -55,6 +56,11 @@ impl<'a> Viewer<'a> {
             rules: node.rules.get(),
             unkept: Vec::new(),
         }
+    }
+
+    /// The account's name, if the trustee runs several.
+    pub(crate) fn account(&self) -> Option<&str> {
+        self.node.account_name.as_deref()
     }
 
     /// Asks the engine about each item.
@@ -130,6 +136,7 @@ impl<'a> Viewer<'a> {
             None => Payment {
                 tx_id: tx_id.to_string(),
                 description: "no value has a vote".to_owned(),
+                states_facts: true,
                 ..Payment::default()
             },
         };
@@ -206,12 +213,12 @@ impl<'a> Viewer<'a> {
         if let Some(holding) = facts.holding {
             payment.waits_for = match holding {
                 Holding::Unreachable => {
-                    "this node votes once it can reach enough of the approvers' nodes"
+                    "it goes ahead once enough of the approving trustees can be reached"
                 }
-                Holding::Funds => "this node votes once it has read the account's balance",
-                Holding::Shut => "this node does not vote now",
-                Holding::Limit => "this node votes once its rolling limits have room",
-                Holding::Unheld => "this node votes once enough trustees hold the replicated log",
+                Holding::Funds => "it goes ahead once the account's balance has been read",
+                Holding::Shut => "your company's approvals are stopped",
+                Holding::Limit => "it goes ahead once your rolling limits have room",
+                Holding::Unheld => "it goes ahead once enough trustees have recorded it",
             }
             .to_owned();
         }
@@ -233,7 +240,7 @@ impl<'a> Viewer<'a> {
         }
         if !facts.unreachable.is_empty() && !facts.is_decided() {
             let names = quorate_invoice::listed(&facts.unreachable, 10);
-            payment.waits_for += &format!(". This node cannot reach {names}");
+            payment.waits_for += &format!(". Quorate cannot reach {names}");
         }
         payment.policy = facts.ruling;
         payment.approved_by_people = facts.staff.approvers;
@@ -293,14 +300,20 @@ impl<'a> Viewer<'a> {
     }
 
     /// Says who has declined a request, and why.
-    pub(crate) fn declined(&self, decline: &wire::Decline, what: &str) -> String {
+    pub(crate) fn declined(&self, decline: &wire::Decline, what: &str) -> Message {
         let who = match &decline.node_id {
             own if own == self.node.own.as_str() => format!("your own trustee {own}"),
             other => other.clone(),
         };
         match decline.reason.as_str() {
-            "" => format!("{who} has declined {what} without a reason"),
-            reason => format!("{who} has declined {what}: \"{reason}\""),
+            "" => format!("{who} has declined {what} without a reason").into(),
+            reason => compose!(
+                format!("{who} has declined {what}"),
+                Message::mention(
+                    format!(": \"{reason}\""),
+                    Fact::DeclineReason(reason.to_owned())
+                )
+            ),
         }
     }
 
@@ -311,7 +324,7 @@ impl<'a> Viewer<'a> {
             _ if request.closed => String::new(),
             RequestState::Declined => "too many trustees have declined it".to_owned(),
             RequestState::Released if missing > 0 => "it has lost an approval since its release, and opens again unless enough nodes still vote".to_owned(),
-            RequestState::Released => "it waits for the approvers' nodes".to_owned(),
+            RequestState::Released => "it waits for the approving trustees".to_owned(),
             _ if missing == 1 => "it needs 1 more approval".to_owned(),
             _ if missing > 1 => format!("it needs {missing} more approvals"),
             _ if wait_ms > 0 => format!(
@@ -342,6 +355,7 @@ fn add_ballot(payment: &mut Payment, ballot: &wire::Ballot) {
     payment.ballot_state = ballot.state;
     payment.undone_ms = ballot.undone_ms;
     payment.advice.clone_from(&ballot.advice);
+    payment.replaceable = ballot.replaceable;
     payment.status = state_name(ballot.state()).to_owned();
     payment.opened_ms = ballot.opened_ms;
     match is_final(ballot.state()) {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_engine::Engine;
-use quorate_invoice::outcome::on_account;
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::wire::{
     Ballot, BallotState, BoardEntry, BoardEvent, Payment, Request, RequestChange,
@@ -43,7 +42,7 @@ fn troubled(engine: &Engine, tx_id: &TxId) -> Option<(String, Ballot)> {
     if ballot.state() == BallotState::Confirmed {
         reopened_ms(&ballot)?;
     }
-    ballot.advice = advice(state, tx_id, &ballot);
+    ballot.advice = advice(engine, tx_id, &ballot).message.text;
     ballot.set_failure(Tries::of(state, tx_id).failure());
     Some((tx_id.to_string(), ballot))
 }
@@ -72,7 +71,7 @@ impl Notifier {
                 // Advice is about the present, so it does not fit an event that is out of date.
                 if let Some(ballot) = ballot.filter(|it| it.since_ms <= event.time_ms) {
                     payment.failure = ballot.failure;
-                    payment.advice = on_account(&ballot.advice, self.account.as_deref());
+                    payment.advice.clone_from(&ballot.advice);
                 }
                 if let (Kind::Withdrawn, Some(Event::RequestChanged(changed))) =
                     (kind, &event.event)

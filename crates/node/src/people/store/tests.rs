@@ -25,7 +25,7 @@ fn enrol(store: &Store, token: &str, number: u8) -> Person {
     person
 }
 
-/// `old` runs the statements of the release e47e296.
+/// `old` runs the statements of the release 0.1.0-p9.
 #[test]
 fn an_earlier_release_shares_the_file_and_a_removal_by_either_holds_in_both() {
     let dir = tempfile::tempdir().unwrap();

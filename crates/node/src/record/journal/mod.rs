@@ -335,6 +335,26 @@ impl Journal {
         audit_seen(&connection).map(Some)
     }
 
+    /// Says how the journal in `data_dir` is damaged, if SQLite finds that it is. The node may be
+    /// running. A journal that is missing, locked or not readable does not count, because a restore
+    /// would be the wrong remedy.
+    pub fn damage_in(data_dir: &Path) -> Option<String> {
+        use rusqlite::ErrorCode::{DatabaseCorrupt, NotADatabase};
+        let path = data_dir.join("journal.db");
+        let verdict =
+            Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY).and_then(|file| {
+                file.query_row("PRAGMA quick_check(1)", [], |row| row.get::<_, String>(0))
+            });
+        match verdict {
+            Ok(verdict) => (verdict != "ok").then_some(verdict),
+            Err(error) => matches!(
+                error.sqlite_error_code(),
+                Some(DatabaseCorrupt | NotADatabase)
+            )
+            .then(|| error.to_string()),
+        }
+    }
+
     /// Keeps the revision that the audit store has reached; a lower one than before
     /// changes nothing, unless the store has lost another fork since.
     ///

@@ -153,6 +153,7 @@ pub(super) async fn assemble(
     }
     let assessor = Arc::new(Assessor {
         own: parts.node_id.clone(),
+        account_name: accounts.map(|accounts| accounts.name.clone()),
         rules: in_force.clone(),
         clock,
         mailbox: mailbox.clone(),
@@ -214,7 +215,6 @@ pub(super) async fn assemble(
     if let Some(webhook) = common.webhook.clone() {
         let notifier = Notifier {
             webhook,
-            account: common.account.clone(),
             pages: parts
                 .pages_url
                 .map(|it| it.of_account(accounts.map(|it| &*it.name))),

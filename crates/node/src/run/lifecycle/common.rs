@@ -159,6 +159,7 @@ impl Common {
             tokio::spawn(key.clone().keep_checking());
         }
         let monitor = Monitor {
+            account: self.account.clone(),
             claims: self.claims.clone(),
             keys: self.keys.clone(),
             limits,

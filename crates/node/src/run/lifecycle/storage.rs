@@ -6,6 +6,7 @@ use quorate_log::LogStore;
 use tokio::sync::watch;
 
 use super::common::Common;
+use crate::monitoring::health::MissingSegments;
 use crate::monitoring::traces::Rows;
 use crate::record::active_store::Switch;
 use crate::record::collector::Collector;
@@ -26,7 +27,7 @@ pub(super) struct Storage {
     pub(super) replica: Arc<Replica>,
     pub(super) audits_first: bool,
     /// The follower's reports about segments that it cannot get.
-    pub(super) lacks: watch::Sender<Option<String>>,
+    pub(super) lacks: watch::Sender<Option<MissingSegments>>,
 }
 
 impl Storage {

@@ -19,14 +19,26 @@ use crate::shared::status::ApiError;
 const WEI_IN_GWEI: u128 = 1_000_000_000;
 
 pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
-    let look = node.mailbox.look(|engine, now| {
+    let readiness = node.readiness.borrow().clone();
+    let account = readiness.account.as_deref();
+    let retirement = node.streams.retirement(account);
+    let mut facts = readiness.facts.clone();
+    // The causes are those of the last health check, but PBFT's status is the present one.
+    facts.lacks_quorum |= node.streams.lacks_quorum();
+    let look = node.mailbox.look(move |engine, now| {
+        // These two explain `signing_stopped`, so they must be from the same moment.
+        facts.quarantined = retirement.is_none() && engine.is_quarantined(now);
+        facts.left_rules = retirement.is_some() || engine.has_left_rules();
         let ballots = engine.state().census().into_iter();
         let older = engine.state().holding_back(PROTOCOL_VERSION);
         let seen = InfoResponse {
             server_time_ms: now.wall_ms,
             generation: engine.generation(),
             in_service: engine.is_in_service(),
-            signing_stopped: engine.signing_stopped(now).unwrap_or_default(),
+            signing_stopped: retirement
+                .or(engine.signing_stopped(now))
+                .unwrap_or_default(),
+            facts: Some(facts),
             board_revision: engine.state().revision(),
             protocol: engine.state().protocol(),
             holding_back: older.map(ToString::to_string).collect(),
@@ -41,11 +53,10 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
         (seen, engine.load())
     });
     let (seen, load) = in_time(look).await??;
-    let readiness = node.readiness.borrow().clone();
     let causes = readiness.findings.iter().map(|finding| NotReadyCause {
         cause: finding.cause.word().to_owned(),
         detail: finding.detail.clone(),
-        advice: finding.cause.advice().to_owned(),
+        advice: finding.cause.advice(account),
     });
     let warnings = readiness
         .warnings
@@ -72,7 +83,6 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
         causes: causes.collect(),
         coordinator: node.switch.kind().to_string(),
         pbft: node.streams.status(),
-        signing_stopped: node.streams.retirement().unwrap_or(seen.signing_stopped),
         audit_store: node.audit.store().backend().to_owned(),
         audit_revision,
         chain: node.chain.kind().to_owned(),

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::OptionFuture;
 use quorate_chain::Chain;
 use quorate_log::{LogStore, MemberStatus};
+use quorate_protocol::command;
+use quorate_protocol::wire::{FailingKey, HealthFacts};
 use quorate_signer::Condition;
 use quorate_tls::{OutwardTls, TlsMaterial};
 use tokio::sync::watch;
@@ -17,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::progress;
 use crate::monitoring::alerts::{Alerts, Found, Lasting, Name};
-use crate::monitoring::health::{Cause, Finding, HealthLimits, Readiness};
+use crate::monitoring::health::{Cause, Finding, HealthLimits, MissingSegments, Readiness};
 use crate::monitoring::metrics::{Meter, seconds};
 use crate::monitoring::payments::{Payments, attempts};
 use crate::payments::book::AddressBook;
@@ -45,11 +47,13 @@ const COUNT_EVERY: Duration = Duration::from_secs(60);
 
 /// The parts of the node that the monitor checks.
 pub(crate) struct Monitor {
+    /// The account's name, if the trustee runs several.
+    pub(crate) account: Option<String>,
     pub(crate) limits: HealthLimits,
     pub(crate) keys: Keys,
     pub(crate) claims: Option<Arc<crate::record::claims::Claims>>,
     /// What the node waits for from its peers.
-    pub(crate) lacks: watch::Receiver<Option<String>>,
+    pub(crate) lacks: watch::Receiver<Option<MissingSegments>>,
     /// Why notifications are delayed.
     pub(crate) notify_trouble: watch::Receiver<Option<String>>,
     pub(crate) book: Arc<AddressBook>,
@@ -183,8 +187,10 @@ impl Monitor {
         if let Some(off) = self.clocks.off() {
             findings.push(Finding::new(Cause::ClockOff, off.to_string()));
         }
-        let (stores, (signing, bans)) = tokio::join!(self.stores(well_at), self.engine());
-        findings.extend(signing);
+        let (stores, of_engine) = tokio::join!(self.stores(well_at), self.engine());
+        findings.extend(of_engine.findings);
+        let mut facts = of_engine.facts;
+        facts.lacks_quorum = self.streams.lacks_quorum();
         for (which, late) in self.beats.stalled() {
             let detail = format!(
                 "the {which:?} loop has made no progress for {}",
@@ -205,10 +211,14 @@ impl Monitor {
                         format!("{name}: {place}: a signature takes {took} ms"),
                     ));
                 }
-                Condition::Failing(why) => findings.push(Finding::new(
-                    Cause::SignerUnavailable,
-                    format!("{name}: {why}"),
-                )),
+                Condition::Failing(why) => {
+                    let detail = format!("{name}: {why}");
+                    findings.push(Finding::new(Cause::SignerUnavailable, detail));
+                    facts.failing_keys.push(FailingKey {
+                        name: name.to_owned(),
+                        error: why.to_string(),
+                    });
+                }
             }
         }
         // These causes explain why nothing is written, and have the better advice.
@@ -224,8 +234,8 @@ impl Monitor {
         let ignored = self.certificates.tls.ignored_revocations().into_iter();
         warnings.extend(ignored.map(|why| ("revocations_ignored", why)));
         warnings.extend(self.certificates.warning());
-        warnings.extend(bans);
-        warnings.extend(self.oversight.warnings());
+        warnings.extend(of_engine.warnings);
+        warnings.extend(self.oversight.warnings(&mut facts));
         let delayed = self.notify_trouble.borrow().clone();
         warnings.extend(delayed.map(|why| ("webhook_failing", why)));
         let unchecked = self.claims.as_ref().and_then(|it| it.trouble());
@@ -236,49 +246,59 @@ impl Monitor {
             looked: true,
             findings,
             warnings,
+            facts,
+            account: self.account.clone(),
         }
     }
 
     /// Returns why nothing is signed, written or decided, and whether any trustee is left to spare.
     /// An unresponsive driver is detected by its missing heartbeats instead.
-    async fn engine(&self) -> (Vec<Finding>, Vec<(&'static str, String)>) {
-        let (pbft, silence) = (self.streams.status(), self.limits.silence);
+    async fn engine(&self) -> Readiness {
+        let pbft = self.streams.status();
+        let silence = self.limits.silence;
+        let retirement = self.streams.retirement(self.account.as_deref());
         let look = self.mailbox.look(move |engine, now| {
+            let mut facts = HealthFacts {
+                quarantined: retirement.is_none() && engine.is_quarantined(now),
+                left_rules: retirement.is_some() || engine.has_left_rules(),
+                ..HealthFacts::default()
+            };
             let mut warnings = ban_warnings(engine);
-            warnings.extend(progress::spare(engine, now, pbft.as_ref()));
+            if let Some(at_work) = progress::nodes_at_work(engine, now, pbft.as_ref()) {
+                let detail = format!("{at_work}. Start the missing nodes, and stop no other");
+                warnings.push(("no_node_to_spare", detail));
+                facts.nodes_at_work = at_work;
+            }
             if engine.is_overloaded(now) {
                 let detail = "clients offer more ballots than the cluster can decide, so this node \
                      has told some of them to retry";
                 warnings.push(("overloaded", detail.to_owned()));
             }
-            let ahead = engine.log_is_ahead(now).map(|until| (until, now.wall_ms));
-            (
-                engine.signing_stopped(now),
-                ahead,
-                engine.too_few_trustees(),
-                progress::writes(engine, now, silence),
+            let mut findings = Vec::new();
+            if let Some(why) = retirement.or(engine.signing_stopped(now)) {
+                findings.push(Finding::new(Cause::SigningStopped, why));
+            }
+            if let Some(until) = engine.log_is_ahead(now) {
+                findings.push(Finding::new(Cause::LogAhead, ahead_of(until, now.wall_ms)));
+            }
+            if let Some(why) = engine.too_few_trustees() {
+                findings.push(Finding::new(Cause::TooFewTrustees, why));
+            }
+            findings.extend(progress::writes(engine, now, silence));
+            let readiness = Readiness {
+                findings,
                 warnings,
-                attempts::delays(engine, now.wall_ms),
-            )
+                facts,
+                ..Readiness::default()
+            };
+            (readiness, attempts::delays(engine, now.wall_ms))
         });
         let answered = tokio::time::timeout(self.limits.answer, look).await;
-        let Ok(Ok((stopped, ahead, too_few, writes, warnings, delays))) = answered else {
-            return (Vec::new(), Vec::new());
+        let Ok(Ok((readiness, delays))) = answered else {
+            return Readiness::default();
         };
         self.payments.delayed(delays);
-        let stopped = self.streams.retirement().or(stopped);
-        let stopped = stopped.map(|why| Finding::new(Cause::SigningStopped, why));
-        let ahead = ahead.map(|(until, now)| Finding::new(Cause::LogAhead, ahead_of(until, now)));
-        let too_few = too_few.map(|why| Finding::new(Cause::TooFewTrustees, why));
-        (
-            stopped
-                .into_iter()
-                .chain(ahead)
-                .chain(too_few)
-                .chain(writes)
-                .collect(),
-            warnings,
-        )
+        readiness
     }
 
     /// Asks all stores at once.
@@ -309,7 +329,7 @@ impl Monitor {
             self.meter.store_up.of([store]).set(f64::from(!away));
         }
         let lacks = self.lacks.borrow().clone();
-        findings.extend(lacks.map(|why| Finding::new(Cause::LogUnavailable, why)));
+        findings.extend(lacks.map(|missing| Finding::new(Cause::LogUnavailable, missing.detail)));
         if let Some(members) = members {
             let is_well = members
                 .as_ref()
@@ -413,9 +433,9 @@ fn ban_warnings(engine: &quorate_engine::Engine) -> Vec<(&'static str, String)> 
     if engine.state().is_banned(own) {
         let detail = format!(
             "this trustee is banned, so its votes do not count and other nodes refuse its \
-             connections. `quorate violations` says why. The ban ends when {} trustees have run \
-             `quorate unban {own}`",
-            rules.threshold()
+             connections. `quorate violations` says why. The ban ends when {} trustees have run {}",
+            rules.threshold(),
+            command!(on engine.account_name(), "quorate unban {}", own)
         );
         warnings.push(("trustee_banned", detail));
     }
@@ -528,7 +548,7 @@ mod tests {
             Readiness {
                 looked: true,
                 findings,
-                warnings: Vec::new(),
+                ..Readiness::default()
             }
         };
         let near = found(&member);

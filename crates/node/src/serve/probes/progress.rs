@@ -21,12 +21,12 @@ pub(super) fn writes(engine: &Engine, now: Now, limit: Duration) -> Option<Findi
     })
 }
 
-/// Warns if so many nodes are missing that the cluster cannot lose another one.
-pub(super) fn spare(
+/// Counts the nodes at work, if so many are missing that the cluster cannot lose another one.
+pub(super) fn nodes_at_work(
     engine: &Engine,
     now: Now,
     pbft: Option<&PbftStatus>,
-) -> Option<(&'static str, String)> {
+) -> Option<String> {
     let (absent, rules) = (engine.absent(now), engine.state().rules());
     let (working, threshold) = (
         engine.able_trustees().saturating_sub(absent.len()),
@@ -54,10 +54,5 @@ pub(super) fn spare(
             quorate_invoice::listed(&absent, 10)
         );
     }
-    engine.is_in_service().then(|| {
-        (
-            "no_node_to_spare",
-            detail + ". Start the missing nodes, and stop no other",
-        )
-    })
+    engine.is_in_service().then_some(detail)
 }

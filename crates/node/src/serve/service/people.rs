@@ -2,6 +2,7 @@
 
 use quorate_audit::rows::PasskeyApproval;
 use quorate_grpc::v1::people_service_server::PeopleService;
+use quorate_protocol::command;
 use quorate_protocol::wire::{
     self, ActivatePersonRequest, ActivatePersonResponse, AddPasskeyRequest, AddPasskeyResponse,
     ApproveWithPasskeyRequest, ApproveWithPasskeyResponse, CreateChallengeRequest,
@@ -171,8 +172,10 @@ impl PeopleService for Api {
         let url = self.url_for_passkeys(&url)?;
         let token = self.people.store.invite(&name, &role, &url, now_ms)?.ok_or_else(|| {
             not_possible("PERSON_EXISTS", format!(
-                "{name} already has an active passkey. `quorate people add-passkey {name}` adds another. To \
-                 change the role, first run `quorate people remove {name}`, which drops their pending approvals"
+                "{name} already has an active passkey. {} adds another. To change the role, first \
+                 run {}, which drops their pending approvals",
+                command!("quorate people add-passkey {}", name),
+                command!("quorate people remove {}", name)
             ))
         })?;
         Ok(Response::new(self.invitation(&name, &token, &by)?))
@@ -183,7 +186,9 @@ impl PeopleService for Api {
         let person = self.person(&request.get_ref().name)?;
         let name = &person.name;
         if person.state() != PersonState::Active {
-            let why = format!("{name} is not active yet. `quorate people invite` gives a new link");
+            // Without the role, the new invitation would make the person an approver.
+            let invite = command!("quorate people invite {} --role {}", name, person.role);
+            let why = format!("{name} is not active yet. {invite} gives a new link");
             return Err(not_possible("NOT_ACTIVATED", why).into());
         }
         let why = format!("{name} has {MOST_PASSKEYS} passkeys already. Remove one of them first");
@@ -204,7 +209,8 @@ impl PeopleService for Api {
         let (passkey, key) = found.ok_or_else(|| not_possible("WRONG_CODE", why))?;
         if !self.people.store.remove_passkey(&passkey)? {
             let why = format!(
-                "nothing was removed, because {name} has no other active passkey. Run `quorate people remove {name}` instead"
+                "nothing was removed, because {name} has no other active passkey. Run {} instead",
+                command!("quorate people remove {}", name)
             );
             return Err(not_possible("LAST_PASSKEY", why).into());
         }

@@ -11,6 +11,7 @@ use quorate_ethereum_rules::network::network_name;
 use quorate_ethereum_rules::{Amount, Call, ChainAddress, Safe, abi, keccak};
 use quorate_invoice::Finding;
 use quorate_invoice::warning::item_error;
+use quorate_protocol::message::Message;
 use quorate_protocol::wire::ItemError;
 use serde_json::{Value as Json, json};
 
@@ -31,7 +32,7 @@ const LONGEST_TEXT: usize = 1_000;
 /// Names are repeated for each item of an array, so those in deeper tuples are dropped.
 const NAMED_LEVELS: usize = 8;
 
-fn invalid(why: impl ToString) -> ItemError {
+fn invalid(why: impl Into<Message>) -> ItemError {
     item_error("value", "BAD_BATCH_FILE", why)
 }
 
@@ -67,7 +68,7 @@ pub(crate) fn read(
         let mut warn = |why| {
             encoded.warnings.push(Doubt::new(
                 Finding::DataOverrides,
-                format!("call {number}: {why}"),
+                Message::of_call(number, why),
             ))
         };
         let checked = |it: Named| {

@@ -3,7 +3,8 @@
 
 use quorate_ethereum_rules::SafeRules as _;
 use quorate_ethereum_rules::{Amount, Safe};
-use quorate_protocol::NodeId;
+use quorate_protocol::advice::Command;
+use quorate_protocol::{NodeId, command};
 use tokio::sync::watch;
 
 use crate::GWEI;
@@ -44,6 +45,8 @@ pub(crate) struct Terms {
     pub(crate) wallet: GasWallet,
     /// The most that a unit of gas may cost, in wei.
     pub(crate) ceiling: u128,
+    /// See [`crate::Options::account_name`].
+    pub(super) account_name: Option<String>,
 }
 
 impl Terms {
@@ -53,6 +56,7 @@ impl Terms {
         safe: &Safe,
         wallet: GasWallet,
         max_fee_gwei: u64,
+        account_name: Option<String>,
     ) -> Self {
         let rules = owners.borrow().rules.clone();
         let before = rules.members().filter(|member| member.node_id < *node_id);
@@ -62,7 +66,20 @@ impl Terms {
             place: before.count() as u64,
             wallet,
             ceiling: u128::from(max_fee_gwei) * GWEI,
+            account_name,
         }
+    }
+
+    /// The command that cancels a payment. A deliverer knows the payment's nonce, but not its id.
+    pub(super) fn give_up_command(&self) -> Command {
+        command!(on self.account_name.as_deref(), "quorate give-up TX")
+    }
+
+    /// The advice for a blocked nonce that `give-up` cannot free.
+    pub(super) fn repair_advice(&self) -> String {
+        let repair =
+            command!(on self.account_name.as_deref(), "quorate chain repair --config FILE");
+        format!("If the chain has undone final blocks, run {repair} instead")
     }
 
     pub(super) fn threshold(&self) -> u64 {

@@ -84,6 +84,7 @@ impl Bench {
             place,
             wallet: GasWallet::new(Arc::new(endpoints), key.into(), self.safe.chain_id),
             ceiling: CEILING,
+            account_name: None,
         };
         Deliverer::spawn(terms, self.heads.subscribe())
     }

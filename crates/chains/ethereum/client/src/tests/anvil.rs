@@ -82,6 +82,7 @@ impl Chained {
             approver: Some(owner(0).into()),
             wallet: None,
             max_fee_gwei: 100,
+            account_name: None,
             requests: EAGER,
         }
     }
@@ -384,6 +385,7 @@ async fn a_node_with_a_wallet_pays_by_itself() {
         approver: None,
         wallet: Some(EthereumKey::from_bytes(&wallet.key).unwrap().into()),
         max_fee_gwei: 100,
+        account_name: None,
         requests: EAGER,
     });
     let ethereum = ethereum.await.unwrap();

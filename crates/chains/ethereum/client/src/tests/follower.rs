@@ -47,6 +47,7 @@ impl ScriptedChain {
             approver: None,
             wallet: None,
             max_fee_gwei: 100,
+            account_name: Some("payroll".into()),
             requests: EAGER,
         };
         Ethereum::open(options).await
@@ -343,7 +344,8 @@ async fn after_a_final_block_is_undone_nothing_is_observed_until_people_have_loo
         assert_eq!(kinds(ethereum), [TroubleKind::FinalityBroken]);
         let why = look(ethereum, &reservation).await.unwrap_err();
         assert!(
-            why.contains("block 36") && why.contains("quorate reconcile"),
+            why.contains("block 36")
+                && why.contains("`quorate reconcile --config FILE --account payroll`"),
             "{why}"
         );
     };

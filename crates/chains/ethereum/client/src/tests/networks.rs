@@ -513,12 +513,13 @@ async fn other_owners_raise_no_alert_before_the_node_has_read_the_log() {
         Err(ChainError::Unavailable(_))
     ));
     ethereum.expect_owners(net.rig.rules.clone().into());
-    let why = until(&ethereum, |view| view.account.is_some())
-        .await
-        .account
-        .unwrap()
-        .unwrap_err();
-    assert!(why.contains("change nothing on the chain"), "{why}");
+    let view = until(&ethereum, |view| view.account.is_some()).await;
+    let fault = view.account.unwrap().unwrap_err();
+    assert_eq!(fault.kind, crate::account::FaultKind::OtherOwners);
+    assert!(
+        fault.detail.contains("change nothing on the chain"),
+        "{fault:?}"
+    );
 }
 
 /// The requests a day of an idle node with the default allowance. The node runs `faster` times

@@ -93,6 +93,7 @@ impl Rig {
             approver: Some(owner(0).into()),
             wallet: Some(self.wallet.clone()),
             max_fee_gwei: 100,
+            account_name: None,
             requests: self.requests,
         }
     }

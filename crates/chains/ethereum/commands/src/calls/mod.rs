@@ -21,7 +21,7 @@ use quorate_invoice::Finding;
 use quorate_protocol::ballot::is_aborted;
 use quorate_protocol::choice::MAX_DATA_LEN;
 use quorate_protocol::proof::{self, Fact, Verified};
-use quorate_protocol::{Rules, TxId, Value};
+use quorate_protocol::{Rules, TxId, Value, command};
 use quorate_wire::v1::{Ballot, BallotState, Choice, Proof, Warning};
 
 use quorate_console::client::Client;
@@ -64,12 +64,16 @@ pub async fn wanted(
         _ => named,
     };
     let (client, rules) = first_rules(&targets).await?;
-    if args.again.is_some() && rules.settlement().attempts().is_some() {
+    if let Some(tx_id) = &args.again
+        && rules.settlement().attempts().is_some()
+    {
         let place = rules.settlement().place();
         let message =
             format!("--again could pay twice, because there are no payment markers {place}");
-        return Err(Failure::named("NO_CALLS_HERE", message)
-            .hint("docs/pay/repeat.md says when `quorate request --replace ID` is safe"));
+        return Err(Failure::named("NO_CALLS_HERE", message).hint(format!(
+            "docs/pay/repeat.md says when {} is safe",
+            command!(on client.account(), "quorate request --replace {}", tx_id)
+        )));
     }
     let safe = rules.safe().ok_or_else(|| {
         let message = format!(
@@ -144,7 +148,7 @@ fn value_of(call: &Call, safe: &Safe) -> Outcome<Vec<u8>> {
             bytes.len()
         );
         Failure::named("CALL_TOO_LARGE", message)
-            .hint("request it with `quorate request --call`, which takes up to 48 KiB")
+            .hint("use `request --call` instead of `vote --call`, because it takes up to 48 KiB")
     })?;
     safe.call(&value)
         .map_err(|error| Failure::named("NO_PAYLOAD", error))?;
@@ -183,9 +187,10 @@ impl Earlier {
     async fn next(&self, client: &Client) -> Outcome<TxId> {
         for number in 2_u32.. {
             let name = TxId::new(&format!("{}.{number}", self.first)).map_err(|error| {
-                Failure::usage(error).hint(
-                    "give an id for the new transaction, as in `quorate vote NEW_TX --again TX`",
-                )
+                Failure::usage(error).hint(format!(
+                    "give an id for the new transaction, as in {}",
+                    command!(on client.account(), "quorate vote NEW_TX --again {}", self.tx_id)
+                ))
             })?;
             match client.status(name.as_str()).await {
                 Err(failure) if failure.exit() == Exit::NotFound => return Ok(name),
@@ -235,7 +240,7 @@ fn leading(ballot: &Ballot) -> Outcome<Value> {
                 ballot.tx_id
             ))
             .hint(
-                "request the intended payment under the same id with `quorate request`, which \
+                "request the intended payment under the same id, because `request` \
                  cannot pay twice. Before you use a new tx_id, follow docs/pay/repeat.md",
             )
         })

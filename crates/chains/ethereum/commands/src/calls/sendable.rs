@@ -35,7 +35,7 @@ impl Sendable {
         if rules.settlement().attempts().is_some() {
             let place = rules.settlement().place();
             return Err(no(&format!("a decision certificate holds no transaction {place}"))
-                .hint("the nodes sign and send the transaction later. Without nodes, use `quorate chain recover`"));
+                .hint("the nodes sign and send the transaction later. Without nodes, follow docs/recover/money.md"));
         }
         let safe = rules
             .safe()

@@ -94,10 +94,7 @@ impl CallArgs {
                     "BAD_AMOUNT",
                     format!("the amount {text:?} is not valid: {error}"),
                 )
-                .hint(
-                    "give a number and a unit, as in `quorate vote invoice-17 --call 0xPAYEE \
-                         --amount 0.1ether`",
-                )
+                .hint("give a number and a unit, as in --amount 0.1ether")
             })
         });
         Ok(Typed {

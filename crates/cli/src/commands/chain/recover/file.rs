@@ -130,7 +130,7 @@ impl PlanFile {
             signatures: signatures.collect(),
         };
         let body = toml::to_string_pretty(&stored).map_err(Failure::failed)?;
-        let text = format!("# Review this plan with `quorate chain recover sign`.\n{body}");
+        let text = format!("# Review this plan with `quorate chain recover sign FILE`.\n{body}");
         files::write_atomically(path, text.as_bytes())
     }
 

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_chain::recovery::{NEW_ID_ADVICE, Recovery, RecoveryError};
+use quorate_chain::recovery::{Recovery, RecoveryError, new_id_advice};
 use quorate_chain::{ChainError, curve_of};
 use quorate_crypto::EthereumKeyError;
 use quorate_http::Endpoint;
@@ -137,7 +137,7 @@ impl Sources {
                 .and_then(|it| it.parse::<toml::Table>().ok());
             if book.is_none() {
                 not_searched.push(format!(
-                    "the address book {} cannot be read. Name its tokens with --token",
+                    "the address book {} cannot be read. To move its tokens, write a plan with --token",
                     path.display()
                 ));
             }
@@ -211,7 +211,8 @@ impl Sources {
         opened.map(Some).map_err(|error| {
             let hint = match error {
                 OpenError::ChainKey(EthereumKeyError::NoPassword(_)) => {
-                    "add --wallet-password-file"
+                    "give its password file: with --wallet-password-file to `chain recover send`, \
+                     or in the configuration that names the wallet"
                 }
                 _ => "any other wallet can pay the fees: name its key with --wallet-key",
             };
@@ -245,7 +246,11 @@ pub(super) fn failure(error: RecoveryError) -> Failure {
             Exit::Usage,
             "name an endpoint of the cluster's chain with --rpc-url",
         ),
-        E::OtherId { .. } => ("WRONG_CHAIN", Exit::Usage, NEW_ID_ADVICE),
+        E::OtherId { account_name, .. } => (
+            "WRONG_CHAIN",
+            Exit::Usage,
+            &*new_id_advice(account_name.as_deref()),
+        ),
         E::Unverified(_) => (
             "UNVERIFIED_COINS",
             Exit::Usage,

@@ -6,7 +6,7 @@ use quorate_sheet::{SUMMARY_COLUMNS, statement_header, statement_row, summary_ce
 use quorate_wire::v1::{AccountLine, AccountSummary, GetAccountStatementRequest};
 
 use crate::client::Client;
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::output::{self, Out, message_json};
 
 /// The node and the period of a statement.
@@ -79,6 +79,25 @@ pub(super) async fn export(
     Ok(summary)
 }
 
+/// Prints the statement of one among several accounts, once it is complete.
+pub(super) async fn print(wanted: Wanted<'_>) -> Outcome {
+    let out = wanted.out;
+    let mut whole = Vec::new();
+    let summary = export(wanted, out.is_json(), |bytes| {
+        whole.extend_from_slice(bytes);
+        Ok(())
+    })
+    .await?;
+    if out.is_json() {
+        out.json(&serde_json::from_slice(&whole).map_err(Failure::failed)?);
+    } else {
+        // A byte order mark belongs only at the start of a file.
+        out.raw(String::from_utf8_lossy(&whole).trim_start_matches('\u{feff}'));
+        out.note(totals(&summary).join("\n"));
+    }
+    Ok(())
+}
+
 /// Says which account and which blocks a statement covers.
 pub(super) fn heading(summary: &AccountSummary) -> String {
     format!(
@@ -90,11 +109,12 @@ pub(super) fn heading(summary: &AccountSummary) -> String {
 /// The totals as lines of text. A table would break long amounts across lines.
 pub(super) fn totals(summary: &AccountSummary) -> Vec<String> {
     let mut lines = vec![heading(summary)];
-    for [asset, figures @ .., result, outflows] in summary.assets.iter().map(summary_cells) {
+    for totals in &summary.assets {
+        let [asset, figures @ .., result, outflows] = summary_cells(totals);
         lines.push(format!("{asset}: {result}"));
         let named = SUMMARY_COLUMNS[1..].iter().zip(figures);
         lines.extend(named.map(|(name, figure)| format!("  {name:<12} {figure}")));
-        if !matches!(&*outflows, "0" | "not known") {
+        if !matches!(&*totals.outflows, "" | "0") {
             lines.push(format!(
                 "  The unexplained amount includes outflows of {outflows}."
             ));

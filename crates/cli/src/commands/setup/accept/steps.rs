@@ -1,6 +1,7 @@
 //! Prints what a trustee has accepted, and one list of its next steps on all accounts.
 
 use quorate_bitcoin_commands::{descriptor, root_steps};
+use quorate_protocol::command;
 use serde_json::json;
 
 use super::Account;
@@ -10,7 +11,7 @@ use crate::commands::setup::print_json;
 use crate::handover;
 use crate::output::Out;
 use crate::setup_dirs::Home;
-use crate::shell::{self, word};
+use crate::shell;
 
 /// What concerns the whole trustee.
 pub(super) struct Changes<'a> {
@@ -28,23 +29,15 @@ impl Account<'_> {
         self.is_new && self.invitation.terms.is_some() && self.rules.epoch() == 1
     }
 
-    fn config(&self) -> String {
-        word(self.home.config())
-    }
-
     fn preparations(&self) -> Vec<String> {
         let rules = &self.rules;
-        let show = match self.home.setting("accounts.name") {
-            Some(name) => format!("rules show --account {name}"),
-            None => "rules show".into(),
-        };
-        let compare = handover::COMPARE.replace("rules show", &show);
+        let compare = handover::comparison(self.home.setting("accounts.name").as_deref());
         let mut steps = Vec::from_iter(rules.handover_segment().and(Some(compare)));
         let gas = profile(rules.chain().kind()).and_then(|it| it.gas_money.zip(self.wallet));
         steps.extend(gas.map(|(money, it)| format!("Send {money} to your gas wallet, {it}")));
         steps.extend(
-            creation_step(rules, &self.config())
-                .map(|it| format!("One trustee creates the account: {it}")),
+            creation_step(rules, &self.home.config())
+                .map(|create| format!("One trustee creates the account: {}", create.line())),
         );
         steps.extend(descriptor(rules).map(|_| {
             "Keep the descriptor with the backup of your chain key, because spending needs the public \
@@ -61,9 +54,15 @@ impl Account<'_> {
 
     fn start(&self, is_addition: bool) -> String {
         let command = match (self.home.is_system(), self.name, &self.home.added) {
-            (false, ..) => format!("quorate run --config {}", self.config()),
-(_, Some(_), _) if is_addition => return "Take turns with the other trustees to restart your services: systemctl enable quorate.target; systemctl restart quorate.target".into(),
-(_, Some(_), _) => "systemctl enable --now quorate.target".into(),
+            (false, ..) => command!("quorate run --config {}", self.home.config())
+                .line()
+                .to_owned(),
+            (_, Some(_), _) if is_addition => {
+                return "Take turns with the other trustees to restart your services: \
+                        systemctl enable quorate.target; systemctl restart quorate.target"
+                    .into();
+            }
+            (_, Some(_), _) => "systemctl enable --now quorate.target".into(),
             (.., Some((name, _))) => format!("systemctl enable --now quorate@{name}"),
             _ => "systemctl enable --now quorate".into(),
         };
@@ -72,24 +71,27 @@ impl Account<'_> {
 
     /// What the account needs before it can pay.
     fn opening(&self) -> Vec<String> {
-        let (rules, config) = (&self.rules, self.config());
-        let mut steps = Vec::from_iter((rules.chain().adopted && rules.epoch() == 1).then(|| format!(
-            "One after the other, all trustees accept the Safe: quorate safe adopt --config {config}. Its \
-             owners execute the last trustee's file when all nodes run"
-        )));
-        steps.extend(
-            root_steps(rules, &config)
-                .into_iter()
-                .filter(|_| self.is_founded_now()),
-        );
+        let rules = &self.rules;
+        let config = self.home.config();
+        let mut steps = Vec::new();
+        if rules.chain().adopted && rules.epoch() == 1 {
+            steps.push(format!(
+                "One after the other, all trustees accept the Safe with {}. Its owners execute \
+                 the last trustee's file when all nodes run",
+                command!("quorate safe adopt --config {}", config)
+            ));
+        }
+        if self.is_founded_now() {
+            steps.extend(root_steps(rules, &config));
+        }
         steps
     }
 
     fn funding(&self) -> Vec<String> {
         let rules = &self.rules;
         let check = format!(
-            "Check the account: quorate chain check --config {}",
-            self.config()
+            "Check the account: {}",
+            command!("quorate chain check --config {}", self.home.config()).line()
         );
         let mut steps = Vec::from_iter(rules.settlement().account().and(Some(check)));
         let address = deposit_address(rules).filter(|_| !rules.chain().adopted);
@@ -101,6 +103,24 @@ impl Account<'_> {
         }));
         steps
     }
+}
+
+/// The step that renews the clients' TLS certificates, with a command for each one that is here.
+fn client_renewals(home: &Home) -> String {
+    let entries = std::fs::read_dir(home.file("clients"))
+        .into_iter()
+        .flatten();
+    let mut files = Vec::from_iter(entries.flatten().map(|entry| entry.path()));
+    files.retain(|file| file.extension() == Some("crt".as_ref()));
+    files.sort();
+    let mut lines = vec![
+        "Renew your clients' TLS certificates too, including any on other machines.".to_owned(),
+    ];
+    for file in files {
+        let renew = command!("quorate certs renew {} --dir {}", file, home.file(""));
+        lines.push(renew.line().to_owned());
+    }
+    lines.join("\n       ")
 }
 
 fn list(all: &[Account<'_>], changes: &Changes<'_>) -> Vec<String> {
@@ -120,9 +140,7 @@ fn list(all: &[Account<'_>], changes: &Changes<'_>) -> Vec<String> {
     let mut steps = Vec::from_iter(
         is_news.then(|| format!("Tell all other trustees that you have accepted this {compared}.")),
     );
-    steps.extend(changes.renews.then(|| format!(
-"Renew your clients' TLS certificates too, including any on other machines: for file in {}/*.crt; do quorate certs renew \"$file\" --dir {}; done",
-word(changes.home.file("clients")), word(changes.home.file("")))));
+    steps.extend(changes.renews.then(|| client_renewals(changes.home)));
     steps.extend(changes.replaces_ca.then(|| {
         format!(
             "Your nodes now refuse every trustee that has not accepted the new CA. Give {} to your \
@@ -139,7 +157,8 @@ word(changes.home.file("clients")), word(changes.home.file("")))));
     }));
     steps.extend(changes.first_restarts.then(|| {
         "When it is your turn, restart the node of your first account, so that the two nodes pay no id \
-         twice. From now on commands need --account or QUORATE_ACCOUNT, so change your scripts.".into()
+         twice. From now on, commands that change something need --account or QUORATE_ACCOUNT, and \
+         the others report on all accounts, so change your scripts.".into()
     }));
     steps.extend(
         all.iter()
@@ -202,5 +221,28 @@ pub(super) fn print(out: Out, all: &[Account<'_>], changes: &Changes<'_>) {
     out.line("The rules have your keys and match your invitation. Next:");
     for (number, step) in (1..).zip(list(all, changes)) {
         out.line(format!("  {number}. {step}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Home, client_renewals};
+
+    #[test]
+    fn each_client_certificate_gets_a_command_with_quoted_paths() {
+        let dir = tempfile::TempDir::with_prefix("my files").unwrap();
+        let home = Home::beside(&dir.path().join("config.toml"));
+        std::fs::create_dir(home.file("clients")).unwrap();
+        for name in ["clients/app.crt", "clients/app.key"] {
+            std::fs::write(home.file(name), "").unwrap();
+        }
+        let step = client_renewals(&home);
+        let arguments = format!(
+            "renew '{}' --dir '{}'",
+            home.file("clients/app.crt").display(),
+            home.file("").display()
+        );
+        assert!(step.ends_with(&arguments), "{step}");
+        assert_eq!(step.lines().count(), 2, "{step}");
     }
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use quorate_protocol::{Address, NodeId};
+use quorate_protocol::{Address, NodeId, command};
 use serde_json::json;
 
 use super::{JoinArgs, join};
@@ -14,7 +14,6 @@ use crate::keys::KeyArgs;
 use crate::output::Out;
 use crate::setup_dirs::Home;
 use crate::setup_files::{Envelope, Invitation, SetupFile as _};
-use crate::shell;
 
 /// What the command line says about one account.
 pub(super) struct Given<'a> {
@@ -164,16 +163,20 @@ pub(in crate::commands::setup) async fn run(args: JoinArgs, out: Out) -> Outcome
     };
     let first = &all.accounts[0];
     let who = match first.terms.is_some() || home.of(first.account())?.pinned().is_some() {
-        true => format!("the founder, who runs `quorate setup finish {file} …`"),
+        true => format!(
+            "the founder, who runs {}, adding any other trustees' enrolments",
+            command!("quorate setup finish {}", file)
+        ),
         false => format!(
-            "all trustees, who run `quorate rules change --add {file} --allow`, adding --remove NAME if you replace a trustee. If you are a trustee with new keys, they give --replace-key instead of --add"
+            "all trustees, who run {}, adding --remove NAME if you replace a trustee. If you are a \
+             trustee with new keys, they give --replace-key instead of --add",
+            command!("quorate rules change --add {} --allow", file)
         ),
     };
-    let dir = (!home.is_system()).then(|| format!(" --dir {}", shell::word(&home.dir)));
+    let answer = all.file_name(&first.cluster, "cluster");
     out.line(format!(
-        "Next, send {file} to {who}.\nYou will get {0} back. Then run:\n  quorate setup accept {0}{1}",
-        all.file_name(&first.cluster, "cluster"),
-        dir.unwrap_or_default()
+        "Next, send {file} to {who}.\nYou will get {answer} back. Then run:\n  {}",
+        command!("quorate setup accept {} --dir {}", answer, home.dir_flag()).line()
     ));
     Ok(())
 }

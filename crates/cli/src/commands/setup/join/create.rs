@@ -23,7 +23,7 @@ use crate::setup_files::{Enrolment, SetupFile as _};
 use crate::{files, keys};
 
 /// A node whose configuration names a policy signs nothing without the file.
-const FIRST_POLICY: &str = r#"# This policy restricts nothing. Replace it with one from `quorate policy init`.
+const FIRST_POLICY: &str = r#"# This policy restricts nothing. Replace it as docs/operate/policy.md describes.
 # With "report", the node only records what the rules below would do.
 mode = "report"
 

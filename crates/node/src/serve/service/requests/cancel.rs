@@ -9,8 +9,9 @@ use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::{AnswerResult, ItemError, RequestAct, RequestName, RequestState};
 use quorate_tls::Role;
 
-use super::say::{Call, is_settled, read_names, repeat};
+use super::say::{Call, is_settled, read_names, repeat, too_late};
 use crate::payments::facts::{Facts, Viewer};
+use crate::payments::item::refused_by_log;
 use crate::serve::service::name_of;
 use crate::shared::clock::wall_ms;
 use crate::shared::status::ApiError;
@@ -30,7 +31,7 @@ fn cancellation(
     Some(
         match engine.state().takes_request(engine.node_id(), &said) {
             Ok(_) => Ok((said, engine.staff(wall_ms(), tx_id, request).maker)),
-            Err(error) => Err(item_error("tx_id", error.reason(), error)),
+            Err(error) => Err(refused_by_log("tx_id", &error, engine.account_name())),
         },
     )
 }
@@ -94,22 +95,18 @@ impl Call<'_> {
                     .and_then(|it| Some((it.request.as_ref()?, &it.status)))
                 {
                     Some((request, _)) if request.state() == RequestState::Cancelled => None,
-                    Some((_, status)) => Some(item_error(
-                        "tx_id",
-                        "TOO_LATE",
-                        format!("{tx_id} is already {status}"),
-                    )),
-                    None => Some(item_error(
+                    Some((_, status)) => Some(too_late(&tx_id, status)),
+                    None => Some(refused_by_log(
                         "digest",
-                        "UNKNOWN_REQUEST",
-                        RequestError::Unknown(tx_id),
+                        &RequestError::Unknown(tx_id),
+                        viewer.account(),
                     )),
                 }
             });
             results.push(AnswerResult {
                 payment,
                 error,
-                held: String::new(),
+                ..AnswerResult::default()
             });
         }
         Ok(results)

@@ -10,7 +10,7 @@ use quorate_protocol::wire::{
     self, BallotState, ListPaymentsRequest, ListPaymentsResponse, Payment, PaymentScope,
     PaymentSort, RequestAct, RequestState,
 };
-use quorate_protocol::{TxId, Value};
+use quorate_protocol::{TxId, Value, reasons};
 
 use super::MOST_ITEMS;
 use super::history;
@@ -52,7 +52,7 @@ impl Filter {
         {
             // An empty export could be taken to mean "never paid".
             return Err(ApiError::NotPossible {
-                reason: "UNKNOWN_ASSET",
+                reason: reasons::UNKNOWN_ASSET,
                 why: format!(
                     "{}. Give one of these, or the token's address",
                     error.message

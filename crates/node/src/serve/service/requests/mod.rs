@@ -229,11 +229,13 @@ impl RequestService for Api {
                 added: book.is_added(&address),
                 former_addresses: book.former(name).iter().map(ToString::to_string).collect(),
             });
+        let sentences = decimals.iter().map(|warning| warning.message.clone());
         Ok(Response::new(GetAddressBookResponse {
             payees: payees.collect(),
             assets,
             path: self.book.path().display().to_string(),
-            warnings: [decimals, self.oversight.about_book()].concat(),
+            warnings: sentences.chain(self.oversight.about_book()).collect(),
+            findings: decimals,
             account_names: Vec::from_iter(self.assessor.claims.iter().flat_map(|it| it.accounts())),
         }))
     }

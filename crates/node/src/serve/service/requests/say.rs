@@ -7,6 +7,7 @@ use std::sync::Arc;
 use quorate_engine::{Accepted, Caller, Engine, OperatorAct, Reject};
 use quorate_invoice::warning::item_error;
 use quorate_invoice::{Finding, Origin, Status, id};
+use quorate_protocol::message::Message;
 use quorate_protocol::request::{
     DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS, MAX_OPEN_REQUESTS, RequestError,
 };
@@ -16,7 +17,7 @@ use quorate_protocol::wire::{
     CreateChallengeRequest, CreateRequestsRequest, CreateRequestsResponse, ItemError, RequestAct,
     RequestName, RunId, ShownWarnings,
 };
-use quorate_protocol::{Choice, TxId};
+use quorate_protocol::{Choice, TxId, compose, reasons};
 use quorate_tls::PeerInfo;
 use tokio::time::Instant;
 
@@ -24,12 +25,12 @@ use super::check_count;
 use crate::monitoring::notify::{Kind, Notice};
 use crate::payments::assess::{Purpose, Row, assess};
 use crate::payments::facts::{Facts, Viewer, answer_of};
-use crate::payments::item::{Item, read_item};
+use crate::payments::item::{Item, read_item, refused_by_log};
 use crate::payments::review::{error_of, rows};
 use crate::people::challenges::Approved;
 use crate::serve::service::sessions::SignedIn;
 use crate::serve::service::{Api, deadline, name_of, tx_id};
-use crate::shared::status::{ApiError, invalid, unavailable};
+use crate::shared::status::{ApiError, invalid, refused_request, unavailable};
 
 /// The shortest time for which a request stays open.
 const LEAST_LIFETIME_MS: u64 = 1_000;
@@ -135,7 +136,7 @@ async fn refusals(
             row.stop(Origin::Approval).or_else(|| {
                 let outdated = row.outdated(&(*shown)?.reasons);
                 outdated.or_else(|| {
-                    (after > before).then(|| item_error("digest", "REVIEW_OUTDATED", why))
+                    (after > before).then(|| item_error("digest", reasons::REVIEW_OUTDATED, why))
                 })
             })
         });
@@ -147,9 +148,19 @@ pub(super) fn is_settled(engine: &Engine, said: &RequestBody) -> bool {
     engine.state().takes_request(engine.node_id(), said) != Ok(true)
 }
 
+/// The error of an act that comes after a request has reached this status.
+pub(super) fn too_late(tx_id: &TxId, status: &str) -> ItemError {
+    let message = compose!(
+        Message::subject(tx_id),
+        " is already ",
+        Message::status(status)
+    );
+    item_error("tx_id", reasons::TOO_LATE, message)
+}
+
 pub(super) fn repeat() -> ApiError {
     unavailable(
-        "NOT_RECORDED",
+        reasons::NOT_RECORDED,
         "the replicated log has not recorded everything in time, but may still do so. \
               Repeating the call is safe, and helps only once this node's writes reach the log. \
               The node's /ready says what keeps them from it",
@@ -284,12 +295,12 @@ impl<'a> Call<'a> {
         for (at, (row, standing)) in checked.iter().zip(standings).enumerate() {
             let stop = row.stop(Origin::Request).filter(|_| row.is_new());
             let unpayable = stop.clone().filter(|it| it.field != "tx_id");
-            if let Some(error) = error_of(&row.item, None).or(unpayable) {
+            if let Some(error) = error_of(&row.item, None, viewer.account()).or(unpayable) {
                 return Err(refused(at, &error.message));
             }
-            standing
-                .refusal
-                .map_or(Ok(()), |it| Err(Reject::Request(it)))?;
+            if let Some(refusal) = &standing.refusal {
+                return Err(refused_request(refusal, viewer.account()));
+            }
             if let Some(error) = stop
                 && let Some(finding) = Finding::of(&error.reason)
             {
@@ -322,18 +333,22 @@ impl<'a> Call<'a> {
             new.iter_mut().for_each(|it| it.expires_ms = expires_ms);
         }
         let created = new.len() as u32;
-        self.say(new.clone())
-            .await?
-            .into_iter()
-            .try_for_each(|it| it.map(drop))?;
+        for verdict in self.say(new.clone()).await? {
+            match verdict {
+                Ok(_) => {}
+                Err(Reject::Request(error)) => {
+                    return Err(refused_request(&error, viewer.account()));
+                }
+                Err(reject) => return Err(reject.into()),
+            }
+        }
         self.wait(new, is_settled).await?;
         let (rows, standings) = rows(&mut viewer, items).await?;
         let mut payments = Vec::with_capacity(rows.len());
         for (row, standing) in rows.into_iter().zip(standings) {
             if row.is_new() {
-                return Err(
-                    Reject::Request(standing.refusal.unwrap_or(RequestError::Expiry)).into(),
-                );
+                let refusal = standing.refusal.unwrap_or(RequestError::Expiry);
+                return Err(refused_request(&refusal, viewer.account()));
             }
             payments.push(row.payment);
         }
@@ -367,7 +382,7 @@ impl<'a> Call<'a> {
                 .cancel(names.iter().map(|it| &it.0));
         } else if self.is_session && self.signed.is_none() {
             return Err(ApiError::NotPossible {
-                reason: "PASSKEY_REQUIRED",
+                reason: reasons::PASSKEY_REQUIRED,
                 why: "a person who has signed in with a passkey must use it for each approval"
                     .into(),
             });
@@ -421,7 +436,7 @@ impl<'a> Call<'a> {
                 .signed(&item.tx_id)
                 .filter(|it| it.expires_ms != expires_ms);
             outcomes[at].error = stale
-                .map(|_| item_error("digest", "STALE_CHALLENGE", why))
+                .map(|_| item_error("digest", reasons::STALE_CHALLENGE, why))
                 .or(error);
             if outcomes[at].error.is_none() {
                 let mut said = RequestBody::new(act, item.tx_id, item.value, expires_ms);
@@ -437,14 +452,17 @@ impl<'a> Call<'a> {
             match verdict {
                 Ok(Accepted::Done) | Err(Reject::Request(RequestError::Unknown(_))) => {}
                 Err(Reject::Request(error)) => {
-                    outcomes[at].error = Some(item_error("tx_id", error.reason(), error))
+                    outcomes[at].error = Some(refused_by_log("tx_id", &error, viewer.account()))
                 }
                 Err(Reject::Policy {
                     reason:
-                        reason @ ("POLICY_REFUSED" | "DECLINED" | "NOT_FAILED" | "OTHER_ACCOUNT"),
+                        reason @ (reasons::POLICY_REFUSED
+                        | reasons::DECLINED
+                        | reasons::NOT_FAILED
+                        | reasons::OTHER_ACCOUNT),
                     why,
                 }) => outcomes[at].error = Some(item_error("value", reason, why)),
-                Ok(Accepted::Held(why)) => outcomes[at].held = why,
+                Ok(Accepted::Held(hold)) => outcomes[at].hold = Some(*hold),
                 Err(reject) => return Err(reject.into()),
             }
         }
@@ -459,8 +477,11 @@ impl<'a> Call<'a> {
         let mut results = Vec::with_capacity(names.len());
         for (((tx_id, digest), facts), outcome) in names.into_iter().zip(after).zip(outcomes) {
             let AnswerResult {
-                mut error, held, ..
+                mut error, hold, ..
             } = outcome;
+            let held = hold
+                .as_ref()
+                .map_or_else(String::new, |hold| hold.message.clone());
             let facts = match facts {
                 None => viewer.ended(&tx_id, &digest).await?,
                 open => open,
@@ -468,10 +489,11 @@ impl<'a> Call<'a> {
             let Some((facts, request)) = facts.and_then(|it| Some((it.clone(), it.request?)))
             else {
                 let unknown = RequestError::Unknown(tx_id);
-                let error = Some(item_error("digest", unknown.reason(), unknown));
+                let error = Some(refused_by_log("digest", &unknown, viewer.account()));
                 results.push(AnswerResult {
                     payment: None,
                     held,
+                    hold,
                     error,
                 });
                 continue;
@@ -486,6 +508,12 @@ impl<'a> Call<'a> {
                 return Err(repeat());
             }
             let payment = viewer.payment(&tx_id, facts);
+            // The engine refuses with the text of its ruling, and only the ruling has the facts.
+            if let (Some(error), Some(ruling)) = (&mut error, &payment.policy)
+                && error.message == ruling.message
+            {
+                error.mentions.clone_from(&ruling.mentions);
+            }
             let caller = name_of(self.client.as_ref());
             if !held.is_empty() && payment.approved_by_people.contains(&caller) {
                 let text = match (payment.needed_people, payment.awaited_people.join(", ")) {
@@ -509,15 +537,14 @@ impl<'a> Call<'a> {
                     }
                     _ => "",
                 };
-                let message = format!(
-                    "{tx_id} is already {}, so this answer changes nothing{advice}",
-                    payment.status
-                );
-                error = Some(item_error("tx_id", "TOO_LATE", message));
+                let mut late = too_late(&tx_id, &payment.status);
+                late.message += &format!(", so this answer changes nothing{advice}");
+                error = Some(late);
             }
             results.push(AnswerResult {
                 payment: Some(payment),
                 held,
+                hold,
                 error,
             });
         }

@@ -1,18 +1,20 @@
 //! Serves the web pages on the loopback interface, for `quorate ui` and `quorate dev`.
+//!
+//! This crate joins the contexts of `console` to the server of `gateway`, so that neither of them
+//! depends on the other.
 
 use std::net::Ipv4Addr;
 
 use clap::Args;
+use quorate_console::client::{Client, open};
+use quorate_console::contexts::Context;
+use quorate_console::failure::{Failure, Outcome};
+use quorate_console::operator::as_operator;
+use quorate_console::remote::Target;
 use quorate_gateway::{Access, Caller, DEADLINE, Gateway, new_token};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
-
-use crate::client::{Client, open};
-use crate::contexts::Context;
-use crate::failure::{Failure, Outcome};
-use crate::operator::as_operator;
-use crate::remote::Target;
 
 /// The flag that links the pages to Jaeger.
 #[derive(Debug, Args)]
