@@ -73,7 +73,7 @@ impl Standing {
         self.demand
             .work
             .as_ref()
-            .map_or(&self.demand.owners.rules, |it| &it.rules)
+            .map_or(&self.demand.owners.rules, |work| &work.rules)
     }
 
     pub(crate) fn estimate(&self) -> Option<u64> {
@@ -112,17 +112,19 @@ impl Standing {
 
     /// The deposits that an attempt could spend now.
     fn deposits(&self) -> Vec<&Coin> {
-        let (view, rules) = (&self.seen.scan.view, self.rules());
-        let (script, anchor) = (script_of(rules), self.trail().map(|it| it.coin));
-        let usable = view.coins.iter().filter(|(at, it)| {
+        let view = &self.seen.scan.view;
+        let rules = self.rules();
+        let script = script_of(rules);
+        let anchor = self.trail().map(|trail| trail.coin);
+        let usable = view.coins.iter().filter(|(at, coin)| {
             Some(**at) != anchor
-                && Some(&it.script) == script.as_ref()
-                && view.is_spendable(it, rules.chain().confirmations.into())
+                && Some(&coin.script) == script.as_ref()
+                && view.is_spendable(coin, rules.chain().confirmations.into())
         });
-        let mut all: Vec<_> = usable.map(|(_, it)| it).collect();
-        all.sort_unstable_by_key(|it| it.satoshis);
-        let is_dust = |it: &&Coin| {
-            Account::of(rules).is_none_or(|own| !own.is_worth_spending(it.satoshis, self.rate()))
+        let mut all: Vec<_> = usable.map(|(_, coin)| coin).collect();
+        all.sort_unstable_by_key(|coin| coin.satoshis);
+        let is_dust = |coin: &&Coin| {
+            Account::of(rules).is_none_or(|own| !own.is_worth_spending(coin.satoshis, self.rate()))
         };
         all.split_off(all.partition_point(is_dust))
     }
@@ -131,12 +133,12 @@ impl Standing {
     pub(crate) fn balance(&self) -> u64 {
         let anchor = self
             .trail()
-            .and_then(|it| self.seen.scan.view.coins.get(&it.coin));
+            .and_then(|trail| self.seen.scan.view.coins.get(&trail.coin));
         let all = self
             .deposits()
             .into_iter()
-            .chain(anchor.filter(|it| it.spent.is_none()));
-        all.map(|it| it.satoshis).fold(0, u64::saturating_add)
+            .chain(anchor.filter(|coin| coin.spent.is_none()));
+        all.map(|coin| coin.satoshis).fold(0, u64::saturating_add)
     }
 
     fn fee(&self, payments: usize) -> Option<u64> {
@@ -151,7 +153,8 @@ impl Standing {
     pub(crate) fn cost(&self, payments: usize) -> Option<Cost> {
         self.seen.latest?;
         // While fees are high, deposits cost a fee only if the payments need their money.
-        let (rate, most) = (self.rate(), self.fee(payments)?);
+        let rate = self.rate();
+        let most = self.fee(payments)?;
         let usual = if rate > GATHER_RATE {
             fee(Account::of(self.rules())?, payments, 0, rate)
         } else {
@@ -174,7 +177,8 @@ impl Standing {
     }
 
     pub(crate) fn doubt(&self, payment: &TxOut) -> Option<Doubt> {
-        let (needs, has) = (self.fee(1)? + payment.value.to_sat() + DUST, self.balance());
+        let needs = self.fee(1)? + payment.value.to_sat() + DUST;
+        let has = self.balance();
         let (reason, detail) = if let Some(why) = self.blocked() {
             (Finding::AccountBlocked, why)
         } else if scripts_of(&self.demand.owners).contains(&payment.script_pubkey) {
@@ -186,10 +190,14 @@ impl Standing {
                 }
             };
             (Finding::OwnAddress, why.into())
-        } else if let Some(gap) = self.seen.gap.clone().filter(|_| needs > has) {
+        } else if needs > has
+            && let Some(gap) = self.seen.gap.clone()
+        {
+            // The blocks that were not read may hold the missing money.
             (Finding::BalanceUnknown, gap)
         } else if needs > has {
-            let (needs, has) = (btc(needs), btc(has));
+            let needs = btc(needs);
+            let has = btc(has);
             let why = format!(
                 "the payment needs {needs} with its fee and change, but the account can spend \
                  {has}: send a deposit first"
@@ -210,28 +218,29 @@ impl Standing {
             .view
             .coins
             .values()
-            .filter(|it| scan.scripts.contains(&it.script));
+            .filter(|coin| scan.scripts.contains(&coin.script));
         let recent = own
-            .filter_map(|it| it.spent)
+            .filter_map(|coin| coin.spent)
             .filter(|(_, at)| scan.view.depth(*at) <= COMPARED_BLOCKS);
         let ids: BTreeSet<_> = recent.map(|(by, _)| id_of(by)).collect();
         ids.into_iter()
-            .filter(|id| work.attempts.iter().all(|it| it.built.id != *id))
+            .filter(|id| work.attempts.iter().all(|attempt| attempt.built.id != *id))
             .collect()
     }
 
     fn left_behind(&self) -> Vec<String> {
-        let (scan, owners) = (&self.seen.scan, &self.demand.owners);
+        let scan = &self.seen.scan;
+        let owners = &self.demand.owners;
         let mut told: BTreeSet<_> = owners
             .next
             .iter()
             .chain([&owners.rules])
-            .map(|it| script_of(it))
+            .map(|rules| script_of(rules))
             .collect();
         let old = owners
             .rules
             .history()
-            .filter(|it| told.insert(script_of(it)))
+            .filter(|rules| told.insert(script_of(rules)))
             .filter_map(|rules| {
                 let script = script_of(rules)?;
                 let address = &rules.chain().account;
@@ -240,10 +249,10 @@ impl Standing {
                     "quorate chain recover plan --epoch {} --config FILE --to ADDRESS",
                     rules.epoch()
                 );
-                let coins = scan.view.coins.values().filter(|it| {
-                    it.script == script && it.spent.is_none() && it.satoshis >= NOTABLE
+                let coins = scan.view.coins.values().filter(|coin| {
+                    coin.script == script && coin.spent.is_none() && coin.satoshis >= NOTABLE
                 });
-                let sum = btc(coins.map(|it| it.satoshis).reduce(u64::saturating_add)?);
+                let sum = btc(coins.map(|coin| coin.satoshis).reduce(u64::saturating_add)?);
                 Some(format!(
                     "{sum} is at the old address {address}, from which the old keys can spend: move \
                      it with {recover}"
@@ -267,14 +276,15 @@ impl Standing {
     }
 
     pub(crate) fn troubles(&self) -> Vec<Trouble> {
-        let (seen, rules) = (&self.seen, self.rules());
+        let seen = &self.seen;
+        let rules = self.rules();
         let is_unread = seen.checked.is_none() && seen.unsure.is_none();
         // A private test chain seldom has an estimate, which matters only while it pays.
         let is_paying = self
             .demand
             .work
             .as_ref()
-            .is_some_and(|it| !it.items.is_empty());
+            .is_some_and(|work| !work.items.is_empty());
         let lacks_rate = match &seen.rate {
             Some(Rate::Absent(why)) if is_paying || rules.chain().chain_id != "regtest" => {
                 Some(no_estimate(why))
@@ -286,7 +296,7 @@ impl Standing {
             (TroubleKind::Away, is_unread.then(|| self.unread().into())),
             (
                 TroubleKind::Stale,
-                seen.latest.and_then(|it| stale(rules, &it)),
+                seen.latest.and_then(|header| stale(rules, &header)),
             ),
             (TroubleKind::NoFeeEstimate, lacks_rate),
         ];

@@ -91,10 +91,8 @@ impl Payments {
     pub fn output(&self, value: &Value) -> Result<TxOut, String> {
         let payment: BitcoinPayment = read_value(value)
             .ok_or("this cluster pays only bitcoin: name a payee and an amount")?;
-        let (script_pubkey, value) = (
-            ScriptBuf::from(payment.script),
-            Amount::from_sat(payment.satoshis),
-        );
+        let script_pubkey = ScriptBuf::from(payment.script);
+        let value = Amount::from_sat(payment.satoshis);
         check_script(&script_pubkey)?;
         if payment.network != self.name {
             return Err(format!(
@@ -103,7 +101,8 @@ impl Payments {
             ));
         }
         if payment.satoshis < DUST {
-            let (amount, least) = (btc(payment.satoshis), btc(DUST));
+            let amount = btc(payment.satoshis);
+            let least = btc(DUST);
             return Err(format!(
                 "{amount} is dust, which Bitcoin does not relay: pay at least {least} ({DUST} sat)"
             ));

@@ -149,6 +149,12 @@ impl Ethereum {
             .clone()
     }
 
+    /// The account with the `call_gas` that a new payment would get.
+    fn current_safe(&self) -> Safe {
+        let owners = self.owners.borrow();
+        owners.rules.safe().unwrap_or(&self.safe).clone()
+    }
+
     /// Reads the view, as soon as the chain was looked at.
     async fn view<T>(&self, read: impl FnOnce(&View) -> T) -> Result<T, ChainError> {
         let mut view = self.view.clone();
@@ -328,7 +334,7 @@ impl Preview for Ethereum {
 
     async fn simulate(&self, value: &Value) -> Result<Option<Doubt>, ChainError> {
         let call = &self.safe.call(value).map_err(invalid)?;
-        let simulated = simulate_call(&self.endpoints, &self.safe_at(u64::MAX), call).await;
+        let simulated = simulate_call(&self.endpoints, &self.current_safe(), call).await;
         simulated.map_err(|error| ChainError::Unavailable(error.to_string()))
     }
 }
@@ -374,7 +380,7 @@ impl ContractAccount for Ethereum {
         calls: &[u8],
         tokens: Option<&[Address]>,
     ) -> Result<Trial, ChainError> {
-        let safe = &self.safe_at(u64::MAX);
+        let safe = &self.current_safe();
         let (calls, gas) = match Batch::read(value) {
             Some(batch) => (
                 safe.calls(calls).map_err(invalid)?,

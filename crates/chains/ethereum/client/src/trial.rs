@@ -7,9 +7,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_protocol::message::Message;
-use quorate_protocol::compose;
-use quorate_protocol::wire::InputOption;
 use quorate_chain::rpc::Meaning;
 use quorate_chain::{Change, Doubt, Trial};
 use quorate_ethereum_rules::abi::{self, Arg};
@@ -18,7 +15,10 @@ use quorate_ethereum_rules::erc20::TRANSFER;
 use quorate_ethereum_rules::safe::signed_gas;
 use quorate_ethereum_rules::{Amount, CALL_GAS, Call, ChainAddress, Mark, Safe, Word};
 use quorate_invoice::Finding;
+use quorate_protocol::compose;
+use quorate_protocol::message::Message;
 use quorate_protocol::payment::Address;
+use quorate_protocol::wire::InputOption;
 use serde_json::json;
 
 use super::encoding::data;
@@ -167,11 +167,17 @@ pub(super) async fn try_calls(
     if let Some(needs) = trial.gas.filter(|it| *it > signed_gas(gas)) {
         let advice = match needs > *CALL_GAS.end() {
             true => format!("No batch can have that much. {SPLIT_ADVICE}").into(),
-            false => compose!("Request them again with ", Message::input(InputOption::Gas), " ",
+            false => compose!(
+                "Request them again with ",
+                Message::input(InputOption::Gas),
+                " ",
                 (needs + needs / 2).min(*CALL_GAS.end())
             ),
         };
-        let why = compose!(format!("the calls take about {needs} gas, but get only {gas}. "), advice);
+        let why = compose!(
+            format!("the calls take about {needs} gas, but get only {gas}. "),
+            advice
+        );
         trial.failure = Some(Doubt::new(Finding::GasTooSmall, why));
     }
     let records = match records {
@@ -205,13 +211,17 @@ pub(super) async fn try_calls(
             let why = format!(
                 "{to} answers \"false\", so this call would do nothing while the others take effect"
             );
-            trial.failure = Some(Doubt::new(Finding::AnswersFalse, Message::of_call(number, why)));
+            trial.failure = Some(Doubt::new(
+                Finding::AnswersFalse,
+                Message::of_call(number, why),
+            ));
             return Ok(trial);
         } else if !record.has_code && !call.data.is_empty() {
-            let why = format!(
-                "there is no contract at {to}, so the call would do nothing"
-            );
-            trial.warnings.push(Doubt::new(Finding::NoContract, Message::of_call(number, why)));
+            let why = format!("there is no contract at {to}, so the call would do nothing");
+            trial.warnings.push(Doubt::new(
+                Finding::NoContract,
+                Message::of_call(number, why),
+            ));
         }
     }
     if let Some(tokens) = tokens {

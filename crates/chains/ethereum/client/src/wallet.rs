@@ -258,13 +258,16 @@ fn encode(
     call: Call<'_>,
     signature: Option<&[u8; 65]>,
 ) -> Vec<u8> {
-    let (amount, accesses) = (0_u8, Vec::<u64>::new());
+    // The wallet only pays for gas, so it sends no ether.
+    let amount = 0_u8;
+    let accesses = Vec::<u64>::new();
     let mut fields: Vec<&dyn Encodable> = vec![
         &chain_id, &nonce, &fees.tip, &fees.max, &gas, &call.to.0, &amount, &call.data, &accesses,
     ];
     let (r, s, is_odd);
     if let Some(signature) = signature {
-        (r, s) = (short(&signature[..32]), short(&signature[32..64]));
+        r = short(&signature[..32]);
+        s = short(&signature[32..64]);
         is_odd = signature[64] == 28;
         fields.extend([&is_odd as &dyn Encodable, &r, &s]);
     }

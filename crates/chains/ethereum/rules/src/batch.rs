@@ -65,8 +65,11 @@ impl Batch {
                 let (least, most, gas) = (CALL_GAS.start(), CALL_GAS.end(), call.gas);
                 return invalid(format!("a batch must get {least} to {most} gas, not {gas}"));
             }
-            let (gas, again) = (call.gas, read_again(&call)?);
-            Ok(Self { hash, gas, again })
+            Ok(Self {
+                hash,
+                gas: call.gas,
+                again: read_again(&call)?,
+            })
         })
     }
 
@@ -170,8 +173,12 @@ impl From<CallError> for UnusableValue {
 
 impl BatchRules for Safe {
     fn value(&self, calls: &[u8], gas: u64) -> Result<Value, UnusableValue> {
-        let (hash, again) = (keccak(&[calls]), None);
-        let value = Value::Data(Batch { hash, gas, again }.to_value().into());
+        let batch = Batch {
+            hash: keccak(&[calls]),
+            gas,
+            again: None,
+        };
+        let value = Value::Data(batch.to_value().into());
         BatchRules::check(self, &value, calls).map(|()| value)
     }
 
