@@ -26,6 +26,9 @@ use crate::outcome::MissingMarker;
 use crate::rpc::{Commitment, Node, Quote, Rent, key_of};
 use crate::settings::SolanaSettings;
 
+#[cfg(test)]
+mod tests;
+
 /// Under a rate limit, a poll reads the final state of only so many markers that have landed, and of so
 /// many others.
 const FEW_LANDED: usize = 30;
@@ -60,7 +63,7 @@ type Inspected = BTreeMap<(Pubkey, Option<Pubkey>, u64), (Instant, Result<Payabl
 /// A reading of the final state.
 #[derive(Clone, Copy)]
 pub(crate) struct FinalRead {
-    /// The highest final slot so far.
+    /// The highest final slot so far. The accounts may have been read at an earlier one.
     pub(crate) slot: u64,
     pub(crate) at: Instant,
 }
@@ -92,6 +95,8 @@ pub(crate) struct State {
     /// The markers that are final, and the order in which they were found.
     pub(crate) markers: BTreeMap<Pubkey, Marker>,
     order: VecDeque<Pubkey>,
+    /// The markers that the last reading has shown as not set, each with the slot of that state.
+    pub(crate) unset_at: BTreeMap<Pubkey, u64>,
     /// The markers whose transactions the audit record lacks, and how often they were looked up.
     unnamed: VecDeque<(Pubkey, u8)>,
     pub(crate) named: Vec<ChainTransaction>,
@@ -236,21 +241,28 @@ impl Solana {
         ];
         let all = self
             .node
-            .accounts(
+            .dated_accounts(
                 &[&fixed[..], &waiting].concat(),
                 Commitment::Finalized(highest),
             )
             .await?;
-        let Some(([clock, multisig, wrapped, mint, wallet], markers)) = all.split_first_chunk()
-        else {
+        let Some((fixed, markers)) = all.split_first_chunk() else {
             return Ok(());
         };
+        let [clock, multisig, wrapped, mint, wallet] =
+            fixed.each_ref().map(|account| &account.stored);
+        let slot = slot.max(highest);
         let state = &mut *self.state.lock();
-        for (address, marker) in waiting
-            .into_iter()
-            .zip(markers)
-            .filter_map(|(at, stored)| Some((at, stored.marker()?)))
-        {
+        state.unset_at.clear();
+        for (address, account) in waiting.into_iter().zip(markers) {
+            let Some(marker) = account.stored.marker() else {
+                // Behind a load balancer, the server that shows the accounts may not have reached
+                // `slot`. Demanding that slot would fail every poll of such a provider, so the
+                // answer's own slot counts. Without one, only the demanded slot is certain.
+                let shown = account.slot.unwrap_or(highest);
+                state.unset_at.insert(address, shown.min(slot));
+                continue;
+            };
             state.remember(address, marker);
             state
                 .unnamed
@@ -274,7 +286,6 @@ impl Solana {
             && reserved == Some(work.items.len() as u64);
         let fault = fault_of(account, [multisig, mint], state.successor, is_new);
         state.view.trouble = fault.map(|fault| fault.advice(self.node.account_name.as_deref()));
-        let slot = slot.max(highest);
         state.fault = fault.map(|kind| match state.fault {
             Some(earlier) => AccountFault { kind, ..earlier },
             None => AccountFault {

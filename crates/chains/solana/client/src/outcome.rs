@@ -9,7 +9,7 @@ use quorate_protocol::wire::{ChainOutcome, Reservation};
 use quorate_solana_rules::{Account, CLOCK, Marker, Pubkey};
 
 use crate::account::Fault;
-use crate::follower::{AccountFault, FinalRead, Solana};
+use crate::follower::{Solana, State};
 use crate::rpc::Commitment;
 
 /// A final state this much later than a ballot's end must have its marker, even if clocks differ.
@@ -29,11 +29,16 @@ pub(crate) struct MissingMarker {
     checked_at: Instant,
 }
 
-impl AccountFault {
-    /// Whether every attempt from before this fault had expired when a final state was read. Such an
-    /// attempt is either in that state, or can never land.
-    fn has_outlasted_attempts(self, read: FinalRead) -> bool {
-        read.slot > self.since_slot + EXPIRY_SLOTS && read.at > self.since + EXPIRY_TIME
+impl State {
+    /// Whether a marker was still not set in a final state in which every attempt from before the
+    /// account's fault had expired. Such an attempt is either in that state, or can never land.
+    pub(crate) fn has_expired_unset(&self, marker: Pubkey) -> bool {
+        match (self.fault, self.last_read, self.unset_at.get(&marker)) {
+            (Some(fault), Some(read), Some(&slot)) => {
+                slot > fault.since_slot + EXPIRY_SLOTS && read.at > fault.since + EXPIRY_TIME
+            }
+            _ => false,
+        }
     }
 }
 
@@ -112,12 +117,12 @@ impl Solana {
         // These are read under one lock, so that the marker's absence belongs to that final state.
         let known;
         let fault;
-        let last_read;
+        let has_expired;
         {
             let state = self.state.lock();
             known = state.markers.get(&address).copied();
             fault = state.fault;
-            last_read = state.last_read;
+            has_expired = state.has_expired_unset(address);
         }
         let is_open = hint.concluded.is_none();
         let is_given_up = work
@@ -132,8 +137,7 @@ impl Solana {
             // A wrong account cannot cancel, so its ballots would block every change of the rules
             // for ever. A given-up ballot therefore ends as soon as nothing can pay it.
             let has_attempt = work.attempts.iter().any(|attempt| attempt.pays(nonce));
-            let has_expired_unpaid = marker.is_none()
-                && last_read.is_some_and(|read| fault.has_outlasted_attempts(read));
+            let has_expired_unpaid = marker.is_none() && has_expired;
             if is_given_up && (!has_attempt || has_expired_unpaid) {
                 return Ok(final_sighting(ChainOutcome::NonceTaken, None));
             }

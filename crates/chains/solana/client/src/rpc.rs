@@ -78,6 +78,13 @@ pub(crate) enum Commitment {
     Finalized(u64),
 }
 
+/// An account, as one answer shows it.
+pub(crate) struct DatedAccount {
+    pub(crate) stored: Stored,
+    /// The slot of that answer's state, if the endpoint names it.
+    pub(crate) slot: Option<u64>,
+}
+
 /// The rent that exempts an account without data. Rent is falling, so it is never assumed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Rent {
@@ -271,6 +278,16 @@ impl Node {
         addresses: &[Pubkey],
         commitment: Commitment,
     ) -> Result<Vec<Stored>, RpcError> {
+        let all = self.dated_accounts(addresses, commitment).await?;
+        Ok(all.into_iter().map(|account| account.stored).collect())
+    }
+
+    /// The same with their slots. Those can differ, because a long list takes several requests.
+    pub(crate) async fn dated_accounts(
+        &self,
+        addresses: &[Pubkey],
+        commitment: Commitment,
+    ) -> Result<Vec<DatedAccount>, RpcError> {
         // A payee can be a program of many megabytes.
         let mut options = json!({ "encoding": "base64", "commitment": "confirmed", "dataSlice": { "offset": 0, "length": 4_096 } });
         if let Commitment::Finalized(slot) = commitment {
@@ -284,7 +301,14 @@ impl Node {
                     let values = result["value"]
                         .as_array()
                         .filter(|values| values.len() == some.len())?;
-                    values.iter().map(stored).collect()
+                    let slot = result["context"]["slot"].as_u64();
+                    let dated = |value| {
+                        Some(DatedAccount {
+                            stored: stored(value)?,
+                            slot,
+                        })
+                    };
+                    values.iter().map(dated).collect()
                 };
                 let names = Vec::from_iter(some.iter().map(Pubkey::to_string));
                 server.call("getMultipleAccounts", json!([names, options]), read)
