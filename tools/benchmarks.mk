@@ -51,7 +51,7 @@ bench-accounts: ## Measure the inbox of four accounts with 10,000 open requests,
 .PHONY: bench-idle
 bench-idle: ## Count the requests of an idle node on each network profile, in real time (20 minutes)
 	@tools/setup chain
-	cargo test $(WORKSPACE) --lib -- --ignored --nocapture idle_requests_of_every_profile
+	cargo test $(WORKSPACE) --tests -- --ignored --nocapture idle_requests_of_every_profile
 
 .PHONY: bench-requests
 bench-requests: ## Measure the import of 10,000 rows, the inbox, the search, and the memory of an export
@@ -71,7 +71,7 @@ bench-signals: ## Tune and measure the anomaly signals on simulated ballots
 	cargo build $(WORKSPACE) --example signals
 	$(TARGET)/debug/examples/signals
 
-AGAINST ?= e47e296
+AGAINST ?= ab830a9
 BOTH = $(TARGET)/$(AGAINST)/target/measure/quorate $(TARGET)/measure/quorate
 
 define BUILD_BOTH
