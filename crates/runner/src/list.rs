@@ -15,6 +15,9 @@ const ON_EVERY_STORE: &str = "decide collected killed restart streams roles";
 /// The further modules that run again on PBFT.
 const ON_PBFT: &str = "payments traces hostile_twins";
 
+/// These tests wait for minutes, so they start while there are still others to keep the cores busy.
+const LONGEST: [&str; 2] = ["cli::providers::", "cli::year::"];
+
 /// The name under which all doctests run together.
 pub(crate) const DOCTESTS: &str = "doctests";
 
@@ -70,7 +73,10 @@ pub(crate) fn all(cargo_flags: &[String], scratch: &Scratch) -> Result<Vec<Test>
             tests.push(program.test(&name, kind, scratch));
         }
     }
-    tests.sort_by_key(|it| it.kind == Kind::Plain);
+    tests.sort_by_key(|test| {
+        let is_longest = LONGEST.iter().any(|start| test.name.starts_with(start));
+        (test.kind == Kind::Plain, !is_longest)
+    });
     Ok(tests)
 }
 

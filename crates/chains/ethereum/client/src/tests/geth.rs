@@ -115,8 +115,8 @@ async fn everything_is_delivered(fork: Fork) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs geth"]
-async fn everything_is_delivered_over_the_whole_range_of_call_gas_under_osaka() {
+#[ignore = "make test-full"]
+async fn everything_is_delivered_over_the_whole_range_of_call_gas_under_osaka_at_full_size() {
     everything_is_delivered(Fork::Osaka).await;
 }
 
