@@ -31,7 +31,7 @@ impl Scope {
             return failure;
         }
         let hint = format!(
-            "{}. This command works on one account, and never guesses which",
+            "{}. This command never guesses which account you mean",
             failure.advice().unwrap_or_default()
         );
         failure.hint(hint)

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use quorate_protocol::advice::shell_word;
+use quorate_protocol::advice::{Command, shell_word};
 use quorate_protocol::command;
 
 use crate::output::clock_ms;
-use crate::setup_dirs::founder_dir;
+use crate::setup_dirs::{Home, founder_dir};
 
 /// Starts the nodes of these configurations, with systemd if they are where the package keeps them.
 pub(crate) fn start<'a>(configs: impl Iterator<Item = &'a Path>) -> String {
@@ -22,6 +22,13 @@ pub(crate) fn start<'a>(configs: impl Iterator<Item = &'a Path>) -> String {
     let mut all = Vec::from_iter(configs.map(command));
     all.dedup();
     all.join(" and ")
+}
+
+/// Accepts a cluster file. All accounts share the cluster CA's certificate, which lies in the
+/// trustee's directory.
+pub(crate) fn accept(cluster_ca: &Path) -> Command {
+    let home = Home::beside(&crate::files::absolute(cluster_ca));
+    command!("quorate setup accept FILE --dir {}", home.dir_flag())
 }
 
 /// Backs up a whole trustee to a new file. The line creates a key only if there is none.
@@ -56,6 +63,13 @@ mod tests {
     use clap::Parser as _;
 
     use crate::cli::Cli;
+
+    #[test]
+    fn accepting_names_any_directory_but_the_default() {
+        let accept = |ca: &str| super::accept(std::path::Path::new(ca));
+        assert!(accept("/srv/own/ca.crt").line().contains("--dir /srv/own"));
+        assert!(accept("/etc/quorate/ca.crt").line().ends_with("FILE"));
+    }
 
     #[test]
     fn the_advised_backup_runs_in_a_directory_that_needs_quotes() {

@@ -528,6 +528,8 @@ fn one_backup_restores_all_accounts_or_one() {
             "restored from a backup",
         );
     }
+    let unnamed = me.try_run("resume").expect(2).stderr;
+    assert!(unnamed.contains("--all-accounts"), "{unnamed}");
     let refused = me.try_run("resume --all-accounts").expect(3).stderr;
     assert!(refused.contains("Fix what they name"), "{refused}");
     confirm(me, &printed);

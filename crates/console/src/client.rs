@@ -8,6 +8,7 @@ use quorate_chains::CHAINS;
 use quorate_client::{ClientPaths, ConnectError, Error};
 use quorate_protocol::{ClusterId, Rules};
 use quorate_review::{Interrupted, Session};
+use quorate_tls::{CertificateFault, TlsError};
 use quorate_wire::v1::simulate_request::Subject;
 use quorate_wire::v1::{
     self, Ballot, GetAddressBookRequest, GetAddressBookResponse, GetCertificateRequest,
@@ -18,6 +19,7 @@ use quorate_wire::v1::{
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
+use crate::connection::Trouble;
 use crate::contexts::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, Section};
@@ -392,6 +394,11 @@ pub fn channel(context: &Context) -> Outcome<Channel> {
         key: context.key.clone(),
     };
     quorate_client::channel(&context.endpoint, &paths).map_err(|error| match error {
+        // A client refuses its own certificate only when that has expired.
+        ConnectError::Files(expired @ TlsError::OwnCertificate { .. }) => {
+            let trouble = Trouble::Certificate(CertificateFault::Expired);
+            Failure::usage(expired).hint(trouble.hint(&context.endpoint))
+        }
         ConnectError::Files(e) => Failure::usage(e).hint(
             "check the certificate and key files. `quorate certs show FILE` shows what a TLS \
              certificate is for",

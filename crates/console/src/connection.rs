@@ -51,15 +51,18 @@ impl Trouble {
     pub(crate) fn hint(self, endpoint: &str) -> String {
         match self {
             Self::NothingListens => format!(
-                "check that a node is running at {endpoint}. `quorate config get-contexts` shows the \
+                "check that a node is running at {endpoint}. On a trustee's server, \
+                 `quorate status` shows how to start it. `quorate config get-contexts` shows the \
                  configured addresses, and `quorate dev` starts a local cluster"
             ),
             // A trustee cannot renew its node's certificate, because only the founder has that CA.
             Self::Certificate(CertificateFault::Expired) => {
-                "find the TLS certificate that has expired with `quorate certs show FILE`. Renew a \
+                "find the TLS certificates that have expired with `quorate doctor` or \
+                 `quorate certs show FILE`. Renew a \
                  client's or an operator's with `quorate certs renew FILE --dir DIR`, where DIR has \
                  your trustee's own CA, as /etc/quorate does. For a node's, the founder runs \
-                 `quorate setup finish --renew`, and each trustee runs `quorate setup accept FILE`. \
+                 `quorate setup finish --renew`, and each trustee runs \
+                 `quorate setup accept FILE --dir DIR`. \
                  docs/operate/certificates.md has the steps, also for a cluster that was set up by hand"
                     .into()
             }

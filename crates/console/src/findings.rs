@@ -69,9 +69,11 @@ fn merge(mut group: Vec<Finding>) -> Option<Finding> {
         some => format!("{some}: {}", one.found),
     };
     let mut checks = BTreeSet::new();
+    // One piece of advice per check is enough, except that each node must be started separately.
     let advising = group
         .iter()
-        .filter(|it| !it.advice.is_empty() && checks.insert(it.check));
+        .filter(|finding| !finding.advice.is_empty())
+        .filter(|finding| finding.check == "node" || checks.insert(finding.check));
     Some(Finding {
         level: group.iter().map(|it| it.level).max()?,
         found: distinct(Vec::from_iter(group.iter().map(line)).iter(), "\n"),
@@ -202,5 +204,20 @@ impl Findings {
     /// How many are of this level.
     pub fn count(&self, level: Level) -> usize {
         self.0.iter().filter(|f| f.level == level).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn merging_keeps_the_advice_for_each_stopped_node() {
+        let mut findings = Findings::default();
+        for account in ["eth", "base"] {
+            findings.warn("node", (account, "is down"), &format!("start {account}"));
+            findings.caused_by("absence".to_owned());
+        }
+        assert_eq!(findings.merged().0[0].advice, "start eth\nstart base");
     }
 }

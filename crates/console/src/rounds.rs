@@ -97,11 +97,23 @@ impl<A> Round<A> {
             true => "It is safe to repeat the command",
             false => "Fix what they name before you repeat the command",
         };
-        Err(
-            Failure::new(exit, format!("{bad} of {all} nodes have not {done}")).hint(format!(
-                "see the results above for the nodes that failed. {next}"
-            )),
-        )
+        let mut hint = format!("see the results above for the nodes that failed. {next}");
+        if let Some(advice) = self.shared_advice() {
+            hint += &format!(". For those nodes, {advice}");
+        }
+        Err(Failure::new(exit, format!("{bad} of {all} nodes have not {done}")).hint(hint))
+    }
+
+    /// The advice that all failures have in common. The table of results shows no advice.
+    fn shared_advice(&self) -> Option<&str> {
+        let mut failures = self
+            .answers
+            .iter()
+            .filter_map(|(_, answer)| answer.as_ref().err());
+        let first = failures.next()?.advice()?;
+        failures
+            .all(|failure| failure.advice() == Some(first))
+            .then_some(first)
     }
 }
 
@@ -153,6 +165,16 @@ mod tests {
             let failure = down.end("acted").unwrap_err();
             assert!(failure.advice().unwrap().contains("safe to repeat"));
         }
+    }
+
+    #[test]
+    fn a_remedy_that_fits_every_failure_is_passed_on() {
+        let mut expired = round(&[false, true, false]);
+        expired.answers[0].1 = Err(Failure::usage("expired").hint("renew it"));
+        assert_eq!(expired.shared_advice(), None);
+        expired.answers[2].1 = Err(Failure::usage("expired").hint("renew it"));
+        let failure = expired.end("acted").unwrap_err();
+        assert!(failure.advice().unwrap().ends_with("renew it"));
     }
 
     #[test]

@@ -20,6 +20,7 @@ use crate::client::{Client, current};
 use crate::failure::{Failure, Outcome};
 use crate::operator::OperatorArgs;
 use crate::output::{Out, clock};
+use crate::reasons;
 use crate::remote::{RemoteArgs, Target};
 use crate::rounds::{Round, each};
 use crate::scope::Scope;
@@ -202,6 +203,14 @@ fn confirm_restore(config: &Path) -> Outcome {
     }
 }
 
+/// A pause covers all accounts, so whoever ends it may well mean all of them.
+fn offer_all_accounts(failure: Failure) -> Failure {
+    if failure.reason() != Some(reasons::ACCOUNT_REQUIRED) {
+        return failure;
+    }
+    failure.hint("name one with --account or QUORATE_ACCOUNT, or resume all with --all-accounts")
+}
+
 pub(crate) async fn resume(mut args: ResumeArgs, out: Out) -> Outcome {
     let targets = match args.all_accounts {
         true => {
@@ -211,7 +220,7 @@ pub(crate) async fn resume(mut args: ResumeArgs, out: Out) -> Outcome {
         }
         false => {
             args.operator.remote.pair(&mut args.config)?;
-            args.operator.targets()?
+            args.operator.targets().map_err(offer_all_accounts)?
         }
     };
     let restored = match args.config {

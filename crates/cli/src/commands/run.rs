@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::future::{self, Either};
+use quorate_node::record::journal::JournalError;
 use quorate_node::{Config, Network, Node, StartError, Stopped};
+use quorate_protocol::command;
 use quorate_signer::OpenError;
 use quorate_telemetry::LogHandle;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines, Stdin};
@@ -84,9 +86,11 @@ pub(crate) async fn run(args: RunArgs, out: Out) -> Outcome {
     let config = Config::load(args.config.as_deref(), &flags).map_err(Failure::bad_config)?;
     let log = quorate_telemetry::init(&config.logging).map_err(Failure::usage)?;
     let handle = log.clone();
+    let config_path = args.config.clone();
+    let explain = |error: StartError| not_started(&error, config_path.as_deref());
     let reread = move || reread(&log, args.config.as_deref(), &flags);
     let node_id = config.node.node_id.clone();
-    let mut parts = Node::open(config).await.map_err(|e| not_started(&e))?;
+    let mut parts = Node::open(config).await.map_err(explain)?;
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     if args.network_from_stdin {
         let network = Network::default();
@@ -108,7 +112,7 @@ pub(crate) async fn run(args: RunArgs, out: Out) -> Outcome {
             Either::Right(signals::at_every_hangup(reread)),
         ),
     };
-    let node = Node::start(parts).await.map_err(|e| not_started(&e))?;
+    let node = Node::start(parts).await.map_err(explain)?;
     out.note(format!("{node_id} listens at {}", node.addr()));
     tokio::select! {
         signal = told_to_stop => out.note(format!("{node_id}: {signal}, draining")),
@@ -158,14 +162,23 @@ fn reread(log: &LogHandle, path: Option<&Path>, flags: &[(String, String)]) {
     }
 }
 
-fn not_started(error: &StartError) -> Failure {
+fn not_started(error: &StartError, config: Option<&Path>) -> Failure {
+    let config = config.unwrap_or(Path::new("FILE"));
+    let doctor = command!("quorate doctor --config {}", config);
     match error {
+        StartError::Tls(_) => Failure::usage(error).hint(format!(
+            "run {doctor}, which checks the TLS files and says how to renew or replace them"
+        )),
+        StartError::Journal(JournalError::Sql(_) | JournalError::Corrupt(_)) => {
+            Failure::failed(error).hint(format!(
+                "run {doctor}, which checks the journal and says what to do if it is damaged"
+            ))
+        }
         StartError::Config(_)
         | StartError::Rules { .. }
         | StartError::Signer(OpenError::Key(_) | OpenError::Settings(_))
         | StartError::WrongKey { .. }
         | StartError::NotAMember { .. }
-        | StartError::Tls(_)
         | StartError::Notify(_)
         | StartError::Policy(_)
         | StartError::OtherIdentity { .. } => Failure::bad_config(error),
@@ -189,5 +202,26 @@ fn take(_: &Network, _: Option<String>) {}
 fn take(network: &Network, line: Option<String>) {
     if let Some(hurt) = line.as_deref().and_then(quorate_lab::hurt_from_line) {
         network.set(hurt);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_tls::TlsError;
+
+    use super::*;
+
+    #[test]
+    fn an_expired_certificate_and_a_damaged_journal_lead_to_the_doctor() {
+        let expired = StartError::Tls(TlsError::OwnCertificate {
+            path: "a.crt".into(),
+            reason: "it has expired".into(),
+        });
+        let damaged = StartError::Journal(JournalError::Corrupt("a row".into()));
+        for (error, exit) in [(expired, 2), (damaged, 1)] {
+            let failure = not_started(&error, Some(Path::new("a.toml")));
+            assert_eq!(failure.exit() as u8, exit);
+            assert!(failure.advice().unwrap().contains("doctor --config a.toml"));
+        }
     }
 }

@@ -313,7 +313,8 @@ fn streams(
             _ => {
                 "check that the peer is running and that the two nodes can reach each other. \
                  Then run `quorate doctor --config FILE` on the peer's machine. If the cluster CA has \
-                 changed, both trustees must run `quorate setup accept FILE` with the latest cluster file"
+                 changed, both trustees must run `quorate setup accept FILE` with the latest \
+                 cluster file, and with --dir unless their files are in /etc/quorate"
             }
         };
         let found = format!("its stream to {} is: {word}", peer.node_id);

@@ -24,8 +24,8 @@ use quorate_wire::v1::{InfoResponse, PolicyMode};
 use tokio::net::TcpStream;
 
 use super::{Findings, Level, expiry, health, journal, signers, upkeep, watchers};
-use crate::handover;
 use crate::output::clock_ms;
+use crate::{handover, shell};
 
 /// How long to wait for a port, a store or a peer to answer.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -276,20 +276,22 @@ fn certificate(config: &Config, rules: Option<&Rules>, findings: &mut Findings) 
         crl: config.mtls.crl_path.clone(),
         now: SystemTime::now(),
     });
+    let accept = shell::accept(&config.mtls.ca_cert_path);
     let facts = match verified {
         Ok(facts) => facts,
         Err(error) => {
             let advice = match config.mtls.node_cert_path.exists() {
-                true => &format!(
-                    "inspect the certificate with {}. To get a new one, {RENEWAL}",
+                true => format!(
+                    "inspect the certificate with {}. To get a new one, {RENEWAL}. On this \
+                     machine, accept the cluster file with {accept}",
                     command!("quorate certs show {}", config.mtls.node_cert_path)
                 ),
-                false => {
-                    "run `quorate setup accept FILE` with the founder's latest cluster file, or ask \
-                     the cluster's CA for the certificate"
-                }
+                false => format!(
+                    "run {accept} with the founder's latest cluster file, or ask the cluster's CA \
+                     for the certificate"
+                ),
             };
-            findings.bad("certificate", (file, error), advice);
+            findings.bad("certificate", (file, error), &advice);
             return findings.caused_by(health::TLS_FILES.to_owned());
         }
     };
@@ -530,6 +532,12 @@ async fn peers(config: &Config, rules: Option<&Arc<Rules>>, findings: &mut Findi
              connect to it",
         );
     }
+    let advice = format!(
+        "check that the peer is running and reachable from this machine, and that its TLS \
+         certificate contains this host name. If the cluster CA has changed, both trustees must \
+         accept the latest cluster file, which you do with {}",
+        shell::accept(&config.mtls.ca_cert_path)
+    );
     for peer in &config.network.bootstrap_peers {
         if rules.zip(peer.node_id.as_ref()).is_some_and(|(rules, id)| {
             !rules.is_member(id) && rules.history().any(|it| it.is_member(id))
@@ -555,13 +563,7 @@ async fn peers(config: &Config, rules: Option<&Arc<Rules>>, findings: &mut Findi
                 findings.good("peers", peer, format!("is {}", dialled.peer.identity));
                 dialled.peer.cancel.cancel();
             }
-            Err(error) => findings.warn(
-                "peers",
-                (peer, error),
-                "check that the peer is running and reachable from this machine, and that its \
-                 TLS certificate contains this host name. If the cluster CA has \
-                 changed, both trustees must run `quorate setup accept FILE` with the latest cluster file",
-            ),
+            Err(error) => findings.warn("peers", (peer, error), &advice),
         }
         findings.caused_by(peer.node_id.as_ref().map(|it| health::absent(it.as_str())));
     }

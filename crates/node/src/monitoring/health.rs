@@ -46,7 +46,8 @@ impl Default for HealthLimits {
 pub const RENEWAL: &str = "follow \"Renew the TLS certificates every year\" in \
     docs/operate/certificates.md. Unless the cluster was set up by hand, the founder runs \
     `quorate setup finish --renew`, and each trustee runs `quorate setup accept FILE` with the new \
-    cluster file. A running node loads the new files within a second";
+    cluster file, and with --dir unless its files are in /etc/quorate. A running node loads the \
+    new files within a second";
 
 macro_rules! causes {
     (on $account:ident; $($name:ident, $word:literal, $advice:expr;)*) => {

@@ -139,9 +139,9 @@ shell::backup(first.as_ref().filter(|it| it.exists()).unwrap_or(config)));
     }
 }
 
-/// Says how to start the nodes of a trustee that `quorate setup` has made.
-pub(super) fn start(config: &Path) -> String {
-    let how = crate::shell::start(configs::all(config).iter().map(|it| &*it.1));
+/// Says how to start the nodes of these configurations, which `quorate setup` has made.
+pub(super) fn start(stopped: &[&Path]) -> String {
+    let how = shell::start(stopped.iter().copied());
     format!("if your nodes belong on this machine and do not run yet, start them with {how}")
 }
 

@@ -71,6 +71,8 @@ pub(super) struct Account {
     /// Whether something is unknown that every client may read.
     pub(super) is_incomplete: bool,
     pub(super) findings: Findings,
+    /// Whether the node was set up on this machine, and nothing listens at its address.
+    is_stopped: bool,
     rows: Vec<Row>,
     json: Value,
 }
@@ -120,8 +122,11 @@ pub(super) async fn run(remote: &RemoteArgs, out: Out) -> Outcome {
         && trustee.context.cluster_id.is_none()
         && !beside("cluster.rules").exists()
     {
-        return Err(Failure::usage("this trustee has joined, but has accepted no cluster file yet")
-.hint("send your enrolment to the founder, and run `quorate setup accept FILE` with the file that you get back"));
+        let why = "this trustee has joined, but has accepted no cluster file yet";
+        return Err(Failure::usage(why).hint(format!(
+            "send your enrolment to the founder, and run {} with the file that you get back",
+            crate::shell::accept(&trustee.context.cacert)
+        )));
     }
     let targets = remote.on_every_account(vec![trustee.clone()])?;
     let all = futures_util::future::try_join_all(targets.iter().map(look)).await?;
@@ -142,9 +147,16 @@ pub(super) async fn run(remote: &RemoteArgs, out: Out) -> Outcome {
         "accounts": Vec::from_iter(all.iter().map(|it| &it.json)),
         "next": { "why": why, "command": command },
     }));
-    let mut failures = all
-        .into_iter()
-        .filter_map(|it| Some(it.failure?.on_account(it.name.as_deref())));
+    let stopped = all.iter().filter(|account| account.is_stopped);
+    let stopped = Vec::from_iter(stopped.filter_map(|account| account.config.as_deref()));
+    let mut failures = all.iter().filter_map(|account| {
+        let failure = account.failure.clone()?.on_account(account.name.as_deref());
+        // Only the first failure is printed, so its advice must cover every stopped node.
+        Some(match account.is_stopped {
+            true => failure.hint(super::next::start(&stopped)),
+            false => failure,
+        })
+    });
     failures.next().map_or(Ok(()), |it| {
         Err(match it.exit() {
             Exit::Deadline => Failure::new(Exit::Unavailable, "a node did not answer in time"),
@@ -196,7 +208,8 @@ async fn look(target: &Target) -> Outcome<Account> {
             .filter(|it| it.with_file_name("invitation.toml").exists());
         it.failure = Some(match set_up {
             Some(config) if failure.is_connection_refused() => {
-                failure.hint(super::next::start(config))
+                it.is_stopped = true;
+                failure.hint(super::next::start(&[config.as_path()]))
             }
             _ => failure,
         });

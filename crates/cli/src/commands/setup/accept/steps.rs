@@ -35,9 +35,13 @@ impl Account<'_> {
         let mut steps = Vec::from_iter(rules.handover_segment().and(Some(compare)));
         let gas = profile(rules.chain().kind()).and_then(|it| it.gas_money.zip(self.wallet));
         steps.extend(gas.map(|(money, it)| format!("Send {money} to your gas wallet, {it}")));
+        let who = match self.is_new {
+            true => "One trustee",
+            false => "Only if it is not on its chain yet, one trustee",
+        };
         steps.extend(
             creation_step(rules, &self.home.config())
-                .map(|create| format!("One trustee creates the account: {}", create.line())),
+                .map(|create| format!("{who} creates the account: {}", create.line())),
         );
         steps.extend(descriptor(rules).map(|_| {
             "Keep the descriptor with the backup of your chain key, because spending needs the public \
