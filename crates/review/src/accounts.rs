@@ -67,7 +67,8 @@ pub(crate) async fn compare(session: Session<'_>, mut payments: Vec<&mut Payment
         let client = &client.within(PATIENCE);
         let other = Session { client, ..session };
         let Ok(found) = other.review(&ids).await else {
-            let why = "did not answer, so this review has not looked for the ids there";
+            let why =
+                "did not answer, so it is not known whether the same payments were also made there";
             unchecked.push(unchecked_account(name, why));
             continue;
         };
@@ -84,9 +85,8 @@ pub(crate) async fn compare(session: Session<'_>, mut payments: Vec<&mut Payment
 pub(crate) fn unchecked_account(name: &str, why: &str) -> Notice {
     let doctor = command!(on Some(name), "quorate doctor");
     let message = compose!(
-        format!("the account {name} {why}: "),
-        Message::diagnosis(&doctor),
-        " says why"
+        format!("the account {name} {why}. To find the cause, "),
+        Message::run(&doctor)
     );
     Notice::new(Finding::AccountUnchecked, message)
 }

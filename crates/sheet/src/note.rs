@@ -30,6 +30,11 @@ impl Note {
         compose!(place, self.message.clone())
     }
 
+    /// Puts the notes of several accounts in the file's order. Those without a row come last.
+    pub fn sort_by_row(notes: &mut [Self]) {
+        notes.sort_by_key(|note| note.line.unwrap_or(usize::MAX));
+    }
+
     pub(crate) fn of_file(message: impl Into<Message>) -> Self {
         Self {
             line: None,
@@ -67,5 +72,21 @@ pub(crate) fn letter(column: usize) -> String {
     match column / 26 {
         0 => last.into(),
         more => format!("{}{last}", letter(more - 1)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notes_follow_the_order_of_the_rows() {
+        let mut notes = [
+            Note::at(4, None, "a"),
+            Note::of_file("b"),
+            Note::at(3, None, "c"),
+        ];
+        Note::sort_by_row(&mut notes);
+        assert_eq!(notes.map(|note| note.line), [Some(3), Some(4), None]);
     }
 }

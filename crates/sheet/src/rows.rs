@@ -276,13 +276,13 @@ impl<'a> Reader<'a> {
         found.cloned().ok_or_else(|| {
             let advice = match all.is_empty() {
                 true => compose!(
-                    "Your context has only one, so add the others to it or leave out ",
+                    "You have only one, so ask your operator for access to the others or leave out ",
                     Message::heading("account")
                 ),
                 false => compose!(
                     "Write one of ",
                     all.join(", "),
-                    ", or add the account to your context. ",
+                    ", or ask your operator for access to that account. ",
                     "If the column means something else, rename it"
                 ),
             };

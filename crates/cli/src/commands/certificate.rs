@@ -13,6 +13,7 @@ use quorate_protocol::command;
 use quorate_wire::v1::{Ballot, BallotState, GetCertificateResponse, ListRequest};
 use serde_json::json;
 
+use super::requests::point_to_request;
 use crate::accounts::{own_dir, proof_file, read_each};
 use crate::args::TxArg;
 use crate::client::{Client, current};
@@ -106,6 +107,7 @@ pub(crate) async fn run(mut args: CertificateArgs, out: Out) -> Outcome {
         show(&args, remote, out).await
     })
     .await
+    .map_err(|failure| point_to_request(failure, &args.tx.tx_id(), &args.remote))
 }
 
 async fn show(args: &CertificateArgs, remote: &RemoteArgs, out: Out) -> Outcome {

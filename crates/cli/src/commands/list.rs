@@ -3,7 +3,7 @@
 use clap::{Args, ValueEnum};
 use comfy_table::ColumnConstraint;
 use quorate_protocol::command;
-use quorate_wire::v1::{Ballot, BallotState, ListRequest, ListResponse, Standing};
+use quorate_wire::v1::{Ballot, BallotState, ListRequest, ListResponse, PayloadEncoding, Standing};
 
 use crate::accounts::read_each;
 use crate::client::Client;
@@ -98,15 +98,16 @@ pub(crate) async fn run(args: ListArgs, out: Out) -> Outcome {
 
 async fn show(args: &ListArgs, remote: &RemoteArgs, out: Out) -> Outcome {
     let client = Client::connect(&remote.target()?)?;
-    let own = client.rules().await?.node_id;
+    let rules = client.rules().await?;
+    let encoding = rules.summary.unwrap_or_default().encoding();
+    let own = rules.node_id;
     let page = fetch(&client, args, &own).await?;
     out.json_pretty(&message_json("ListResponse", &page));
     let account = client.account();
     if page.ballots.is_empty() {
-        let vote = command!(on account, "quorate vote tx_001 --value 42");
         out.line(match (args.unvoted, args.state.is_empty()) {
             (true, _) => "no open ballot lacks this trustee's vote".to_owned(),
-            (_, true) => format!("there are no ballots: open one with {vote}"),
+            (_, true) => no_ballots(encoding, account),
             (_, false) => "no ballots are in such a state".to_owned(),
         });
         return Ok(());
@@ -154,6 +155,19 @@ async fn show(args: &ListArgs, remote: &RemoteArgs, out: Out) -> Outcome {
         out.line(format!("more: {}", more.line()));
     }
     Ok(())
+}
+
+/// Says how the first ballot opens. A cluster whose values are payments refuses a plain number.
+fn no_ballots(encoding: PayloadEncoding, account: Option<&str>) -> String {
+    match encoding {
+        PayloadEncoding::QuorateV1 | PayloadEncoding::EvmTemplate => {
+            let vote = command!(on account, "quorate vote tx_001 --value 42");
+            format!("there are no ballots: open one with {vote}")
+        }
+        _ => "there are no ballots: a request opens one once it has enough approvals. \
+              `quorate inbox` shows the requests that wait for you"
+            .to_owned(),
+    }
 }
 
 /// Fetches one page. With `--unvoted`, the node's pages are filtered until that page is full.
@@ -222,4 +236,15 @@ fn violators(ballot: &Ballot) -> String {
         .collect();
     nodes.dedup();
     nodes.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_cluster_that_takes_numbers_suggests_one() {
+        assert!(no_ballots(PayloadEncoding::QuorateV1, None).contains("--value 42"));
+        assert!(!no_ballots(PayloadEncoding::EvmCall, None).contains("--value"));
+    }
 }

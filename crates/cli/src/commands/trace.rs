@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use tokio_stream::StreamExt;
 
 use super::audit::{not_opened, of_store};
+use super::requests::point_to_request;
 use crate::accounts::read_each;
 use crate::args::TxArg;
 use crate::client::Client;
@@ -85,6 +86,7 @@ pub(crate) async fn run(mut args: TraceArgs, out: Out) -> Outcome {
         show(&args, remote, out).await
     })
     .await
+    .map_err(|failure| point_to_request(failure, &args.tx.tx_id(), &args.remote))
 }
 
 async fn show(args: &TraceArgs, remote: &RemoteArgs, out: Out) -> Outcome {

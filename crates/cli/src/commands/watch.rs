@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use quorate_protocol::ballot::is_final;
 use quorate_protocol::command;
 use quorate_wire::v1::board_event::Event;
-use quorate_wire::v1::{BoardEvent, WatchRequest};
+use quorate_wire::v1::{BoardEvent, RequestState, WatchRequest};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio_stream::StreamExt;
@@ -137,8 +137,8 @@ async fn warn_of_open_request(client: &Client, tx_id: &str, out: Out) -> Outcome
     match client.get_compared_payment(tx_id).await {
         Ok(known) if known.payments.iter().any(quorate_review::is_open) => {
             out.note(format!(
-                "warning: {tx_id} also has an open request on another account, so see {} before \
-                 you repeat the payment",
+                "warning: {tx_id} also has an open request on another account, which could pay it \
+                 too: see {}",
                 command!(on client.account(), "quorate status {}", tx_id)
             ));
             Ok(())
@@ -181,6 +181,9 @@ async fn follow(args: &WatchArgs, target: &Target, label: Option<&str>, out: Out
         if is_closed() {
             return Ok(());
         }
+        if args.until_final && ends_request_unpaid(&event) {
+            explain_wait(&client, &event.tx_id, out).await;
+        }
         if args.until_final && is_end(&event) {
             // The event may be an old one, whose result the chain has undone since.
             if !out.is_json()
@@ -203,6 +206,36 @@ async fn follow(args: &WatchArgs, target: &Target, label: Option<&str>, out: Out
         ),
         None => "run the command again with --from set to the last revision shown plus one".into(),
     }))
+}
+
+/// Says why the watch goes on after its request has ended. The event may be an old one, so the node
+/// is asked whether the id has had another request or a ballot since.
+async fn explain_wait(client: &Client, tx_id: &str, out: Out) {
+    let Ok(known) = client.get_payment(tx_id).await else {
+        return;
+    };
+    if !known.ballots.is_empty() || known.payments.iter().any(quorate_review::is_open) {
+        return;
+    }
+    let place = client
+        .account()
+        .map_or(String::new(), |name| format!(" on the account {name}"));
+    out.note(format!(
+        "the request {tx_id}{place} has ended without a ballot. This command still waits for one, \
+         which only a new request or a direct vote can open. Press Ctrl-C to stop waiting"
+    ));
+}
+
+fn ends_request_unpaid(event: &BoardEvent) -> bool {
+    let Some(Event::RequestChanged(changed)) = &event.event else {
+        return false;
+    };
+    changed.request.as_ref().is_some_and(|request| {
+        matches!(
+            request.state(),
+            RequestState::Cancelled | RequestState::Expired
+        )
+    })
 }
 
 fn is_end(event: &BoardEvent) -> bool {

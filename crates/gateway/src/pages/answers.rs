@@ -62,6 +62,17 @@ pub(super) fn is_stopped(payment: &Payment) -> bool {
         .any(|it| it.reason == Finding::NotSigning)
 }
 
+/// Whether the node refuses this payment, whoever approves it. The payment must be as the node has
+/// sent it, because a plan also warns of requests on other accounts that prevent nothing.
+pub(super) fn is_refused(payment: &Payment) -> bool {
+    let mut warnings = payment.warnings.iter();
+    let is_claimed = warnings.any(|warning| warning.reason == Finding::OtherAccount);
+    let mut rulings = payment.policy.iter();
+    let is_forbidden = rulings.any(|ruling| ruling.enforced && ruling.result == "refuse");
+    // Once somebody has approved, the ruling may apply only to that approver.
+    is_claimed || (is_forbidden && payment.approved_by_people.is_empty())
+}
+
 fn is_maker(view: &View, payment: &Payment) -> bool {
     !view.me.name.is_empty() && payment.requested_by_person == view.me.name
 }
@@ -210,4 +221,35 @@ pub(super) fn own_part(view: &View, mut payment: Payment) -> Payment {
         request.threshold = request.approved_by.len() as u32 + 1;
     }
     payment
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ruled(result: &str, enforced: bool) -> Payment {
+        Payment {
+            policy: Some(PolicyRuling {
+                result: result.into(),
+                enforced,
+                ..PolicyRuling::default()
+            }),
+            ..Payment::default()
+        }
+    }
+
+    #[test]
+    fn only_a_certain_refusal_takes_the_approval_away() {
+        assert!(is_refused(&ruled("refuse", true)));
+        assert!(!is_refused(&ruled("refuse", false)));
+        assert!(!is_refused(&ruled("wait", true)));
+
+        let mut approved = ruled("refuse", true);
+        approved.approved_by_people.push("ann".into());
+        assert!(!is_refused(&approved));
+
+        let mut claimed = ruled("allow", true);
+        claimed.warnings.push(Finding::OtherAccount.warning("paid"));
+        assert!(is_refused(&claimed));
+    }
 }

@@ -47,7 +47,7 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
         .await;
         reviewed = Some(
             plan.map_err(Problem::from)
-                .and_then(|it| review::inline(&view, it)),
+                .and_then(|plan| review::inline(&view, plan, answers::is_refused(first))),
         );
     }
     let is_final = Status::of(first) == Status::Confirmed && !first.transaction_hash.is_empty();
@@ -70,7 +70,7 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
                 // This takes the place of a review that has become outdated.
                 div .current {
                     (warnings(first))
-                    @if open == 1 && answers::may(&view, RequestAct::Approve, first) && !answers::is_stopped(first) {
+                    @if open == 1 && answers::may(&view, RequestAct::Approve, first) && !is_barred(first) {
                         div .decide {
                             p .small { "This payment needs a new review before you can approve it." }
                             a .button.primary href=(payment_url(&first.tx_id)) { "Review it again" }
@@ -96,6 +96,11 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
     view.show_bare(tx_id, &main)
 }
 
+/// Whether the node would refuse an approval now.
+fn is_barred(payment: &Payment) -> bool {
+    answers::is_stopped(payment) || answers::is_refused(payment)
+}
+
 /// Changes whenever a review becomes outdated, so that `live.js` removes that review. Another
 /// approval does that too, because the person's own may now be the one that sends the money.
 fn version(payment: &Payment) -> String {
@@ -104,11 +109,16 @@ fn version(payment: &Payment) -> String {
         .as_ref()
         .map(|it| (it.expires_ms, it.closed, &it.declines));
     let warnings = Vec::from_iter(decisive(payment).map(|it| &it.reason));
-    let is_stopped = answers::is_stopped(payment);
     let answers = (&payment.approved_by, &payment.approved_by_people);
     let facts = format!(
         "{:?}",
-        (&payment.digest, request, answers, warnings, is_stopped)
+        (
+            &payment.digest,
+            request,
+            answers,
+            warnings,
+            is_barred(payment)
+        )
     );
     blake3::hash(facts.as_bytes()).to_hex()[..8].to_owned()
 }
@@ -177,7 +187,7 @@ pub(super) fn facts(view: &View, payment: &Payment, note: &str) -> Markup {
             @if let Some(request) = request {
                 @for it in &request.declines {
                     dt { "Declined by" }
-                    dd { (answers::who(view, &it.node_id, from_ref(&payment.declined_by_person))) @if !it.reason.is_empty() && (request.closed || payment.policy.iter().all(|own| !own.enforced || own.message != it.reason)) { " " q { bdi { (it.reason) } } } }
+                    dd { (answers::who(view, &it.node_id, from_ref(&payment.declined_by_person))) @if !it.reason.is_empty() && (request.closed || it.node_id != view.rules.node_id || payment.policy.iter().all(|own| !own.enforced || own.message != it.reason)) { " " q { bdi { (it.reason) } } } }
                 }
                 @if request.retry_ms > view.rules.server_time_ms { dt { "Next try" } dd { (view.time(request.retry_ms)) } }
                 @if !request.closed { dt { "Expires" } dd { (view.time(request.expires_ms)) } }
@@ -243,7 +253,7 @@ fn actions(view: &View, payment: &Payment, competes: bool) -> Markup {
         @if is_open(payment) {
             form .actions method="post" action="./review" {
                 input type="hidden" name="pick" value=(pick(payment, ""));
-                @if competes && may(RequestAct::Approve) && !answers::is_stopped(payment) { button .quiet name="act" value="approve" { "Approve this one…" } }
+                @if competes && may(RequestAct::Approve) && !is_barred(payment) { button .quiet name="act" value="approve" { "Approve this one…" } }
                 @if may(RequestAct::Decline) { button .quiet name="act" value="decline" { "Decline…" } }
                 @if may(RequestAct::Withdraw) {
                     button .quiet name="act" value="withdraw" { "Take back my " @if payment.own_answer() == RequestAct::Decline { "decline…" } @else { "approval…" } }

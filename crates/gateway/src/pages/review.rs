@@ -333,7 +333,7 @@ fn balances(plan: &Plan) -> Markup {
 }
 
 /// The review of one request on its own page, which has shown the payment itself.
-pub(super) fn inline(view: &View, plan: Plan) -> Result<Markup, Problem> {
+pub(super) fn inline(view: &View, plan: Plan, is_refused: bool) -> Result<Markup, Problem> {
     let (intent, parts) = (Intent::read("approve", "")?, [(view, plan)]);
     let plan = &parts[0].1;
     Ok(html! {
@@ -341,7 +341,10 @@ pub(super) fn inline(view: &View, plan: Plan) -> Result<Markup, Problem> {
         @for it in &plan.skipped { p .notice.bad { "This cannot be approved: " (wording::error(&it.error)) } }
         @for Entry { payment, .. } in &plan.entries {
             (calls::effects(payment))
-            @if answers::may(view, intent.act, payment) && !answers::is_stopped(payment) {
+            @let is_offered = answers::may(view, intent.act, payment) && !answers::is_stopped(payment);
+            @if is_offered && is_refused {
+                p .small { "You cannot approve this payment, for the reason shown above." }
+            } @else if is_offered {
                 (form(intent, &parts, &html! { div .decide {
                     (consequence(intent, &parts))
                     button .quiet[answers::uncounted(view, payment).is_some()] { "Approve" }

@@ -128,6 +128,7 @@ pub(super) async fn submit(
         let plan = Plan::new(view.node.session(), intent.act, Source::File(&sheet)).await?;
         if intent.act == RequestAct::Request && !plan.skipped.is_empty() {
             errors.extend(plan.errors(&sheet));
+            Note::sort_by_row(&mut errors);
         }
         parts.push((view, plan));
     }

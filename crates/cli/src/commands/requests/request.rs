@@ -11,7 +11,7 @@ use quorate_review::{Entry, NoticeKind, Plan, has_threshold, is_unconfirmed};
 use quorate_wire::v1::choice::Kind;
 use quorate_wire::v1::request_item::What;
 use quorate_wire::v1::{
-    CallOrder, CallsOrder, Choice, PaymentOrder, RequestAct, RequestItem, RunId,
+    CallOrder, CallsOrder, Choice, Payment, PaymentOrder, RequestAct, RequestItem, RunId,
 };
 use serde_json::{Value, json};
 
@@ -270,8 +270,10 @@ pub(crate) async fn run(args: RequestArgs, out: Out) -> Outcome {
         let errors = parts
             .iter()
             .flat_map(|it| it.sheet.iter().flat_map(|sheet| it.plan.errors(sheet)));
+        let mut errors = Vec::from_iter(errors);
+        quorate_sheet::Note::sort_by_row(&mut errors);
         return Err(match &args.file {
-            Some(path) => file::invalid(path, &Vec::from_iter(errors)),
+            Some(path) => file::invalid(path, &errors),
             None => Failure::named(&first.error.reason, &first.error.message),
         });
     }
@@ -330,7 +332,10 @@ async fn create(
             None if has_file => {
                 command!(on account, "quorate approve {} --batch FILE", new[0].tx_id)
             }
-            None => command!(on account, "quorate approve {}", new[0].tx_id),
+            None => {
+                let digest = needed_digest(&plan.entries[0].payment);
+                command!(on account, "quorate approve {} --digest {}", new[0].tx_id, digest)
+            }
         };
         let copy = if has_file {
             " with its own copy of the file"
@@ -348,6 +353,13 @@ async fn create(
         "payments": payments_json(answer.payments.iter().chain(known).filter(|_| out.is_json())),
     });
     Ok(review::add_to(json, plan))
+}
+
+/// The digest with which an approval must name a request, if another request has the same id.
+fn needed_digest(payment: &Payment) -> Option<String> {
+    let mut warnings = payment.warnings.iter();
+    let competes = warnings.any(|warning| warning.reason == Finding::CompetingRequest);
+    competes.then(|| hex::encode(&payment.digest))
 }
 
 /// Whether a single request has a warning that must be confirmed.
@@ -381,6 +393,19 @@ mod tests {
         for wrong in ["12", "ETH", "10xab12", "1e18"] {
             assert!(amount(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn only_a_competing_request_needs_its_digest() {
+        let mut payment = Payment {
+            digest: vec![0xab],
+            ..Payment::default()
+        };
+        assert_eq!(needed_digest(&payment), None);
+        payment
+            .warnings
+            .push(Finding::CompetingRequest.warning("another value"));
+        assert_eq!(needed_digest(&payment).as_deref(), Some("ab"));
     }
 
     #[test]

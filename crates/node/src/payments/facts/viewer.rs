@@ -307,6 +307,11 @@ impl<'a> Viewer<'a> {
         };
         match decline.reason.as_str() {
             "" => format!("{who} has declined {what} without a reason").into(),
+            // The pages may refer to this trustee's policy instead of quoting a mentioned reason.
+            // Another trustee's reason never comes from that policy, even if it has the same words.
+            reason if decline.node_id != self.node.own.as_str() => {
+                format!("{who} has declined {what}: \"{reason}\"").into()
+            }
             reason => compose!(
                 format!("{who} has declined {what}"),
                 Message::mention(
