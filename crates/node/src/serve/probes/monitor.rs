@@ -265,7 +265,7 @@ impl Monitor {
             };
             let mut warnings = ban_warnings(engine);
             if let Some(at_work) = progress::nodes_at_work(engine, now, pbft.as_ref()) {
-                let detail = format!("{at_work}. Start the missing nodes, and stop no other");
+                let detail = format!("{at_work}. Start any node that is down, and stop no other");
                 warnings.push(("no_node_to_spare", detail));
                 facts.nodes_at_work = at_work;
             }
