@@ -1,6 +1,8 @@
 //! Defines the top-level command line and dispatches to the commands. Each command has one variant
 //! here and its own file under `commands`.
 
+mod scopes;
+
 use clap::{CommandFactory as _, Parser, Subcommand};
 use quorate_ethereum_commands::safe;
 
@@ -50,11 +52,11 @@ pub(crate) struct Cli {
     pub(crate) json: bool,
 
     #[command(subcommand)]
-    pub(crate) command: Command,
+    command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+enum Command {
     #[cfg(feature = "lab")]
     #[command(flatten)]
     Lab(quorate_lab::Command),

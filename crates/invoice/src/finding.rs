@@ -98,7 +98,7 @@ impl Finding {
 
     /// The finding as a warning.
     pub fn warning(self, message: impl Into<Message>) -> Warning {
-        crate::warning::warning(self.reason(), message)
+        warning(self.reason(), message)
     }
 
     /// The finding as the refusal of an item.
@@ -112,7 +112,28 @@ impl Finding {
             }
             _ => "value",
         };
-        crate::warning::item_error(field, self.reason(), message)
+        item_error(field, self.reason(), message)
+    }
+}
+
+/// A warning with any reason. [`Finding::warning`] is for the reasons that this version declares.
+pub fn warning(reason: &str, message: impl Into<Message>) -> Warning {
+    let Message { text, mentions } = message.into();
+    Warning {
+        reason: reason.to_owned(),
+        message: text,
+        mentions,
+    }
+}
+
+/// The refusal of one item.
+pub fn item_error(field: &str, reason: &str, message: impl Into<Message>) -> ItemError {
+    let Message { text, mentions } = message.into();
+    ItemError {
+        field: field.to_owned(),
+        reason: reason.to_owned(),
+        message: text,
+        mentions,
     }
 }
 

@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::hash::Hash;
 
 use quorate_protocol::message::Message;
-use quorate_protocol::wire::{Ballot, ItemError, Payment, Warning};
+use quorate_protocol::wire::{Ballot, Payment, Warning};
 use quorate_protocol::{Rules, Value, command};
 
-pub use crate::finding::Rank;
+pub use crate::finding::{Rank, item_error, warning};
 use crate::{Finding, id, listed};
 
 /// The rank of a reason.
@@ -53,16 +53,6 @@ pub fn dissent(
     Some(Finding::Dissent.warning(message))
 }
 
-/// A warning with any reason. [`Finding::warning`] is for the reasons that this version declares.
-pub fn warning(reason: &str, message: impl Into<Message>) -> Warning {
-    let Message { text, mentions } = message.into();
-    Warning {
-        reason: reason.to_owned(),
-        message: text,
-        mentions,
-    }
-}
-
 /// The message of a warning with its facts.
 pub fn message_of(warning: &Warning) -> Message {
     Message::new(&warning.message, &warning.mentions)
@@ -71,17 +61,6 @@ pub fn message_of(warning: &Warning) -> Message {
 /// The same warning as one about a call of a batch.
 pub fn of_call(number: u32, found: &Warning) -> Warning {
     warning(&found.reason, Message::of_call(number, message_of(found)))
-}
-
-/// The refusal of one item.
-pub fn item_error(field: &str, reason: &str, message: impl Into<Message>) -> ItemError {
-    let Message { text, mentions } = message.into();
-    ItemError {
-        field: field.to_owned(),
-        reason: reason.to_owned(),
-        message: text,
-        mentions,
-    }
 }
 
 /// Warns where two payments of one list are the same or have similar ids, and sorts all warnings.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::StreamExt as _;
 use parking_lot::Mutex;
@@ -22,7 +22,6 @@ use tokio::sync::Semaphore;
 
 use crate::account::{Fault, account_of, fault_of};
 use crate::inspect::{Payable, spendable};
-use crate::outcome::MissingMarker;
 use crate::rpc::{Commitment, Node, Quote, Rent, key_of};
 use crate::settings::SolanaSettings;
 
@@ -76,6 +75,14 @@ pub(crate) struct AccountFault {
     pub(crate) since: Instant,
     /// The final slot at that time.
     pub(crate) since_slot: u64,
+}
+
+/// The marker of an ended ballot that the endpoint has not shown.
+#[derive(Clone, Copy)]
+pub(crate) struct MissingMarker {
+    /// When it was first missed. This is compared with the chain's clock.
+    pub(crate) since: SystemTime,
+    pub(crate) checked_at: Instant,
 }
 
 /// What the last polls have shown.

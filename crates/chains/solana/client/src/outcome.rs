@@ -9,7 +9,7 @@ use quorate_protocol::wire::{ChainOutcome, Reservation};
 use quorate_solana_rules::{Account, CLOCK, Marker, Pubkey};
 
 use crate::account::Fault;
-use crate::follower::{Solana, State};
+use crate::follower::{MissingMarker, Solana, State};
 use crate::rpc::Commitment;
 
 /// A final state this much later than a ballot's end must have its marker, even if clocks differ.
@@ -20,14 +20,6 @@ const EXPIRY_TIME: Duration = Duration::from_secs(180);
 
 /// A blockhash lasts for 150 blocks, so nothing expires while the chain has halted.
 const EXPIRY_SLOTS: u64 = 300;
-
-/// The marker of an ended ballot that the endpoint has not shown.
-#[derive(Clone, Copy)]
-pub(crate) struct MissingMarker {
-    /// When it was first missed. This is compared with the chain's clock.
-    since: SystemTime,
-    checked_at: Instant,
-}
 
 impl State {
     /// Whether a marker was still not set in a final state in which every attempt from before the
