@@ -10,25 +10,30 @@ use quorate_protocol::wire::{self, BoardEntry, Frame, SignedStatement};
 use quorate_protocol::{Address, Domain, NodeId, TxId};
 
 mod clients;
+mod clocks;
 mod destination;
 mod journal;
 mod operator;
 mod policy;
+mod stops;
 mod stores;
 
 pub use clients::{Answer, Handed, Reject, Submit, Wait};
+pub use clocks::{ClockOff, ClockReadings, ClockVerdict, Stopwatch};
 pub use destination::{Destination, Verification};
 pub use journal::{Approval, Durable, JournalEntry, Record};
 pub use operator::{Accepted, MAX_MESSAGE, OperatorAct};
-pub(crate) use policy::{Approver, Consent};
+pub(crate) use policy::{Approver, Consent, is_program};
 pub use policy::{
-    Caller, Consents, Funding, Mandate, PolicyRecords, Ruled, Screening, Staff, Trust, Veto,
+    Caller, Consents, Funding, Mandate, PolicyRecords, Ruled, Screening, Staff, Trust,
 };
 pub use quorate_protocol::settlement::Delivery;
+pub(crate) use stops::KeptStop;
+pub use stops::{NODE_WITHDRAWAL, Veto};
 pub use stores::{ChainAnswer, ChainAsk, Conclusion, LookHint, Sighting, Written};
 
 /// The two clocks, read by the driver with each event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     /// Milliseconds since the Unix epoch; may jump.
     pub wall_ms: u64,
@@ -76,6 +81,8 @@ pub enum Event {
         /// What is done.
         act: OperatorAct,
     },
+    /// The node has read a peer's clock. These are all its readings.
+    Clocks(ClockReadings),
     /// The trustee's policy or address book has changed.
     Mandate(Mandate),
     /// The CAs of the trustee's clients, or their revocation lists, have been read again.

@@ -38,10 +38,14 @@ pub const OTHER_ACCOUNT: &str = "OTHER_ACCOUNT";
 pub const OTHER_NODES_CLIENT: &str = "OTHER_NODES_CLIENT";
 /// The person must confirm the act with a passkey.
 pub const PASSKEY_REQUIRED: &str = "PASSKEY_REQUIRED";
+/// This trustee is paused.
+pub const PAUSED: &str = "PAUSED";
 /// The address book already has the payee.
 pub const PAYEE_EXISTS: &str = "PAYEE_EXISTS";
 /// This trustee's policy refuses the value.
 pub const POLICY_REFUSED: &str = "POLICY_REFUSED";
+/// The node needs a policy, and has no valid one.
+pub const POLICY_UNUSABLE: &str = "POLICY_UNUSABLE";
 /// Something has changed since the person's review.
 pub const REVIEW_OUTDATED: &str = "REVIEW_OUTDATED";
 /// This trustee has already voted for something else.

@@ -3,7 +3,7 @@
 use quorate_protocol::wire::{BallotState, Paused, SignedStatement};
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
 
-use super::{Consents, Veto};
+use super::{Consents, Stopwatch, Veto};
 
 /// A journal entry. Each kind has one slot per key; a later one replaces the
 /// earlier.
@@ -76,6 +76,8 @@ pub enum Record {
     },
     /// When the journal was last found to be lost or out of date. There is one slot.
     Outdated(u64),
+    /// The time by which delays are measured. There is one slot.
+    Stopwatch(Stopwatch),
     /// The trustee's pause. There is one slot, which `None` empties.
     Pause(Option<Paused>),
     /// When this node learned of a payment under a rolling limit, if the replicated log dates that

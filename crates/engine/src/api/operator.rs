@@ -2,7 +2,7 @@
 
 use quorate_protocol::state::StoreKind;
 use quorate_protocol::statement::RequestBody;
-use quorate_protocol::wire::{Paused, PolicyRuling, SignedStatement};
+use quorate_protocol::wire::{Paused, PolicyRuling, SignedStatement, Stop};
 use quorate_protocol::{NodeId, TxId};
 
 use super::policy::Caller;
@@ -59,6 +59,16 @@ pub enum OperatorAct {
     },
     /// Make a request, or answer one, for a client. The engine sets the counter.
     Request(RequestBody, Caller),
+    /// Decline or withdraw from a request that this node does not know as open, because it has just
+    /// ended or has not arrived yet.
+    StopUnseen {
+        /// The request's id.
+        tx_id: TxId,
+        /// The request's digest.
+        digest: [u8; 32],
+        /// The caller, the act and the reason. The engine sets the id.
+        stop: Stop,
+    },
     /// Pause the trustee, or resume with `None`.
     Pause(Option<Paused>),
     /// Hand a message to another trustee's node.

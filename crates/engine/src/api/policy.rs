@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use quorate_protocol::message::Message;
 use quorate_protocol::payment::Token;
-use quorate_protocol::wire::{Paused, PolicyRuling};
+use quorate_protocol::wire::{Paused, PolicyRuling, Stop};
 use quorate_protocol::{TxId, Value};
 
+use super::{KeptStop, Stopwatch, Veto};
 use crate::policy::Policy;
 use crate::signals::Known;
 
@@ -73,6 +74,8 @@ pub struct Caller {
     pub serial: Vec<u8>,
     /// Whether its approval must be refused if this trustee has declined the request.
     pub keeps_decline: bool,
+    /// The ids of the colleagues' stops that it has seen, and that its approval overrules.
+    pub overrules: Vec<u64>,
     /// The number of the passkey whose assertion the node has verified for this approval, or 0.
     pub passkey: u64,
 }
@@ -91,6 +94,8 @@ impl From<&str> for Caller {
 pub struct PolicyRecords {
     /// From [`super::Record::Pause`].
     pub paused: Option<Paused>,
+    /// From [`super::Record::Stopwatch`].
+    pub stopwatch: Option<Stopwatch>,
     /// From [`super::Record::Consents`].
     pub consents: BTreeMap<TxId, Consents>,
     /// From [`super::Record::Learned`].
@@ -99,16 +104,6 @@ pub struct PolicyRecords {
     pub vetoes: BTreeMap<Vec<u8>, Option<Veto>>,
     /// From [`super::Record::Outdated`].
     pub outdated_ms: Option<u64>,
-}
-
-/// A person's decline or withdrawal. The journal stores it in protobuf's encoding.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Veto {
-    /// Who has declined. It is absent for a withdrawal.
-    #[prost(string, optional, tag = "1")]
-    pub(crate) decliner: Option<String>,
-    #[prost(string, tag = "2")]
-    pub(crate) reason: String,
 }
 
 /// What a node's findings mean for an approval without a person.
@@ -145,7 +140,7 @@ impl Consents {
     /// request is left out if the absence of approvers says nothing, as after a pause.
     pub fn approvers(&self) -> impl Iterator<Item = (&[u8], u64, Vec<&str>)> {
         let is_known =
-            |it: &&Consent| !it.approvers.is_empty() || it.vetoed || !it.revoked.is_empty();
+            |it: &&Consent| !it.approvers.is_empty() || it.is_vetoed() || !it.revoked.is_empty();
         let known = self.each.iter().filter(is_known);
         known.map(|it| {
             (
@@ -166,6 +161,12 @@ pub struct Staff {
     pub approvers: Vec<String>,
     /// The client whose decline is in force.
     pub decliner: Option<String>,
+    /// The stops that are in force, oldest first.
+    pub stops: Vec<Stop>,
+    /// Whether the replicated log does not show those stops yet.
+    pub is_unpublished: bool,
+    /// Whether the node had voted in the current try before those stops.
+    pub has_voted: bool,
     /// How many more approvals the strictest hold needs.
     pub needed: usize,
     /// The named approvers of that hold whose approvals would count.
@@ -189,28 +190,31 @@ pub(crate) struct Consent {
     /// The clients that approve, oldest first.
     #[prost(message, repeated, tag = "4")]
     pub(crate) approvers: Vec<Approver>,
-    /// A client has declined or withdrawn, so only a person may approve again.
+    /// Whether a client had declined or withdrawn. Only releases before 0.3.0 write it.
     #[prost(bool, tag = "5")]
-    pub(crate) vetoed: bool,
+    pub(crate) old_veto: bool,
     /// The clients whose approvals were dropped, because their TLS certificates were revoked or
     /// their passkeys were removed.
     #[prost(string, repeated, tag = "6")]
     pub(crate) revoked: Vec<String>,
-    /// The client that has declined last, unless one has withdrawn since.
+    /// With `old_veto`, the client that had declined. It is absent for a withdrawal.
     #[prost(string, optional, tag = "7")]
-    pub(crate) decliner: Option<String>,
+    pub(crate) old_decliner: Option<String>,
     /// The reason for that decline.
     #[prost(string, tag = "8")]
-    pub(crate) reason: String,
+    pub(crate) old_reason: String,
     /// The trustee has approved since the veto. The veto returns if its people's approvals are dropped.
     #[prost(bool, tag = "9")]
     pub(crate) overruled: bool,
-    /// The reason for a veto that the node has set itself.
+    /// Why the node itself has left the request to a person. That is not a colleague's stop.
     #[prost(string, optional, tag = "10")]
     pub(crate) doubt: Option<String>,
     /// The request was made through this node, but the journal has lost its maker.
     #[prost(bool, tag = "11")]
     pub(crate) lacks_maker: bool,
+    /// The latest stop of each caller, oldest first.
+    #[prost(message, repeated, tag = "12")]
+    pub(crate) stops: Vec<KeptStop>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -228,6 +232,21 @@ pub(crate) struct Approver {
     /// See [`Caller::passkey`].
     #[prost(fixed64, tag = "5")]
     pub(crate) passkey: u64,
+    /// What the [`Stopwatch`] showed at the approval. Releases before 0.3.0 did not store it.
+    #[prost(uint64, optional, tag = "6")]
+    pub(crate) stopwatch_ms: Option<u64>,
+}
+
+impl Approver {
+    /// The stopwatch's reading from which a delay counts.
+    pub(crate) fn began_ms(&self) -> u64 {
+        self.stopwatch_ms.unwrap_or(self.time_ms)
+    }
+}
+
+/// Watchers and callbacks have a colon in their names, which no TLS certificate's name has.
+pub(crate) fn is_program(client: &str) -> bool {
+    client.contains(':')
 }
 
 /// One result of the policy, for the audit record.

@@ -1,5 +1,6 @@
 //! The engine's state and its dispatch of events. The logic is in these modules:
 //!
+//! - [`gate`] decides whether this node may approve, vote, sign or send.
 //! - [`votes`] accepts this trustee's votes, and signs decisions and aborts.
 //! - [`requests`] signs approvals under the trustee's policy, and votes for released requests.
 //! - [`settlement`] delivers, cancels and observes transactions on the chain.
@@ -11,10 +12,15 @@
 //! has one [`Local`] with this node's own state. After every event the affected transactions are
 //! evaluated again from the log's state, so a lost reply or a restart needs no special handling.
 
+mod clock;
+mod decimals;
+mod gate;
 mod load;
 mod local;
 mod log;
+mod mandate;
 mod operator;
+mod pause;
 mod peers;
 mod requests;
 mod settlement;
@@ -41,6 +47,7 @@ pub use requests::accounts::{ClaimedIds, Holder};
 pub use requests::approvals::Holding;
 pub use requests::funds::Claims;
 pub use requests::replacements;
+pub use requests::stops::stop_words;
 pub use requests::vetoes::StoredVetoes;
 use tickets::{Asked, Pending};
 use timers::Timer;
@@ -111,7 +118,8 @@ pub struct Engine {
     reports: settlement::reports::Reports,
     attempts: settlement::attempts::Attempts,
     approvals: requests::approvals::Approvals,
-    gate: votes::gate::Gate,
+    gate: gate::Gate,
+    clock: clock::Clock,
     phase: Phase,
     signing: Signing,
     /// No vote begins while the wall clock is before this time. A clock that is set back after a
@@ -160,7 +168,8 @@ impl Engine {
             reports: settlement::reports::Reports::default(),
             attempts: settlement::attempts::Attempts::default(),
             approvals: requests::approvals::Approvals::default(),
-            gate: votes::gate::Gate::default(),
+            gate: gate::Gate::default(),
+            clock: clock::Clock::default(),
             phase: Phase::Kept,
             signing: Signing::Open,
             votes_from_ms: 0,
@@ -228,7 +237,9 @@ impl Engine {
     }
 
     fn take(&mut self, now: Now, event: Event) {
+        self.advance_clock(now);
         match event {
+            Event::Clocks(readings) => self.set_clock_readings(readings),
             Event::Tick => self.tick(now),
             Event::Submit { request, submit } => self.submit(now, Call::New(request), submit),
             Event::Abandon { request } => {

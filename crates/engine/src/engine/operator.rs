@@ -92,6 +92,11 @@ impl Engine {
                 let result = self.client_says(now, said, client);
                 return self.out.push(Effect::Operated { request, result });
             }
+            OperatorAct::StopUnseen {
+                tx_id,
+                digest,
+                stop,
+            } => self.accept_stop(now, &tx_id, digest, stop),
             OperatorAct::Pause(paused) => {
                 self.set_paused(now, paused);
                 Ok(())

@@ -39,7 +39,7 @@ pub(crate) struct Facts {
     due_vote: Option<DueVote>,
     /// What the policy says about an undecided request.
     ruling: Option<PolicyRuling>,
-    /// Why this node signs nothing at all.
+    /// Why this node signs nothing for it.
     shut: Option<String>,
     /// How many other open requests have the same id.
     competing: usize,
@@ -81,7 +81,11 @@ impl Facts {
             unreachable: unreachable.cloned().collect(),
             funding: release.and_then(|it| engine.funding(&it.ballot)).cloned(),
             ruling: ruling.filter(|_| !state.is_used(tx_id)),
-            shut: engine.shut().map(|it| it.to_string()),
+            shut: match state.is_used(tx_id) {
+                true => engine.pause_refusal(),
+                false => engine.bar_of(tx_id, &request.value),
+            }
+            .map(|bar| bar.to_string()),
             request: Some(state.request_view(tx_id, request)),
             ballot: request
                 .tries

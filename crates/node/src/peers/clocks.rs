@@ -1,18 +1,14 @@
-//! Compares this node's clock with the clocks of its peers. A node whose clock is far off
-//! would sign times that nobody accepts, so it refuses votes until its clock is corrected.
-//!
-//! One peer's clock proves nothing. The node considers its own clock wrong only if it
-//! differs from more than half of the peer clocks that it could read. It needs at least two
-//! readings, or one in a cluster of two.
+//! Reads the clocks of this node's peers, by which the engine judges its own clock.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use quorate_engine::{ClockOff, ClockReadings, ClockVerdict, Event, Now};
 use quorate_protocol::NodeId;
 use quorate_tls::{ClientTls, DialOptions, Dialled, ExpectedPeer, Registry, dial};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
@@ -20,7 +16,7 @@ use tonic_health::pb::health_client::HealthClient;
 use crate::config::PeerAddress;
 use crate::peers::exchange::Roster;
 use crate::shared::clock::Clock;
-use crate::shared::human;
+use crate::shared::mailbox::{Gone, Mailbox};
 use crate::shared::rules::InForce;
 
 /// Every answer of a node carries its wall clock under this name: milliseconds since the
@@ -42,39 +38,6 @@ const SOON: Duration = Duration::from_millis(200);
 
 /// How long one reading may take.
 const READING: Duration = Duration::from_secs(5);
-
-/// This node's clock is too far from its peers'.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClockOff {
-    /// The median offset from those peers, in milliseconds. Negative if this clock is behind.
-    ahead_ms: i64,
-    /// Whose clocks say so.
-    peers: Vec<NodeId>,
-    allowed_ms: u64,
-}
-
-impl fmt::Display for ClockOff {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let off_ms = self.ahead_ms.unsigned_abs();
-        // Tenths matter near the limit, which is 5 minutes at most.
-        let off = match off_ms {
-            ..600_000 => format!("{}.{} s", off_ms / 1000, off_ms / 100 % 10),
-            _ => human::duration(Duration::from_millis(off_ms)),
-        };
-        let side = match self.ahead_ms < 0 {
-            true => "behind",
-            false => "ahead of",
-        };
-        let peers: Vec<&str> = self.peers.iter().map(NodeId::as_str).collect();
-        write!(
-            f,
-            "this node's clock is {off} {side} {}'s, but the rules allow only {}: correct this \
-             machine's clock (NTP, chrony)",
-            peers.join("'s and "),
-            human::duration(Duration::from_millis(self.allowed_ms))
-        )
-    }
-}
 
 /// Where the peers are.
 #[derive(Clone)]
@@ -104,34 +67,16 @@ impl Whereabouts {
 #[derive(Debug)]
 pub(crate) struct PeerClocks {
     clock: Clock,
-    allowed_ms: u64,
     own: NodeId,
     rules: InForce,
-    readings: Mutex<BTreeMap<NodeId, Reading>>,
-}
-
-#[derive(Clone, Debug)]
-struct Reading {
-    version: String,
-    /// This clock less the peer's, in milliseconds.
-    ahead_ms: i64,
-    /// The wall clock minus the monotonic clock at the time of the reading. A change shows that
-    /// the wall clock was adjusted.
-    base_ms: i64,
-}
-
-impl Reading {
-    /// How far this clock is ahead of the peer's by now, when its base is this.
-    fn now_ms(&self, base_ms: i64) -> i64 {
-        self.ahead_ms + (base_ms - self.base_ms)
-    }
+    readings: watch::Sender<ClockReadings>,
+    versions: Mutex<BTreeMap<NodeId, String>>,
 }
 
 impl PeerClocks {
     /// Begins to read the clocks of these peers.
     pub(crate) fn start(
         clock: Clock,
-        allowed_ms: u64,
         tls: &Arc<ClientTls>,
         peers: Whereabouts,
         stopping: &CancellationToken,
@@ -142,7 +87,7 @@ impl PeerClocks {
             bootstrap,
             roster,
         } = peers;
-        let clocks = Arc::new(Self::new(clock, allowed_ms, own.clone(), rules.clone()));
+        let clocks = Arc::new(Self::new(clock, own.clone(), rules.clone()));
         for peer in bootstrap.iter().filter(|peer| peer.node_id.is_none()) {
             let reads = clocks.clone().ask(tls.clone(), peer.clone());
             tokio::spawn(stopping.clone().run_until_cancelled_owned(reads));
@@ -159,13 +104,13 @@ impl PeerClocks {
         clocks
     }
 
-    fn new(clock: Clock, allowed_ms: u64, own: NodeId, rules: InForce) -> Self {
+    fn new(clock: Clock, own: NodeId, rules: InForce) -> Self {
         Self {
             clock,
-            allowed_ms,
             own,
             rules,
-            readings: Mutex::default(),
+            readings: watch::Sender::default(),
+            versions: Mutex::default(),
         }
     }
 
@@ -247,11 +192,11 @@ impl PeerClocks {
     async fn read(&self, tls: &Arc<ClientTls>, peer: &PeerAddress) -> Result<(), String> {
         let dialled = call(tls, peer).await?;
         let node_id = dialled.peer.identity.node_id.clone();
-        let asked = self.clock.wall_ms();
+        let asked = self.clock.now().mono_ms;
         let answer = HealthClient::new(dialled.channel)
             .check(HealthCheckRequest::default())
             .await;
-        let answered = self.clock.wall_ms();
+        let answered = self.clock.now().mono_ms;
         dialled.peer.cancel.cancel();
         // Also a refusal says what time it is.
         let metadata = match &answer {
@@ -262,69 +207,65 @@ impl PeerClocks {
         let theirs: u64 = theirs
             .and_then(|text| text.parse().ok())
             .ok_or("the peer's response does not include its time")?;
-        let middle = asked / 2 + answered / 2;
+        let reading = Now {
+            wall_ms: theirs,
+            mono_ms: asked.midpoint(answered),
+        };
         let version = metadata
             .get(VERSION_HEADER)
             .and_then(|value| value.to_str().ok());
         let version = format!("{:.32}", version.unwrap_or_default());
-        self.note(node_id, signed(middle) - signed(theirs), version)
+        self.note(node_id, reading, version)
     }
 
     /// Records a reading if it comes from another member. An address may lead to this node
     /// itself, whose clock would always agree.
-    fn note(&self, node_id: NodeId, ahead_ms: i64, version: String) -> Result<(), String> {
+    fn note(&self, node_id: NodeId, reading: Now, version: String) -> Result<(), String> {
         if node_id == self.own || !self.rules.get().is_member(&node_id) {
             return Err(format!("{node_id} is this node itself or is not a member"));
         }
-        let base_ms = self.base_ms();
-        let reading = Reading {
-            version,
-            ahead_ms,
-            base_ms,
-        };
-        self.readings.lock().insert(node_id, reading);
+        self.versions.lock().insert(node_id.clone(), version);
+        self.readings.send_modify(|readings| {
+            readings.0.insert(node_id, reading);
+        });
         Ok(())
     }
 
     /// The version that a peer has named beside its time; empty if none.
     pub(crate) fn version(&self, node_id: &str) -> String {
-        self.readings
+        self.versions
             .lock()
             .get(node_id)
-            .map(|reading| reading.version.clone())
+            .cloned()
             .unwrap_or_default()
     }
 
-    fn base_ms(&self) -> i64 {
-        let now = self.clock.now();
-        signed(now.wall_ms) - signed(now.mono_ms)
-    }
-
-    fn is_off(&self, ahead_ms: i64) -> bool {
-        ahead_ms.unsigned_abs() > self.allowed_ms
+    /// Passes every new reading to the engine.
+    pub(crate) async fn keep_reporting(self: Arc<Self>, mailbox: Mailbox) -> Result<(), Gone> {
+        let mut changes = self.readings.subscribe();
+        loop {
+            let readings = changes.borrow_and_update().clone();
+            mailbox.event(Event::Clocks(readings)).await?;
+            changes.changed().await.map_err(|_| Gone)?;
+        }
     }
 
     /// How far off this clock is, if more than half of the peers' say so.
     pub(crate) fn off(&self) -> Option<ClockOff> {
-        let base_ms = self.base_ms();
-        let (rules, mut readings) = (self.rules.get(), self.readings.lock());
-        readings.retain(|node_id, _| rules.is_member(node_id));
-        let mut off: Vec<(i64, &NodeId)> = readings
-            .iter()
-            .map(|(peer, reading)| (reading.now_ms(base_ms), peer))
-            .filter(|(ahead, _)| self.is_off(*ahead))
-            .collect();
-        if readings.len() < (rules.total() - 1).min(2) || off.len() * 2 <= readings.len() {
-            return None;
+        match self
+            .readings
+            .borrow()
+            .judge(self.clock.now(), &self.rules.get())
+        {
+            ClockVerdict::Off(off) => Some(off),
+            ClockVerdict::Confirmed { .. } | ClockVerdict::Unconfirmed => None,
         }
-        off.sort_unstable();
-        let (ahead_ms, _) = *off.get(off.len() / 2)?;
-        let peers = off.into_iter().map(|(_, peer)| peer.clone()).collect();
-        Some(ClockOff {
-            ahead_ms,
-            peers,
-            allowed_ms: self.allowed_ms,
-        })
+    }
+
+    /// The wall clock, or the peers' time while they contradict it.
+    pub(crate) fn likely_wall_ms(&self) -> u64 {
+        let ahead_ms = self.off().map_or(0, |off| off.ahead_ms);
+        self.clock.wall_ms().saturating_add_signed(-ahead_ms)
     }
 }
 
@@ -344,10 +285,6 @@ pub(crate) async fn call(tls: &Arc<ClientTls>, peer: &PeerAddress) -> Result<Dia
     dialled.map_err(|e| e.to_string())
 }
 
-fn signed(ms: u64) -> i64 {
-    i64::try_from(ms).unwrap_or(i64::MAX / 4)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -356,13 +293,25 @@ mod tests {
         NodeId::new(name).unwrap()
     }
 
+    /// The reading of a peer's clock, of which this node's clock is so far ahead.
+    fn reading(clocks: &PeerClocks, ahead_ms: i64) -> Now {
+        let mut now = clocks.clock.now();
+        // The margin keeps the rounding of the two clocks out of the printed tenths.
+        now.wall_ms = now
+            .wall_ms
+            .saturating_add_signed(-ahead_ms - 50 * ahead_ms.signum());
+        now
+    }
+
     /// Of a node that has so many others beside it.
     fn clocks(others: usize, readings: &[(&str, i64)]) -> PeerClocks {
         let cluster = quorate_testkit::Cluster::new(others + 1, 1);
         let rules = InForce::new(cluster.rules().clone());
-        let clocks = PeerClocks::new(Clock::start(0), 30_000, cluster.node_id(others), rules);
+        let clocks = PeerClocks::new(Clock::start(0), cluster.node_id(others), rules);
         for (peer, ahead) in readings {
-            clocks.note(id(peer), *ahead, String::new()).unwrap();
+            clocks
+                .note(id(peer), reading(&clocks, *ahead), String::new())
+                .unwrap();
         }
         clocks
     }
@@ -371,9 +320,13 @@ mod tests {
     async fn an_own_clock_and_an_outsiders_say_nothing() {
         let clocks = clocks(1, &[]);
         for outsider in ["self", "node2"] {
-            clocks.note(id(outsider), 0, String::new()).unwrap_err();
+            clocks
+                .note(id(outsider), reading(&clocks, 0), String::new())
+                .unwrap_err();
         }
-        clocks.note(id("node1"), 300_000, String::new()).unwrap();
+        clocks
+            .note(id("node1"), reading(&clocks, 300_000), String::new())
+            .unwrap();
         assert!(clocks.off().is_some(), "two agree with this clock");
     }
 
@@ -421,10 +374,9 @@ mod tests {
     async fn a_clock_that_is_set_is_seen_without_a_new_reading() {
         let clocks = clocks(4, &[("node1", 300_000), ("node2", 300_000)]);
         assert!(clocks.off().is_some());
-        // As if this clock had been set back by five minutes since.
-        for reading in clocks.readings.lock().values_mut() {
-            reading.base_ms += 300_000;
-        }
-        assert!(clocks.off().is_none());
+        let mut now = clocks.clock.now();
+        now.wall_ms -= 300_000;
+        let verdict = clocks.readings.borrow().judge(now, &clocks.rules.get());
+        assert!(matches!(verdict, ClockVerdict::Confirmed { .. }));
     }
 }

@@ -52,6 +52,9 @@ pub(crate) struct Approved {
     pub(crate) expires_ms: u64,
     /// Whether the approval replaces this trustee's decline.
     pub(crate) overrules: bool,
+    /// The ids of the colleagues' stops that the approval overrules.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) stop_ids: Vec<u64>,
     /// The decisive warnings that the person was shown, if the page has named them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shown: Option<Vec<String>>,
@@ -209,6 +212,7 @@ mod tests {
                 digest: String::new(),
                 expires_ms: 0,
                 overrules: false,
+                stop_ids: Vec::new(),
                 shown: None,
             };
             all.make("ann", Subject::Approve(vec![request]), 0)

@@ -394,7 +394,7 @@ impl Oversight {
         let look = |engine: &Engine, _| {
             (
                 held_by_findings(engine),
-                engine.paused().and(engine.shut()),
+                engine.pause_refusal(),
                 engine.is_paused_by_restore(),
                 engine.lacks_policy(),
                 engine.policy().cloned(),

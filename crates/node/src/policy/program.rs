@@ -49,13 +49,13 @@ impl Desk {
         prefix: String,
     ) -> Result<Vec<Waiting>, Gone> {
         let program = program.to_owned();
-        let all = self.mailbox.look(move |engine, now| {
+        let all = self.mailbox.look(move |engine, _| {
             let named = engine
                 .state()
                 .requests()
                 .filter(|(tx_id, _)| tx_id.as_str().starts_with(&prefix));
             let all = named.flat_map(|(tx_id, it)| it.all.iter().map(move |it| (tx_id, it)));
-            let awaited = all.filter(|(tx_id, it)| engine.awaits(now, &program, tx_id, it));
+            let awaited = all.filter(|(tx_id, it)| engine.awaits(&program, tx_id, it));
             awaited
                 .map(|(tx_id, it)| (tx_id.clone(), it.clone()))
                 .collect()

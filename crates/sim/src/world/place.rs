@@ -85,6 +85,7 @@ impl Journal {
                 self.policy.consents.extend(consents.map(|it| (tx_id, it)));
             }
             Record::Veto { digest, veto } => drop(self.policy.vetoes.insert(digest, veto)),
+            Record::Stopwatch(stopwatch) => self.policy.stopwatch = Some(stopwatch),
             Record::Outdated(time_ms) => self.policy.outdated_ms = Some(time_ms),
             Record::Pause(paused) => self.policy.paused = paused,
             Record::Learned { nonce, time_ms } => {

@@ -55,9 +55,7 @@ impl Engine {
                         node_id,
                         welcome: true,
                     });
-                    if self.enforces() {
-                        self.revisit_requests(now);
-                    }
+                    self.revisit_requests(now);
                 }
             }
             Some(Happened::Accused(accused)) => {

@@ -125,6 +125,7 @@ impl Engine {
             });
         }
         self.phase = Phase::Booting;
+        self.judge_clock();
         self.put_boot(now);
         self.welcome_members();
         self.learn_habits();

@@ -58,7 +58,7 @@ impl Engine {
         {
             let mut consents = self.consents(&tx_id);
             let why = "this trustee had approved or paid the same id on another account";
-            consents.of(digest, expires_ms).leave_to_person(Some(why));
+            consents.of(digest, expires_ms).leave_to_person(why);
             self.keep_consents(&tx_id, Some(consents));
             self.rule_on(now, "approval", &tx_id, &digest);
         }
@@ -87,7 +87,9 @@ impl Engine {
         let (result, tx_id) = (claimed.claim(holder, value), tx_id.user_id());
         match (&result, holder) {
             (Err(Reject::Unavailable { .. }), Holder::Approval(_)) => {
-                self.gate.delays.insert((now.wall_ms + AGAIN_MS, tx_id));
+                self.gate
+                    .delays
+                    .insert((self.elapsed_ms() + AGAIN_MS, tx_id));
             }
             // This node will not vote, so the others must not count on its approval.
             (Err(Reject::Policy { .. }), Holder::Ballot(_)) if self.owed_vote(&tx_id).is_some() => {

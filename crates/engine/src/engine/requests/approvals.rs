@@ -14,9 +14,11 @@ use quorate_protocol::wire::{
 };
 use quorate_protocol::{Choice, TxId};
 
-use crate::api::{Approval, Consents, Funding, Now, Record, Reject};
+use crate::api::{Approval, Consents, Funding, NODE_WITHDRAWAL, Now, Record, Reject};
+use crate::engine::clock::STORE_EVERY_MS;
+use crate::engine::gate::Deed;
 use crate::engine::local::Journal;
-use crate::engine::{Engine, Holder, LONGEST_NAP_MS, Pending, Signing, Timer};
+use crate::engine::{Engine, Holder, Pending, Signing, Timer};
 
 /// The most votes for requests that are under way at once. Thousands of requests can be released
 /// together, and their ballots would miss their deadlines if all started at the same time.
@@ -35,7 +37,7 @@ const AGAIN_MS: u64 = 1_000;
 #[derive(Default)]
 pub(crate) struct Approvals {
     /// The approvals in the journal.
-    approved: BTreeMap<TxId, Approval>,
+    pub(super) approved: BTreeMap<TxId, Approval>,
     /// The counter of each answer that is on its way to the log.
     said: BTreeMap<TxId, u64>,
     /// The ids whose requests have changed since they were compared with the journal.
@@ -59,7 +61,7 @@ pub enum Holding {
     Unreachable,
     /// Fewer than t members hold the log up to the release, so it may be on a fork.
     Unheld,
-    /// The trustee is paused, or its node has no valid policy.
+    /// The gate bars the vote. See [`Engine::bar_of`].
     Shut,
     /// A rolling limit has no room for the request yet.
     Limit,
@@ -116,7 +118,7 @@ impl Engine {
         let approvers = self.state.approvers(request);
         let reachable = approvers.filter(|it| self.reaches(it));
         // A ballot that has started will time out whether or not this node votes.
-        let holding = if self.is_shut() {
+        let holding = if !self.may(Deed::Vote(&release.ballot, &release.value)) {
             Some(Holding::Shut)
         } else if !self.fits(release.segment, tx_id) {
             Some(Holding::Limit)
@@ -168,14 +170,13 @@ impl Engine {
                 if in_force.iter().flatten().any(|it| *it != approval.digest) {
                     return Err(RequestError::OtherApproval(tx_id).into());
                 }
-                // In a quarantine the node could not cast the vote that the approval promises.
-                self.not_signing(now).map_or(Ok(()), Err)?;
+                self.permit(Deed::Approve(&tx_id, &said.value))?;
                 self.claim(now, Holder::Approval(&tx_id), &said.value)?;
                 self.keep_approval(&tx_id, Some(approval));
                 let consent = consents.of(approval.digest, approval.expires_ms);
-                consent.overruled = consent.vetoed;
-            } else if kept.is_some_and(|it| it.digest == approval.digest) {
-                self.keep_approval(&tx_id, None);
+                consent.overruled = consent.is_vetoed();
+            } else {
+                self.drop_approval_of(&tx_id, approval.digest);
             }
             self.approvals.said.insert(tx_id.clone(), said.counter);
             consents.counter = said.counter;
@@ -187,7 +188,21 @@ impl Engine {
         Ok(())
     }
 
+    /// Drops the journal's approval if it is for this request, so that the node does not vote for it.
+    pub(super) fn drop_approval_of(&mut self, tx_id: &TxId, digest: [u8; 32]) {
+        let kept = self.approvals.approved.get(tx_id);
+        if kept.is_some_and(|approval| approval.digest == digest) {
+            self.keep_approval(tx_id, None);
+        }
+    }
+
     pub(crate) fn keep_approval(&mut self, tx_id: &TxId, approval: Option<Approval>) {
+        if approval.is_none()
+            && let Some(requested) = self.state.requested(tx_id).cloned()
+            && let Some(release) = &requested.release
+        {
+            self.hold_back_vote(&release.ballot);
+        }
         match approval {
             Some(approval) => self.approvals.approved.insert(tx_id.clone(), approval),
             None => self.approvals.approved.remove(tx_id),
@@ -267,18 +282,6 @@ impl Engine {
         }
     }
 
-    /// Drops all approvals, because the journal may lack a later withdrawal.
-    pub(crate) fn forget_approvals(&mut self, now: Now) {
-        for tx_id in self.approvals.approved.keys().cloned().collect::<Vec<_>>() {
-            self.keep_approval(&tx_id, None);
-        }
-        self.gate.kept.outdated_ms = Some(now.wall_ms);
-        self.persist(Record::Outdated(now.wall_ms));
-        self.gate.counted = None;
-        self.drop_approvers(true);
-        self.review_requests(now);
-    }
-
     /// Drops the approvals that can still be taken back.
     pub(crate) fn drop_undecided_approvals(&mut self) {
         let approved = self.approvals.approved.keys();
@@ -295,17 +298,13 @@ impl Engine {
         }
         self.count_history(now);
         self.forget_absent(now);
-        let due = self
-            .gate
-            .delays
-            .extract_if(.., |(at_ms, _)| *at_ms <= now.wall_ms);
-        self.approvals.changed.extend(due.map(|(_, tx_id)| tx_id));
+        self.end_delays();
         while let Some(tx_id) = self.approvals.changed.pop_first() {
             self.count_pending(&tx_id);
             self.compare_with_journal(now, &tx_id);
         }
         if let Some((at_ms, _)) = self.gate.delays.first() {
-            let wait_ms = at_ms.saturating_sub(now.wall_ms).min(LONGEST_NAP_MS);
+            let wait_ms = at_ms.saturating_sub(self.elapsed_ms()).min(STORE_EVERY_MS);
             self.timers.wake_by(Timer::Requests, now.mono_ms + wait_ms);
         }
         let is_counting = self.settle_limits(now);
@@ -340,7 +339,7 @@ impl Engine {
         self.recall_vetoes(tx_id);
         self.tidy_consents(tx_id, &requested);
         self.drop_revoked(tx_id);
-        self.repeat_decline(now, tx_id, &requested);
+        self.publish_stops(now, tx_id, &requested);
         self.answer_by_policy(now, tx_id, &requested);
         let Some(request) = requested.approved_by(&self.config.node_id) else {
             return;
@@ -362,6 +361,10 @@ impl Engine {
     fn answer_by_itself(&mut self, now: Now, tx_id: &TxId, request: &Request, act: RequestAct) {
         let said = RequestBody {
             voted_otherwise: act == RequestAct::Approve,
+            memo: match act {
+                RequestAct::Withdraw => NODE_WITHDRAWAL.to_owned(),
+                _ => String::new(),
+            },
             ..RequestBody::new(
                 act,
                 tx_id.clone(),
@@ -400,7 +403,7 @@ impl Engine {
         match self.owed_vote(tx_id) {
             None => return false,
             Some((_, Some(holding))) => self.approvals.awaits_heads |= holding == Holding::Unheld,
-            Some(_) if self.signing_stopped(now).is_some() || self.own_ban().is_some() => {}
+            Some(_) if self.own_ban().is_some() => {}
             Some(_) => {
                 *under_way += 1;
                 self.local(now, &ballot).is_requested = true;

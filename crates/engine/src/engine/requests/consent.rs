@@ -10,20 +10,22 @@ use std::collections::BTreeSet;
 
 use quorate_protocol::message::Message;
 use quorate_protocol::request::{Request, Requested};
-use quorate_protocol::statement::{RequestBody, request_digest};
-use quorate_protocol::wire::{PolicyRuling, RequestAct};
+use quorate_protocol::statement::RequestBody;
+use quorate_protocol::wire::{PolicyRuling, RequestAct, Stop};
 use quorate_protocol::words::duration;
-use quorate_protocol::{TxId, Value, compose, reasons};
+use quorate_protocol::{TxId, Value, compose};
 
-use crate::api::{Accepted, Approver, Caller, Consent, Consents, Now, Record, Reject};
+use super::losses::LOST;
+use crate::api::{Approver, Consent, Consents, NODE_WITHDRAWAL, Now, Record, is_program};
 use crate::engine::Engine;
+use crate::engine::gate::Deed;
 use crate::policy::{Action, Hold, Ruling, Verdict};
 
 /// Whether the policy lets the trustee approve a request. A greater value is stricter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Grant {
     Yes,
-    /// From this wall-clock time on.
+    /// From this reading of the stopwatch on.
     From(u64),
     /// Not without a person, because of a finding.
     Doubted,
@@ -35,13 +37,8 @@ pub(super) enum Grant {
     Never,
 }
 
-/// Watchers and callbacks have a colon in their names, which no TLS certificate's name has.
-pub(crate) fn is_program(client: &str) -> bool {
-    client.contains(':')
-}
-
 /// Whether a person's approval can count towards a hold.
-fn counts_people(hold: &Hold) -> bool {
+pub(super) fn counts_people(hold: &Hold) -> bool {
     hold.approvers.is_empty() || !hold.approvers.iter().all(|it| is_program(it))
 }
 
@@ -58,26 +55,30 @@ impl Consents {
         });
         let consent = &mut self.each[at];
         // The same value was requested anew. Earlier approvals do not cover that, but a veto does.
-        if std::mem::replace(&mut consent.expires_ms, expires_ms) != expires_ms {
-            if !consent.has_lasting_veto() {
-                (consent.vetoed, consent.decliner) = (false, None);
+        if consent.expires_ms != expires_ms {
+            let ended = std::mem::take(consent);
+            if let Some(veto) = ended.lasting_veto() {
+                consent.inherit(veto);
             }
-            (consent.approvers, consent.revoked, consent.overruled) =
-                (Vec::new(), Vec::new(), false);
-            consent.lacks_maker = false;
+            consent.digest = ended.digest;
+            consent.maker = ended.maker;
+            consent.expires_ms = expires_ms;
         }
         consent
     }
 }
 
 impl Consent {
-    /// Whether somebody has declined or withdrawn, and no person has approved since.
-    pub(crate) fn needs_person(&self) -> bool {
-        self.vetoed && !self.has_person()
-    }
-
-    pub(crate) fn has_person(&self) -> bool {
-        self.approvers.iter().any(|it| !is_program(&it.name))
+    /// Adds an approval. One with a passkey replaces one without, and so a delay starts only then.
+    pub(super) fn add_approver(&mut self, new: Approver) {
+        self.revoked.retain(|name| *name != new.name);
+        let is_weaker =
+            |old: &Approver| old.name == new.name && old.passkey == 0 && new.passkey != 0;
+        self.approvers.retain(|old| !is_weaker(old));
+        if self.approvers.iter().all(|old| old.name != new.name) {
+            self.approvers.reserve_exact(1);
+            self.approvers.push(new);
+        }
     }
 
     /// Why a client's approval does not count towards a hold, if it does not.
@@ -112,7 +113,7 @@ impl Consent {
     }
 
     /// How far a held request has come, and the same in words.
-    fn held(&self, hold: &Hold, now_ms: u64) -> (Grant, String) {
+    fn held(&self, hold: &Hold, elapsed_ms: u64) -> (Grant, String) {
         let counted: Vec<_> = self
             .approvers
             .iter()
@@ -135,13 +136,13 @@ impl Consent {
                       does not know who made the request. If too few people can approve, ask your \
                       operator to cancel it, and request it again with the same id";
         }
-        match last.map(|last| last.time_ms.saturating_add(hold.delay_ms)) {
+        match last.map(|last| last.began_ms().saturating_add(hold.delay_ms)) {
             None => (Grant::Wanting, words),
-            Some(at_ms) if at_ms <= now_ms || hold.delay_ms == 0 => {
+            Some(at_ms) if at_ms <= elapsed_ms || hold.delay_ms == 0 => {
                 (Grant::Yes, words + ". The hold has ended")
             }
             Some(at_ms) => {
-                let left = duration(at_ms - now_ms);
+                let left = duration(at_ms - elapsed_ms);
                 (
                     Grant::From(at_ms),
                     format!("{words}. The delay ends in {left}"),
@@ -152,8 +153,8 @@ impl Consent {
 }
 
 impl Engine {
-    /// The record for a transaction id. If the log has a later answer than the journal, that answer
-    /// may have been a person's withdrawal, so only a person may approve again.
+    /// The record for a transaction id. If the log has a later answer than the journal, the journal
+    /// has lost who gave it, so a stop in the log counts as that of an unknown colleague.
     pub(crate) fn consents(&self, tx_id: &TxId) -> Consents {
         let mut consents = self
             .gate
@@ -169,13 +170,22 @@ impl Engine {
         self.note_losses(requested, &mut consents);
         if requested.counter_of(own) > consents.counter {
             consents.counter = requested.counter_of(own);
-            for request in requested
-                .all
-                .iter()
-                .filter(|it| it.answers.contains_key(own))
-            {
+            for request in &requested.all {
+                let Some(answer) = request.answers.get(own) else {
+                    continue;
+                };
                 let consent = consents.of(request.digest, request.expires_ms);
-                consent.leave_to_person(None);
+                consent.leave_to_person(LOST);
+                let is_by_node =
+                    answer.act == RequestAct::Withdraw && answer.reason == NODE_WITHDRAWAL;
+                if answer.act != RequestAct::Approve && !is_by_node {
+                    consent.add_stop(Stop {
+                        id: requested.counter_of(own),
+                        caller: String::new(),
+                        act: answer.act.into(),
+                        reason: answer.reason.clone(),
+                    });
+                }
             }
         }
         consents
@@ -199,11 +209,13 @@ impl Engine {
         }
     }
 
-    /// Forgets which clients have approved. `is_outdated` says that the journal may lack answers.
-    pub(crate) fn drop_approvers(&mut self, is_outdated: bool) {
+    /// Forgets which clients have approved, and brings back the stops that they have ended.
+    pub(crate) fn drop_approvers(&mut self) {
         for (tx_id, mut consents) in self.gate.kept.consents.clone() {
-            consents.each.iter_mut().for_each(|it| it.approvers.clear());
-            consents.counter = if is_outdated { 0 } else { consents.counter };
+            for consent in &mut consents.each {
+                consent.approvers.clear();
+                consent.revive_stops(|_| true);
+            }
             self.keep_consents(&tx_id, Some(consents));
         }
     }
@@ -258,7 +270,7 @@ impl Engine {
                 Verdict::Allow if consent.approvers.is_empty() => Grant::Wanting,
                 Verdict::Approve | Verdict::Allow => Grant::Yes,
                 Verdict::Hold(hold) => {
-                    let (grant, words) = consent.held(hold, now_ms);
+                    let (grant, words) = consent.held(hold, self.elapsed_ms());
                     view.message += &words;
                     let names = consent.approvers.iter().map(|approver| &approver.name);
                     let uncounted = names.filter(|name| consent.excludes(hold, name).is_some());
@@ -301,8 +313,7 @@ impl Engine {
             view.result = "hold".into();
             view.message += &format!(". A person must approve it now, because {why}");
         } else if grant == Grant::Yes && consent.needs_person() {
-            view.message += ", but after a decline, a withdrawal or a restore of this node, \
-                 only a person can approve it";
+            view.message += ", but after a decline or a withdrawal, only a person can approve it";
         } else if grant == Grant::Yes
             && !consent.has_person()
             && let Some(why) = self.gate.screenings.hold(tx_id, consent)
@@ -335,12 +346,12 @@ impl Engine {
     }
 
     /// Whether a request waits for the answer of a watcher or a callback.
-    pub fn awaits(&self, now: Now, program: &str, tx_id: &TxId, request: &Request) -> bool {
+    pub fn awaits(&self, program: &str, tx_id: &TxId, request: &Request) -> bool {
         let is_answered = matches!(
             request.answer_of(&self.config.node_id),
             RequestAct::Approve | RequestAct::Decline
         );
-        if is_answered || self.is_shut() || self.is_answering(tx_id) || self.state.is_used(tx_id) {
+        if is_answered || self.is_answering(tx_id) || self.state.is_used(tx_id) {
             return false;
         }
         let consent = self.consent(tx_id, request);
@@ -349,162 +360,7 @@ impl Engine {
             && !has_approved
             && self.check_replacement(tx_id, &request.value).is_ok()
             && self.is_in_service()
-            && self.signing_stopped(now).is_none()
-    }
-
-    /// Handles a client's request or answer.
-    pub(crate) fn client_says(
-        &mut self,
-        now: Now,
-        mut said: RequestBody,
-        client: Caller,
-    ) -> Result<Accepted, Reject> {
-        self.check_live()?;
-        self.recall_vetoes(&said.tx_id);
-        self.drop_revoked(&said.tx_id);
-        said.counter = if said.is_answer() { u64::MAX } else { 0 };
-        if !self.state.takes_request(&self.config.node_id, &said)? {
-            return Ok(Accepted::Done);
-        }
-        if matches!(said.act, RequestAct::Request | RequestAct::Approve) {
-            self.check_replacement(&said.tx_id, &said.value)?;
-        }
-        let digest = request_digest(self.state.rules().cluster_id(), &said.tx_id, &said.value);
-        let mut consents = self.consents(&said.tx_id);
-        let consent = consents.of(digest, said.expires_ms);
-        let is_attended = !is_program(&client.name);
-        match said.act {
-            RequestAct::Request if is_program(&client.name) && self.enforces() => {}
-            // A program's answer can be on its way while the policy changes or a person declines.
-            _ if is_program(&client.name) && (consent.needs_person() || !self.enforces()) => {
-                return Ok(Accepted::Done);
-            }
-            RequestAct::Cancel => {}
-            RequestAct::Request => drop(consent.maker.get_or_insert(client.name)),
-            RequestAct::Approve if client.keeps_decline && self.has_declined(&said, consent) => {
-                let id = &said.tx_id;
-                let why = format!(
-                    "this trustee has declined {id}. To change that, review and approve it by its id"
-                );
-                return Err(Reject::Policy {
-                    reason: reasons::DECLINED,
-                    why,
-                });
-            }
-            RequestAct::Approve => {
-                if let Some(hold) = self.admit_approval(now, &said, consent, client)? {
-                    self.keep_consents(&said.tx_id, Some(consents));
-                    self.revisit(now, &said.tx_id);
-                    return Ok(Accepted::Held(Box::new(hold)));
-                }
-            }
-            _ => consent.veto(&said, client.name),
-        }
-        let result = match is_attended {
-            true => self.say_request(now, said, consents),
-            false => self.say_unattended(now, said, digest, consents),
-        };
-        result.map(|()| Accepted::Done)
-    }
-
-    /// Whether this trustee's decline is in the replicated log, or may be on its way there.
-    fn has_declined(&self, said: &RequestBody, consent: &Consent) -> bool {
-        let request = self
-            .state
-            .requested(&said.tx_id)
-            .and_then(|it| it.of_value(&said.value));
-        request.is_some_and(|it| it.answer_of(&self.config.node_id) == RequestAct::Decline)
-            || consent.needs_person() && self.is_answering(&said.tx_id)
-            || consent.has_lasting_veto()
-                && consent.decliner.is_some()
-                && request.is_some_and(|it| !it.answers.contains_key(&self.config.node_id))
-    }
-
-    /// Whether a person's approval has no part in any rule that applies, because all are holds.
-    fn ignores(&self, now_ms: u64, said: &RequestBody, consent: &Consent, client: &str) -> bool {
-        // A program is asked until its approval is stored.
-        let Some(policy) = self.policy().filter(|_| !is_program(client)) else {
-            return false;
-        };
-        let (action, clients) = (
-            self.state.action(&said.tx_id, &said.value),
-            consent.clients(),
-        );
-        let rulings = self.with_case(now_ms, &action, Some(&clients), |it| policy.rulings(it));
-        // Only a person can end a veto, even if the hold names only programs.
-        let is_excluded = |hold: &Hold| {
-            consent.excludes(hold, client).is_some() && (counts_people(hold) || !consent.vetoed)
-        };
-        rulings.iter().all(|ruling| {
-            let rule = policy.rules.iter().find(|it| it.name == ruling.rule);
-            rule.is_some_and(|rule| {
-                matches!(&rule.verdict, Verdict::Hold(hold) if is_excluded(hold))
-                    && !rule.clients.as_ref().is_some_and(|it| it.contains(client))
-            })
-        })
-    }
-
-    /// Adds a client's approval. Returns what the request still waits for, if the policy holds it.
-    fn admit_approval(
-        &mut self,
-        now: Now,
-        said: &RequestBody,
-        consent: &mut Consent,
-        Caller {
-            name: client,
-            serial,
-            passkey,
-            ..
-        }: Caller,
-    ) -> Result<Option<PolicyRuling>, Reject> {
-        self.shut()
-            .or_else(|| self.not_signing(now))
-            .map_or(Ok(()), Err)?;
-        let before = consent.clone();
-        consent.revoked.retain(|it| *it != client);
-        // An approval with a passkey replaces one without, and so a delay starts only now.
-        let is_weaker = |it: &Approver| it.name == client && it.passkey == 0 && passkey != 0;
-        consent.approvers.retain(|it| !is_weaker(it));
-        if !consent.approvers.iter().any(|it| it.name == client) {
-            consent.approvers.reserve_exact(1);
-            consent.approvers.push(Approver {
-                name: client.clone(),
-                time_ms: now.wall_ms,
-                serial,
-                authorities: self.gate.trust.authorities.clone(),
-                passkey,
-            });
-        }
-        let asked = (&said.tx_id, &said.value);
-        let Some((grant, ruling)) = self.grant(now.wall_ms, asked, consent) else {
-            return Ok(None);
-        };
-        let is_enforced = ruling.enforced;
-        if grant == Grant::Yes && self.gate.screenings.awaits(&said.tx_id, consent) {
-            return Ok(Some(PolicyRuling {
-                result: "hold".into(),
-                message: "this node is checking the payment".into(),
-                enforced: true,
-                ..PolicyRuling::default()
-            }));
-        }
-        // A replacement or a finding needs a person even if the hold names only programs.
-        if is_enforced
-            && self.gate.screenings.hold(&said.tx_id, consent).is_none()
-            && !self.is_replacement(&said.tx_id)
-            && self.ignores(now.wall_ms, said, consent, &client)
-        {
-            *consent = before;
-        }
-        self.report_ruling("approval", asked, client, ruling.clone());
-        match grant {
-            Grant::From(_) | Grant::Doubted | Grant::Wanting if is_enforced => Ok(Some(ruling)),
-            Grant::No | Grant::Never if is_enforced => Err(Reject::Policy {
-                reason: reasons::POLICY_REFUSED,
-                why: ruling.message,
-            }),
-            _ => Ok(None),
-        }
+            && self.may(Deed::Approve(tx_id, &request.value))
     }
 
     /// Evaluates the policy for an open request, and records the result. Returns whether the
@@ -545,7 +401,7 @@ impl Engine {
     /// Gives the next answer that the policy calls for. Its arrival in the log leads here again.
     pub(crate) fn answer_by_policy(&mut self, now: Now, tx_id: &TxId, requested: &Requested) {
         if !self.enforces()
-            || self.is_shut()
+            || self.paused().is_some()
             || self.is_answering(tx_id)
             || self.state.is_used(tx_id)
         {
@@ -559,7 +415,7 @@ impl Engine {
             if let Grant::From(at_ms) = grant {
                 self.gate.delays.insert((at_ms, tx_id.clone()));
             }
-            if consent.vetoed
+            if consent.is_vetoed()
                 || consent.has_person()
                 || !matches!(grant, Grant::Yes | Grant::Doubted)
             {
@@ -572,10 +428,12 @@ impl Engine {
                 (Grant::Yes, RequestAct::Approve) | (Grant::Never, RequestAct::Decline) => continue,
                 (Grant::Yes, _) => (RequestAct::Approve, String::new()),
                 (Grant::Never, _) => (RequestAct::Decline, ruling.message.clone()),
+                // The delay may have ended while the node was down. Only the vote waits until that is known.
+                (Grant::From(_), RequestAct::Approve) if self.clock.lacks_downtime => continue,
                 // A person's decline and its reason stay until enough people have overruled them.
-                (_, RequestAct::Decline) if consent.vetoed => continue,
+                (_, RequestAct::Decline) if consent.is_vetoed() => continue,
                 (_, RequestAct::Approve | RequestAct::Decline) => {
-                    (RequestAct::Withdraw, String::new())
+                    (RequestAct::Withdraw, NODE_WITHDRAWAL.to_owned())
                 }
                 _ => continue,
             };

@@ -254,14 +254,16 @@ impl Engine {
 
     /// Works out which released requests fit now. Returns whether any payment is pending.
     pub(crate) fn settle_limits(&mut self, now: Now) -> bool {
-        let (past_ms, window_ms) = (self.past_ms(now), self.longest_window_ms());
+        let past_ms = self.past_ms(now);
+        let reached_ms = self.reached_ms();
+        let window_ms = self.longest_window_ms();
         let Some(counted) = self.gate.counted.as_mut().filter(|it| it.unread.is_empty()) else {
             return false;
         };
         counted
             .usages
             .iter_mut()
-            .for_each(|it| it.settle(now.wall_ms, past_ms));
+            .for_each(|usage| usage.settle(reached_ms, past_ms));
         for tx_id in std::mem::take(&mut counted.new) {
             let release = self
                 .owed_vote(&tx_id)

@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 
 use quorate_protocol::TxId;
 
-use super::consent::is_program;
-use crate::api::{Approver, Now, Trust};
+use crate::api::{Approver, Consent, Now, Trust, is_program};
 use crate::engine::Engine;
 
 /// How long a revocation list may take from its CA to the node.
@@ -59,19 +58,22 @@ impl Engine {
                 || it.passkey != 0 && !self.gate.passkeys.contains(&it.passkey)
         };
         let kept = self.gate.kept.consents.get(tx_id);
-        let kept = kept.filter(|it| it.each.iter().flat_map(|it| &it.approvers).any(is_revoked));
+        let is_affected = |consent: &Consent| {
+            let enders = consent.stops.iter().flat_map(|kept| &kept.ended_by);
+            consent.approvers.iter().chain(enders).any(is_revoked)
+        };
+        let kept = kept.filter(|consents| consents.each.iter().any(is_affected));
         let Some(mut consents) = kept.filter(|_| !self.state.is_used(tx_id)).cloned() else {
             return false;
         };
         let mut has_lost_all = false;
-        for consent in consents
-            .each
-            .iter_mut()
-            .filter(|it| !it.approvers.is_empty())
-        {
+        for consent in &mut consents.each {
+            let had_approvers = !consent.approvers.is_empty();
             let revoked = consent.approvers.extract_if(.., |it| is_revoked(it));
             consent.revoked.extend(revoked.map(|it| it.name));
-            has_lost_all |= consent.approvers.is_empty() || consent.needs_person();
+            consent.revive_stops(is_revoked);
+            has_lost_all |=
+                had_approvers && (consent.approvers.is_empty() || consent.needs_person());
         }
         if has_lost_all {
             self.keep_approval(tx_id, None);

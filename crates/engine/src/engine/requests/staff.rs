@@ -5,7 +5,7 @@ use quorate_protocol::request::{Request, Requested};
 use quorate_protocol::wire::RequestAct;
 
 use super::consent::Grant;
-use crate::api::{Approver, Caller, Now, Staff};
+use crate::api::{Caller, Now, Staff};
 use crate::engine::Engine;
 use crate::policy::Verdict;
 
@@ -26,16 +26,7 @@ impl Engine {
     pub fn would_release(&self, now: Now, by: &Caller, tx_id: &TxId, request: &Request) -> bool {
         let (state, own) = (&self.state, &self.config.node_id);
         let mut consent = self.consent(tx_id, request);
-        let all = &mut consent.approvers;
-        all.retain(|it| it.name != by.name || it.passkey != 0 || by.passkey == 0);
-        if all.iter().all(|it| it.name != by.name) {
-            all.push(Approver {
-                name: by.name.clone(),
-                time_ms: now.wall_ms,
-                passkey: by.passkey,
-                ..Approver::default()
-            });
-        }
+        consent.add_approver(self.approver_for(now, by));
         let grant = self.grant(now.wall_ms, (tx_id, &request.value), &consent);
         let is_first = request.answers.get(own).is_none_or(|it| !it.has_approved);
         let is_free = |it: &Requested| it.release.is_none() && it.approved_by(own).is_none();
@@ -44,10 +35,10 @@ impl Engine {
             && state.requested(tx_id).is_some_and(|it| is_free(it))
             && (is_first || request.retry_ms <= now.wall_ms)
             && grant.is_none_or(|(grant, ruling)| grant == Grant::Yes || !ruling.enforced)
-            && !(self.is_shut() || state.is_banned(own) || state.is_used(tx_id))
+            && !(state.is_banned(own) || state.is_used(tx_id))
             && state.changing().is_none()
             && self.signs_votes()
-            && self.not_signing(now).is_none()
+            && self.bar_of(tx_id, &request.value).is_none()
     }
 
     /// What this trustee's people have said about an open request.
@@ -81,10 +72,24 @@ impl Engine {
                 }
             }
         }
+        let stops = consent.stops.iter().map(|kept| &kept.stop);
+        let mut declines = stops.filter(|stop| stop.act() == RequestAct::Decline);
+        let decline = match consent.latest_stop(RequestAct::Decline) {
+            // An overruled decline stays in the log until a hold has all its approvals.
+            None if answer == RequestAct::Decline => declines.next_back(),
+            standing => standing,
+        };
+        staff.decliner = decline.map(|stop| stop.caller.clone());
+        if consent.is_stopped() && !self.state.is_used(tx_id) {
+            staff.stops = consent.standing_stops().cloned().collect();
+            staff.is_unpublished = self.has_unpublished_stop(tx_id, request);
+            staff.has_voted = request.tries.last().is_some_and(|ballot| {
+                self.state.release_of(ballot).is_some() && self.first_choice(ballot).is_some()
+            });
+        }
         Staff {
             maker: consent.maker,
             approvers: consent.approvers.into_iter().map(|it| it.name).collect(),
-            decliner: consent.decliner.filter(|_| answer == RequestAct::Decline),
             revoked: consent.revoked,
             ..staff
         }

@@ -7,12 +7,8 @@
 use std::sync::Arc;
 
 use quorate_protocol::TxId;
-use quorate_protocol::request::{Request, Requested};
-use quorate_protocol::statement::RequestBody;
-use quorate_protocol::wire::RequestAct;
 
-use super::consent::is_program;
-use crate::api::{Consent, Consents, Now, Record, Veto};
+use crate::api::{Consent, Record, Veto};
 use crate::engine::Engine;
 
 /// Reads [`Record::Veto`] from the journal.
@@ -20,37 +16,6 @@ pub trait StoredVetoes: Send + Sync {
     /// The veto for a digest, according to all records up to the last [`Engine::finish`]. If the
     /// journal cannot be read, the answer must be a veto.
     fn find(&self, digest: &[u8]) -> Option<Veto>;
-}
-
-impl Consent {
-    /// Whether a person may have declined or withdrawn, and the trustee has not approved since. A
-    /// callback's decline does not last, because the callback is asked about each new request.
-    pub(crate) fn has_lasting_veto(&self) -> bool {
-        let is_overruled = self.overruled && self.has_person();
-        self.vetoed && !is_overruled && !self.decliner.as_deref().is_some_and(is_program)
-    }
-
-    /// Notes a client's decline or withdrawal.
-    pub(crate) fn veto(&mut self, said: &RequestBody, client: String) {
-        if !(is_program(&client) && self.has_lasting_veto()) {
-            self.decliner = (said.act == RequestAct::Decline).then_some(client);
-            self.reason.clone_from(&said.memo);
-        }
-        (self.approvers, self.vetoed, self.overruled) = (Vec::new(), true, false);
-        self.doubt = None;
-    }
-
-    /// Sets a veto that lasts like a person's withdrawal.
-    pub(crate) fn leave_to_person(&mut self, doubt: Option<&str>) {
-        (self.approvers, self.vetoed, self.overruled) = (Vec::new(), true, false);
-        self.decliner.take_if(|it| is_program(it));
-        self.doubt = doubt.map(str::to_owned);
-    }
-
-    /// Why the node has left the request to a person, until a person answers.
-    pub(crate) fn open_doubt(&self) -> Option<&str> {
-        self.doubt.as_deref().filter(|_| self.needs_person())
-    }
 }
 
 impl Engine {
@@ -61,51 +26,6 @@ impl Engine {
         self
     }
 
-    /// The time before which the journal may lack vetoes, if it was ever lost or restored.
-    pub fn outdated_ms(&self) -> Option<u64> {
-        self.gate.kept.outdated_ms
-    }
-
-    /// Whether the journal may have lost what happened at this time.
-    pub(crate) fn predates_loss(&self, time_ms: u64) -> bool {
-        self.outdated_ms().is_some_and(|lost_ms| time_ms < lost_ms)
-    }
-
-    /// Whether this trustee had other keys in an earlier epoch.
-    pub(crate) fn had_other_keys(&self) -> bool {
-        let (own, rules) = (&self.config.node_id, self.state.rules());
-        rules.is_member(own)
-            && rules
-                .history()
-                .any(|it| it.is_member(own) && !it.keeps(rules, own))
-    }
-
-    /// Marks the requests whose maker or whose decline may have been lost with the journal.
-    pub(super) fn note_losses(&self, requested: &Requested, consents: &mut Consents) {
-        for request in requested
-            .all
-            .iter()
-            .filter(|it| self.predates_loss(it.opened_ms))
-        {
-            let is_kept =
-                |it: &Consent| it.digest == request.digest && it.expires_ms == request.expires_ms;
-            let is_lost = !consents.each.iter().any(is_kept);
-            if is_lost && request.by == self.config.node_id {
-                let consent = consents.of(request.digest, request.expires_ms);
-                (consent.maker, consent.lacks_maker) = (None, true);
-            }
-            // The log has dropped the answers of the earlier keys.
-            if self.had_other_keys() {
-                let consent = consents.of(request.digest, request.expires_ms);
-                if !consent.vetoed && !consent.has_person() {
-                    consent.leave_to_person(Some(
-                        "this trustee may have declined it before its keys were replaced",
-                    ));
-                }
-            }
-        }
-    }
-
     /// The undecided requests that the node has left to a person, each with the reason.
     pub fn left_to_people(&self) -> impl Iterator<Item = (&TxId, &str)> {
         self.gate.kept.consents.iter().filter_map(|(tx_id, all)| {
@@ -113,13 +33,6 @@ impl Engine {
             let is_open = self.state.requested(tx_id).is_some() && !self.state.is_used(tx_id);
             (is_open && self.enforces()).then_some((tx_id, why))
         })
-    }
-
-    /// Identifies the decline or withdrawal that no person has answered with an approval yet.
-    pub fn last_veto(&self, tx_id: &TxId, request: &Request) -> Option<u64> {
-        self.consent(tx_id, request)
-            .needs_person()
-            .then(|| self.consents(tx_id).counter)
     }
 
     fn keep_veto(&mut self, digest: Vec<u8>, veto: Option<Veto>) {
@@ -134,11 +47,35 @@ impl Engine {
         }
     }
 
-    /// Stores the veto of a request that has ended.
+    fn stored_veto(&self, digest: &[u8]) -> Option<Veto> {
+        match self.gate.kept.vetoes.get(digest) {
+            Some(recent) => recent.clone(),
+            None => self.gate.vetoes.as_ref()?.find(digest),
+        }
+    }
+
+    /// All that is known against an id and a value, whether or not a request for them is open.
+    pub(super) fn vetoes_of(&self, tx_id: &TxId, digest: &[u8]) -> Consent {
+        let mut each = self.consents(tx_id).each.into_iter();
+        let mut consent = each
+            .find(|consent| consent.digest == digest)
+            .unwrap_or_default();
+        if let Some(veto) = self.stored_veto(digest) {
+            consent.inherit(veto);
+        }
+        consent
+    }
+
+    /// Stores the veto of a request that is not open, beside any that is stored already.
     pub(crate) fn store_veto(&mut self, tx_id: &TxId, ended: Consent) {
-        if ended.has_lasting_veto() && !self.state.is_used(tx_id) {
-            let (decliner, reason) = (ended.decliner, ended.reason);
-            self.keep_veto(ended.digest, Some(Veto { decliner, reason }));
+        if let Some(veto) = ended.lasting_veto()
+            && !self.state.is_used(tx_id)
+        {
+            let mut merged = Consent::default();
+            for veto in self.stored_veto(&ended.digest).into_iter().chain([veto]) {
+                merged.inherit(veto);
+            }
+            self.keep_veto(ended.digest, merged.lasting_veto());
         }
     }
 
@@ -148,47 +85,15 @@ impl Engine {
             return;
         };
         for request in &requested.all {
-            let (digest, mut consents) = (&request.digest[..], self.consents(tx_id));
+            let mut consents = self.consents(tx_id);
             let consent = consents.of(request.digest, request.expires_ms);
-            let stored = match self.gate.kept.vetoes.get(digest) {
-                Some(recent) => recent.clone(),
-                None => self.gate.vetoes.as_ref().and_then(|it| it.find(digest)),
-            };
-            if let Some(Veto { decliner, reason }) = &stored {
-                (consent.decliner, consent.reason) = (decliner.clone(), reason.clone());
-                consent.vetoed = true;
-            }
-            if !consent.has_lasting_veto() {
-                continue;
-            }
-            // After a lost disk or an upgrade, only the replicated log has the decline or its reason.
-            if let Some(answer) = request.answers.get(&self.config.node_id)
-                && answer.act == RequestAct::Decline
-                && !self.is_answering(tx_id)
-            {
-                consent.decliner.get_or_insert_default();
-                consent.reason.clone_from(&answer.reason);
-            }
-            self.keep_consents(tx_id, Some(consents));
-            if stored.is_some() {
-                self.keep_veto(digest.to_vec(), None);
-            }
-        }
-    }
-
-    /// Signs a person's decline again for a new request, so that all trustees see it.
-    pub(crate) fn repeat_decline(&mut self, now: Now, tx_id: &TxId, requested: &Requested) {
-        for request in &requested.all {
-            if request.answers.contains_key(&self.config.node_id) || self.is_answering(tx_id) {
-                continue;
-            }
-            let consent = self.consent(tx_id, request);
-            if consent.has_lasting_veto() && consent.decliner.is_some() {
-                let (id, value) = (tx_id.clone(), request.value.clone());
-                let mut said = RequestBody::new(RequestAct::Decline, id, value, request.expires_ms);
-                said.memo = consent.reason;
-                // A refusal means that this trustee is banned, so that its answer would not count.
-                let _ = self.say_request(now, said, self.consents(tx_id));
+            if let Some(veto) = self.stored_veto(&request.digest) {
+                consent.inherit(veto);
+                self.keep_consents(tx_id, Some(consents));
+                self.keep_veto(request.digest.to_vec(), None);
+            } else if consent.lasting_veto().is_some() {
+                // After a lost disk, only the replicated log has the veto so far.
+                self.keep_consents(tx_id, Some(consents));
             }
         }
     }

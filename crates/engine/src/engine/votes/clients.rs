@@ -9,6 +9,7 @@ use quorate_protocol::words::{duration, violation_word};
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
 
 use crate::api::{Answer, CallId, Effect, Handed, Now, Record, Reject, Submit, Wait};
+use crate::engine::gate::Deed;
 use crate::engine::local::{Journal, Local};
 use crate::engine::{Engine, Holder, Pending, Signing, Waiting};
 
@@ -308,7 +309,9 @@ impl Engine {
             return Err(Reject::SecondChoice { tx_id, first });
         }
         self.may_start(now, tx_id, handed.as_ref())?;
-        choice.value().and(self.shut()).map_or(Ok(()), Err)?;
+        if let Some(value) = choice.value() {
+            self.permit(Deed::Vote(tx_id, value))?;
+        }
         if handed.is_none() && !self.config.signs_votes {
             return Err(Reject::Invalid {
                 field: "vote",

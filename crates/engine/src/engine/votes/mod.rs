@@ -3,8 +3,8 @@
 
 pub(super) mod admission;
 pub(super) mod clients;
+pub(super) mod direct;
 pub(super) mod evaluate;
-pub(super) mod gate;
 pub(super) mod outcomes;
 pub(super) mod own_vote;
 pub(super) mod spreading;

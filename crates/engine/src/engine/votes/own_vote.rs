@@ -31,7 +31,10 @@ impl Engine {
         {
             return;
         }
-        local.signing_vote = false;
+        // A stop may have held the vote back while it was being signed.
+        if !std::mem::take(&mut local.signing_vote) {
+            return;
+        }
         match result {
             Ok(signed) => self.say_own_vote(now, tx_id, signed),
             Err(why) => {
@@ -51,6 +54,25 @@ impl Engine {
         local.own_vote_mono = now.mono_ms;
         self.writer.backlog.put(now, Said::Vote(signed.clone()));
         self.spread_vote(now, tx_id, signed);
+        self.touch(tx_id);
+    }
+
+    /// Stops sending a vote that the log has not recorded, because its approval is gone. A peer or a
+    /// store that has received the vote can still record it. The sign guard keeps the choice.
+    pub(crate) fn hold_back_vote(&mut self, tx_id: &TxId) {
+        let Some(local) = self.locals.get_mut(tx_id).filter(|local| local.is_voting()) else {
+            return;
+        };
+        local.signing_vote = false;
+        if let Some(vote) = local.own_vote.take() {
+            let said = Some(Said::Vote(vote));
+            self.writer.backlog.keep(0, |message| message.said != said);
+        }
+        self.unspread.forget(tx_id);
+        self.admission.vote_failed(tx_id);
+        let why =
+            "this trustee no longer approves the request, so its node has stopped sending the vote";
+        self.reject_waiters(tx_id, &unavailable("VOTE_NOT_DUE", why));
         self.touch(tx_id);
     }
 

@@ -61,6 +61,10 @@ impl Unspread {
         }
     }
 
+    pub(crate) fn forget(&mut self, tx_id: &TxId) {
+        self.votes.remove(tx_id);
+    }
+
     /// What a new writer needs.
     pub(crate) fn for_writer(&self) -> Vec<Batch> {
         let unrecorded = self.votes.values().filter(|it| it.segment.is_none());

@@ -242,6 +242,13 @@ impl<'a> Viewer<'a> {
             let names = quorate_invoice::listed(&facts.unreachable, 10);
             payment.waits_for += &format!(". Quorate cannot reach {names}");
         }
+        if let Some(request) = &facts.request
+            && let Some(reach) = reach_of_stops(&facts.staff, request.threshold)
+        {
+            payment.waits_for = reach;
+        }
+        payment.stops = facts.staff.stops;
+        payment.stop_unpublished = facts.staff.is_unpublished;
         payment.policy = facts.ruling;
         payment.approved_by_people = facts.staff.approvers;
         payment.requested_by_person = facts.staff.maker.unwrap_or_default();
@@ -340,6 +347,26 @@ impl<'a> Viewer<'a> {
                 .to_owned(),
         }
     }
+}
+
+/// Says why this trustee's stops protect a request less than usual, if they do.
+fn reach_of_stops(staff: &quorate_engine::Staff, threshold: u32) -> Option<String> {
+    if !staff.is_unpublished && !staff.has_voted {
+        return None;
+    }
+    let mut text = quorate_engine::stop_words(staff.stops.last()?) + ", and your node obeys that";
+    if staff.is_unpublished {
+        text += &format!(
+            ". The other trustees have not heard of it yet, and {threshold} of them can still pay, \
+             so tell them yourself. Your node publishes the stop as soon as it can, and what it \
+             shows may be out of date until then"
+        );
+    }
+    if staff.has_voted {
+        text += ". Your node had already voted for the payment, and that vote may still count. If \
+                 it must not be paid, pause, and ask the other trustees to pause too";
+    }
+    Some(text)
 }
 
 pub(crate) fn answer_of(request: &wire::Request, own: &NodeId) -> RequestAct {

@@ -32,7 +32,7 @@ pub(crate) use policy::{Duty, Seen, VetoReader};
 pub(crate) use segments::{Retention, SegmentReader};
 
 /// The version of the tables.
-const SCHEMA: i64 = 14;
+const SCHEMA: i64 = 15;
 
 /// How far the audit store was seen to have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -197,6 +197,7 @@ impl Journal {
             (12, policy::V12),
             (13, payees::V13),
             (14, policy::V14),
+            (15, schema::V15),
         ] {
             if version < since {
                 transaction.execute_batch(tables)?;
@@ -494,6 +495,12 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
             policy::set_consents(transaction, tx_id, consents.as_ref())
         }
         Record::Veto { digest, veto } => policy::set_veto(transaction, digest, veto.as_ref()),
+        Record::Stopwatch(stopwatch) => policy::set(
+            transaction,
+            "stopwatch",
+            1,
+            Some(prost::Message::encode_to_vec(stopwatch)),
+        ),
         Record::Outdated(ms) => {
             payees::stop_all(
                 transaction,

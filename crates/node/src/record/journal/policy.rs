@@ -178,6 +178,7 @@ impl Journal {
             outdated_ms: self
                 .rows::<_, Vec<_>>("outdated", |row| row.get(1).map(i64::cast_unsigned))?
                 .pop(),
+            stopwatch: self.rows::<_, Vec<_>>("stopwatch", message)?.pop(),
             paused: self.rows::<_, Vec<_>>("pause", message)?.pop(),
             consents: self.rows("consent", by_id)?,
             learned: self.rows("learned", |row| {

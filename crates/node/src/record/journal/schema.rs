@@ -55,3 +55,8 @@ CREATE TABLE approval (tx_id TEXT PRIMARY KEY, digest BLOB NOT NULL, expires_ms 
 pub(super) const V10: &str = "
 CREATE TABLE last_nonce (tx_id TEXT PRIMARY KEY, nonce INTEGER NOT NULL) WITHOUT ROWID;
 ";
+
+/// What version 15 adds: what the node needs to obey its trustee's stops after a restart.
+pub(super) const V15: &str = "
+CREATE TABLE stopwatch (key INTEGER PRIMARY KEY CHECK (key = 1), value BLOB NOT NULL);
+";

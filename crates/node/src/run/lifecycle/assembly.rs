@@ -241,6 +241,7 @@ pub(super) async fn assemble(
         .governed(mandate, records)
         .checking_funds()
         .screening()
+        .comparing_clocks()
         .reading_vetoes(Arc::new(VetoReader::open(&common.data_dir)?))
         .claiming(common.claims.clone().map(|it| it as _))
         .trusting(trust(&parts.tls), passkeys);

@@ -205,6 +205,7 @@ impl Common {
         );
         tokio::spawn(wanted.run());
         tokio::spawn(self.assessor.clone().keep_indexing());
+        tokio::spawn(self.network.clocks().keep_reporting(self.mailbox.clone()));
         tokio::spawn(self.assessor.clone().keep_screening(self.pulse.clone()));
         if self.rules.get().settlement().attempts().is_some() {
             tokio::spawn(self.destinations.clone().run(self.pulse.clone()));

@@ -47,13 +47,7 @@ impl Network {
             roster: Arc::default(),
         };
         let client = parts.tls.client();
-        let clocks = PeerClocks::start(
-            clock,
-            parts.rules.clock_skew_ms(),
-            &client,
-            peers.clone(),
-            &shutdown.stopping(),
-        );
+        let clocks = PeerClocks::start(clock, &client, peers.clone(), &shutdown.stopping());
         let surroundings = Surroundings {
             rules: in_force.watch(),
             address: parts.advertised(),

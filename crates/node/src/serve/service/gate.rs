@@ -93,7 +93,7 @@ fn allowed(path: &str) -> Allowed {
             "Review" | "ListPayments" | "GetPayment" | "GetAddressBook" => Rights::Read,
             "GetAccountStatement" | "MatchRows" | "SearchPayments" | "ListRuns" => Rights::Read,
             "CreateRequests" | "ExtendRun" | "CancelRequests" => Rights::Request,
-            "AnswerRequests" | "ApproveUnlessDeclined" => Rights::Approve,
+            "AnswerRequests" | "ApproveUnlessDeclined" | "OverruleStops" => Rights::Approve,
             _ => Rights::Vote,
         },
         Some(("PolicyService", method)) => match method {
@@ -425,6 +425,7 @@ const METHODS: &[&str] = &[
     "CreateRequests",
     "AnswerRequests",
     "ApproveUnlessDeclined",
+    "OverruleStops",
     "ListPayments",
     "GetPayment",
     "GetAddressBook",

@@ -92,15 +92,7 @@ impl Api {
         if self.stopping.is_cancelled() {
             return Some(shutting_down());
         }
-        if !self.pulse.borrow().room {
-            return Some(ApiError::Rejected(no_room()));
-        }
-        let off = self.clocks.off()?;
-        Some(ApiError::Unavailable {
-            reason: "NODE_CLOCK_OFF",
-            why: format!("{off}. This node accepts votes again once its clock is correct"),
-            retry: Duration::from_secs(10),
-        })
+        (!self.pulse.borrow().room).then(|| ApiError::Rejected(no_room()))
     }
 }
 

@@ -136,7 +136,11 @@ async fn each_role_may_call_what_the_role_before_it_may_and_no_other_nodes_peopl
             "InvitePerson ActivatePerson RemovePerson EndSessions ListPeople FromALaterVersion",
             Operator,
         ),
-        ("Request", "AnswerRequests ApproveUnlessDeclined", Approver),
+        (
+            "Request",
+            "AnswerRequests ApproveUnlessDeclined OverruleStops",
+            Approver,
+        ),
         ("Request", "Status FromALaterVersion", Client),
         (
             "Vote",

@@ -9,7 +9,8 @@ use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::{AnswerResult, ItemError, RequestAct, RequestName, RequestState};
 use quorate_tls::Role;
 
-use super::say::{Call, is_settled, read_names, repeat, too_late};
+use super::say::{Call, read_names, repeat, too_late};
+use super::stops::unpublished;
 use crate::payments::facts::{Facts, Viewer};
 use crate::payments::item::refused_by_log;
 use crate::serve::service::name_of;
@@ -63,13 +64,13 @@ impl Call<'_> {
         };
         let before = viewer.look_up(&names, cancellation).await?;
         let all = Vec::from_iter(before.into_iter().filter_map(|it| it?.and_then(judge).ok()));
-        for verdict in self.say(all.clone()).await? {
+        for verdict in self.say(all).await? {
             // The state of the request explains a refusal by the log, below.
             if !matches!(verdict, Err(Reject::Request(_))) {
                 verdict?;
             }
         }
-        self.wait(all, is_settled).await?;
+        self.await_stops(&names).await?;
         let after = viewer.look_up(&names, |engine, name| {
             let request = engine.state().requested(&name.0)?.of_digest(&name.1)?;
             Some((
@@ -78,14 +79,17 @@ impl Call<'_> {
             ))
         });
         let after = after.await?;
-        viewer.catch_up().await?;
+        if after.iter().any(Option::is_none) {
+            viewer.catch_up().await?;
+        }
         let mut results = Vec::with_capacity(names.len());
         for ((tx_id, digest), open) in names.into_iter().zip(after) {
             let (facts, refusal) = match open {
-                Some((facts, said)) => (
-                    Some(facts),
-                    Some(said.and_then(judge).err().ok_or_else(repeat)?),
-                ),
+                Some((facts, said)) => {
+                    let waiting = || unpublished(&viewer.payment(&tx_id, facts.clone()));
+                    let refusal = said.and_then(judge).err().or_else(waiting);
+                    (Some(facts), Some(refusal.ok_or_else(repeat)?))
+                }
                 None => (viewer.ended(&tx_id, &digest).await?, None),
             };
             let payment = facts.map(|it| viewer.payment(&tx_id, it));

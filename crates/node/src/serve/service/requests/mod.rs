@@ -12,6 +12,7 @@ mod moved;
 pub(super) mod say;
 pub(super) mod search;
 mod statement;
+mod stops;
 
 use futures_util::{StreamExt as _, stream};
 use quorate_grpc::v1::request_service_server::RequestService;
@@ -129,6 +130,15 @@ impl RequestService for Api {
         Ok(Response::new(ApproveUnlessDeclinedResponse {
             results: answer.await?.results,
         }))
+    }
+
+    async fn overrule_stops(
+        &self,
+        request: Request<wire::OverruleStopsRequest>,
+    ) -> Result<Response<wire::OverruleStopsResponse>, Status> {
+        let call = say::Call::new(self, &request);
+        let results = call.overrule(request.into_inner().overrules).await?;
+        Ok(Response::new(wire::OverruleStopsResponse { results }))
     }
 
     async fn cancel_requests(

@@ -22,6 +22,7 @@ use quorate_tls::PeerInfo;
 use tokio::time::Instant;
 
 use super::check_count;
+use super::stops::{KEPT, unpublished};
 use crate::monitoring::notify::{Kind, Notice};
 use crate::payments::assess::{Purpose, Row, assess};
 use crate::payments::facts::{Facts, Viewer, answer_of};
@@ -42,7 +43,9 @@ pub(in crate::serve::service) struct Call<'a> {
     is_session: bool,
     /// The number of the passkey whose assertion was verified, and what it has approved by id.
     signed: Option<(u64, BTreeMap<String, Approved>)>,
-    until: Instant,
+    pub(super) until: Instant,
+    /// The ids of the stops that an approval overrules, by the id of the request.
+    pub(super) overruled: BTreeMap<String, Vec<u64>>,
     /// Whether an approval leaves a request that this trustee has declined as it is.
     pub(super) keeps_declines: bool,
 }
@@ -79,25 +82,24 @@ pub(in crate::serve::service) async fn challenged(
     wanted: &CreateChallengeRequest,
 ) -> Result<Vec<Approved>, ApiError> {
     let (names, viewer) = (read_names(&wanted.requests)?, Viewer::new(&api.assessor)?);
-    let expiries = viewer.look_up(&names, |engine, (tx_id, digest)| {
-        Some(
-            engine
-                .state()
-                .requested(tx_id)?
-                .of_digest(digest)?
-                .expires_ms,
-        )
+    let found = viewer.look_up(&names, |engine, (tx_id, digest)| {
+        let request = engine.state().requested(tx_id)?.of_digest(digest)?;
+        Some((request.expires_ms, engine.stop_ids(tx_id, request)))
     });
     let overruled = BTreeSet::from_iter(wanted.overruled.iter().map(String::as_str));
-    let each = names.iter().zip(expiries.await?).zip(&wanted.requests).map(
-        |(((tx_id, digest), expires_ms), name)| Approved {
-            shown: name.shown.clone().map(|it| it.reasons),
+    let each = names.iter().zip(found.await?).zip(&wanted.requests);
+    let each = each.map(|(((tx_id, digest), found), name)| {
+        let (expires_ms, stop_ids) = found.unwrap_or_default();
+        let overrules = overruled.contains(tx_id.as_str());
+        Approved {
+            shown: name.shown.clone().map(|shown| shown.reasons),
             tx_id: tx_id.to_string(),
             digest: hex::encode(digest),
-            expires_ms: expires_ms.unwrap_or(0),
-            overrules: overruled.contains(tx_id.as_str()),
-        },
-    );
+            expires_ms,
+            overrules,
+            stop_ids: if overrules { stop_ids } else { Vec::new() },
+        }
+    });
     Ok(each.collect())
 }
 
@@ -107,11 +109,12 @@ async fn refusals(
     items: Vec<Item>,
     shown: &[Option<&ShownWarnings>],
 ) -> Result<Vec<Option<ItemError>>, ApiError> {
-    let veto = |engine: &Engine, it: &Item| {
-        engine.last_veto(
-            &it.tx_id,
-            engine.state().requested(&it.tx_id)?.of_value(&it.value)?,
-        )
+    let veto = |engine: &Engine, item: &Item| {
+        let request = engine
+            .state()
+            .requested(&item.tx_id)?
+            .of_value(&item.value)?;
+        engine.stop_ids(&item.tx_id, request).pop()
     };
     let before = viewer.look_up(&items, veto).await?;
     let (mut rows, purpose) = match shown.iter().any(Option::is_some) {
@@ -176,6 +179,7 @@ impl<'a> Call<'a> {
             signed: None,
             until: Instant::now() + deadline(request.metadata()),
             keeps_declines: false,
+            overruled: BTreeMap::new(),
         }
     }
 
@@ -199,6 +203,10 @@ impl<'a> Call<'a> {
             requests: all.iter().map(name).collect(),
             reason: String::new(),
         };
+        for approved in &all {
+            self.overruled
+                .insert(approved.tx_id.clone(), approved.stop_ids.clone());
+        }
         self.signed = Some((
             passkey,
             all.into_iter().map(|it| (it.tx_id.clone(), it)).collect(),
@@ -212,7 +220,12 @@ impl<'a> Call<'a> {
         all: Vec<RequestBody>,
     ) -> Result<Vec<Result<Accepted, Reject>>, ApiError> {
         let api = self.api;
-        api.not_now().map_or(Ok(()), Err)?;
+        if all
+            .iter()
+            .any(|said| matches!(said.act, RequestAct::Request | RequestAct::Approve))
+        {
+            api.not_now().map_or(Ok(()), Err)?;
+        }
         let caller = Caller {
             name: name_of(self.client.as_ref()),
             serial: self
@@ -221,6 +234,7 @@ impl<'a> Call<'a> {
                 .map(|it| it.serial.as_bytes().to_vec())
                 .unwrap_or_default(),
             keeps_decline: self.keeps_declines,
+            overrules: Vec::new(),
             passkey: self.signed.as_ref().map_or(0, |it| it.0),
         };
         let mut acts = Vec::with_capacity(all.len());
@@ -237,6 +251,12 @@ impl<'a> Call<'a> {
             }
             let mut caller = caller.clone();
             caller.keeps_decline |= self.signed(&said.tx_id).is_some_and(|it| !it.overrules);
+            caller.overrules.extend(
+                self.overruled
+                    .get(said.tx_id.as_str())
+                    .into_iter()
+                    .flatten(),
+            );
             acts.push(OperatorAct::Request(said, caller));
         }
         let verdicts = api.mailbox.operate(&api.next_request, acts);
@@ -286,7 +306,8 @@ impl<'a> Call<'a> {
             items.push(read.map_err(|error| refused(at, &error.message))?);
         }
         check_distinct("items", items.iter().map(|it| &it.tx_id))?;
-        let (maker, now_ms) = (name_of(self.client.as_ref()), self.api.clock.wall_ms());
+        let maker = name_of(self.client.as_ref());
+        let now_ms = self.api.clocks.likely_wall_ms();
         run.map_or(Ok(()), |it| self.api.runs.check(&maker, it))?;
         let mut expires_ms = run.unwrap_or(now_ms + lifetime_ms);
         let mut new = Vec::new();
@@ -369,11 +390,12 @@ impl<'a> Call<'a> {
     ) -> Result<AnswerRequestsResponse, ApiError> {
         let names = read_names(&request.requests)?;
         let (act, own) = (request.act(), &self.api.own);
-        let shown = match act {
-            RequestAct::Approve | RequestAct::Decline => act,
-            RequestAct::Withdraw => RequestAct::Unspecified,
-            _ => return Err(invalid("act", "must be APPROVE, DECLINE or WITHDRAW")),
-        };
+        if !matches!(
+            act,
+            RequestAct::Approve | RequestAct::Decline | RequestAct::Withdraw
+        ) {
+            return Err(invalid("act", "must be APPROVE, DECLINE or WITHDRAW"));
+        }
         check_memo(&request.reason).map_err(|why| invalid("reason", why))?;
         if act != RequestAct::Approve {
             self.api
@@ -408,7 +430,14 @@ impl<'a> Call<'a> {
                 is_submitted,
             ))
         });
-        let open = open.await?.into_iter().enumerate().filter_map(|(at, it)| {
+        let open = open.await?;
+        let is_stop = act != RequestAct::Approve;
+        if is_stop {
+            let unseen = names.iter().zip(&open).filter(|(_, open)| open.is_none());
+            let unseen = unseen.map(|(name, _)| name.clone()).collect();
+            self.stop_unseen(unseen, &request).await?;
+        }
+        let open = open.into_iter().enumerate().filter_map(|(at, it)| {
             let (item, expires_ms, is_approved, is_submitted) = it?;
             let has_effect = match act {
                 RequestAct::Approve => !is_approved,
@@ -447,33 +476,39 @@ impl<'a> Call<'a> {
                 all.push(said);
             }
         }
-        let ids: Vec<TxId> = all.iter().map(|it| it.tx_id.clone()).collect();
+        let mut ids = Vec::new();
         for (at, verdict) in places.into_iter().zip(self.say(all).await?) {
             match verdict {
-                Ok(Accepted::Done) | Err(Reject::Request(RequestError::Unknown(_))) => {}
+                Ok(Accepted::Done) => ids.push(names[at].0.clone()),
+                Err(Reject::Request(RequestError::Unknown(_))) => {}
                 Err(Reject::Request(error)) => {
                     outcomes[at].error = Some(refused_by_log("tx_id", &error, viewer.account()))
                 }
-                Err(Reject::Policy {
-                    reason:
-                        reason @ (reasons::POLICY_REFUSED
-                        | reasons::DECLINED
-                        | reasons::NOT_FAILED
-                        | reasons::OTHER_ACCOUNT),
-                    why,
-                }) => outcomes[at].error = Some(item_error("value", reason, why)),
+                Err(Reject::Policy { reason, why })
+                    if !matches!(reason, reasons::PAUSED | reasons::POLICY_UNUSABLE) =>
+                {
+                    outcomes[at].error = Some(item_error("value", reason, why))
+                }
                 Ok(Accepted::Held(hold)) => outcomes[at].hold = Some(*hold),
                 Err(reject) => return Err(reject.into()),
             }
         }
-        self.wait(ids, |engine, tx_id| !engine.is_answering(tx_id))
-            .await?;
+        match is_stop {
+            true => self.await_stops(&names).await?,
+            false => {
+                self.wait(ids, |engine, tx_id| !engine.is_answering(tx_id))
+                    .await?
+            }
+        }
         let after = viewer.look_up(&names, |engine, (tx_id, digest)| {
             let request = engine.state().requested(tx_id)?.of_digest(digest)?;
             Some(Facts::of_request(engine, tx_id, request))
         });
         let after = after.await?;
-        viewer.catch_up().await?;
+        // Only ended requests need the replica, which falls behind on a full disk.
+        if !is_stop || after.iter().any(Option::is_none) {
+            viewer.catch_up().await?;
+        }
         let mut results = Vec::with_capacity(names.len());
         for (((tx_id, digest), facts), outcome) in names.into_iter().zip(after).zip(outcomes) {
             let AnswerResult {
@@ -498,7 +533,7 @@ impl<'a> Call<'a> {
                 });
                 continue;
             };
-            let is_shown = answer_of(&request, own) == shown || !held.is_empty();
+            let is_shown = is_stop || answer_of(&request, own) == act || !held.is_empty();
             let is_late = act != RequestAct::Approve && facts.is_decided();
             let was_in_time = match act {
                 RequestAct::Approve => is_shown && (!request.closed || facts.is_decided()),
@@ -535,11 +570,15 @@ impl<'a> Call<'a> {
                     Status::Submitted => {
                         ". If it must not be paid, ask your operator at once to give it up"
                     }
+                    Status::Cancelled | Status::Expired if is_stop => KEPT,
                     _ => "",
                 };
                 let mut late = too_late(&tx_id, &payment.status);
                 late.message += &format!(", so this answer changes nothing{advice}");
                 error = Some(late);
+            }
+            if is_stop {
+                error = error.or_else(|| unpublished(&payment));
             }
             results.push(AnswerResult {
                 payment: Some(payment),

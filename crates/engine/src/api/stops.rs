@@ -1,0 +1,185 @@
+//! What the journal keeps of declines and withdrawals.
+//!
+//! A *stop* is one caller's decline, withdrawal or cancellation. Only that caller or an overrule ends
+//! it. A *veto* is wider: after any stop, and after a doubt of the node itself, the trustee approves
+//! only while a person does.
+
+use quorate_protocol::wire::{RequestAct, Stop};
+
+use super::{Approver, Consent, is_program};
+
+/// The memo of a withdrawal that no caller has asked for. After a lost disk, it tells the node that
+/// no colleague has stopped the request. It is in replicated logs, so it must not change.
+pub const NODE_WITHDRAWAL: &str = "by the node";
+
+/// A caller's stop.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct KeptStop {
+    #[prost(message, required, tag = "1")]
+    pub(crate) stop: Stop,
+    /// The approval that has ended it. A pause or a revocation brings the stop back, because that
+    /// approval may have come from a thief.
+    #[prost(message, optional, tag = "2")]
+    pub(crate) ended_by: Option<Approver>,
+}
+
+/// The veto of a request that has ended. The journal stores it in protobuf's encoding. The default
+/// is a withdrawal by an unknown caller.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Veto {
+    /// Who had declined. Only releases before 0.3.0 write it.
+    #[prost(string, optional, tag = "1")]
+    pub(crate) old_decliner: Option<String>,
+    #[prost(string, tag = "2")]
+    pub(crate) old_reason: String,
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) stops: Vec<Stop>,
+    #[prost(string, optional, tag = "4")]
+    pub(crate) doubt: Option<String>,
+}
+
+/// Whether a stop also covers later requests for the same id and value. A callback is asked about
+/// each new request, and a cancellation only ends its own.
+fn lasts(stop: &Stop) -> bool {
+    !is_program(&stop.caller) && stop.act() != RequestAct::Cancel
+}
+
+/// The stop that a release before 0.3.0 has stored. It did not record who had withdrawn.
+fn old_stop(decliner: Option<String>, reason: String) -> Stop {
+    match decliner {
+        Some(caller) => Stop {
+            id: 1,
+            caller,
+            act: RequestAct::Decline.into(),
+            reason,
+        },
+        None => Stop {
+            id: 1,
+            act: RequestAct::Withdraw.into(),
+            ..Stop::default()
+        },
+    }
+}
+
+impl Consent {
+    /// Converts the veto that a release before 0.3.0 has stored.
+    pub(crate) fn upgrade(&mut self) {
+        let decliner = self.old_decliner.take();
+        let reason = std::mem::take(&mut self.old_reason);
+        if !std::mem::take(&mut self.old_veto) {
+            return;
+        }
+        if decliner.is_some() || self.doubt.is_none() {
+            let mut approvers = self.approvers.iter();
+            self.stops.push(KeptStop {
+                stop: old_stop(decliner, reason),
+                ended_by: approvers
+                    .find(|approver| !is_program(&approver.name))
+                    .cloned(),
+            });
+        }
+    }
+
+    /// The stops that nobody has ended. While there is one, the request has no approvers.
+    pub(crate) fn standing_stops(&self) -> impl DoubleEndedIterator<Item = &Stop> {
+        let standing = self.stops.iter().filter(|kept| kept.ended_by.is_none());
+        standing.map(|kept| &kept.stop)
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.standing_stops().next().is_some()
+    }
+
+    /// The latest standing stop with this act.
+    pub(crate) fn latest_stop(&self, act: RequestAct) -> Option<&Stop> {
+        self.standing_stops().rfind(|stop| stop.act() == act)
+    }
+
+    pub(crate) fn is_vetoed(&self) -> bool {
+        !self.stops.is_empty() || self.doubt.is_some()
+    }
+
+    pub(crate) fn has_person(&self) -> bool {
+        self.approvers
+            .iter()
+            .any(|approver| !is_program(&approver.name))
+    }
+
+    /// Whether there is a veto, and no person has approved since.
+    pub(crate) fn needs_person(&self) -> bool {
+        self.is_vetoed() && !self.has_person()
+    }
+
+    /// Adds a stop, which drops all approvals and replaces the same caller's earlier stop.
+    pub(crate) fn add_stop(&mut self, mut stop: Stop) {
+        // An overrule names ids, so a new id keeps a repeated overrule from ending a later stop.
+        let last_id = self.stops.iter().map(|kept| kept.stop.id).max();
+        stop.id = stop.id.max(last_id.unwrap_or(0).saturating_add(1));
+        self.stops
+            .retain(|kept| kept.stop.caller != stop.caller || lasts(&kept.stop) != lasts(&stop));
+        self.stops.push(KeptStop {
+            stop,
+            ended_by: None,
+        });
+        self.approvers = Vec::new();
+        self.overruled = false;
+    }
+
+    /// Lets an approval end the standing stops that `ends` selects.
+    pub(crate) fn end_stops(&mut self, by: &Approver, ends: impl Fn(&Stop) -> bool) {
+        for kept in self.stops.iter_mut().filter(|kept| ends(&kept.stop)) {
+            kept.ended_by.get_or_insert_with(|| by.clone());
+        }
+    }
+
+    /// Brings back the stops that were ended by an approval which `is_void` selects.
+    pub(crate) fn revive_stops(&mut self, is_void: impl Fn(&Approver) -> bool) {
+        for kept in &mut self.stops {
+            kept.ended_by.take_if(|approver| is_void(approver));
+        }
+        if self.is_stopped() {
+            self.approvers = Vec::new();
+        }
+    }
+
+    /// Sets a veto that any person's approval ends.
+    pub(crate) fn leave_to_person(&mut self, doubt: &str) {
+        self.approvers = Vec::new();
+        self.overruled = false;
+        self.doubt = Some(doubt.to_owned());
+    }
+
+    /// Why the node has left the request to a person, until a person answers.
+    pub(crate) fn open_doubt(&self) -> Option<&str> {
+        if self.has_person() || self.is_stopped() {
+            return None;
+        }
+        self.doubt.as_deref()
+    }
+
+    /// What outlasts the request. Nothing does if the trustee has approved since the veto.
+    pub(crate) fn lasting_veto(&self) -> Option<Veto> {
+        if self.overruled && self.has_person() {
+            return None;
+        }
+        let stops = self.stops.iter().map(|kept| &kept.stop);
+        let stops = Vec::from_iter(stops.filter(|stop| lasts(stop)).cloned());
+        (!stops.is_empty() || self.doubt.is_some()).then(|| Veto {
+            stops,
+            doubt: self.doubt.clone(),
+            ..Veto::default()
+        })
+    }
+
+    /// Takes over the veto of an earlier request for the same id and value.
+    pub(crate) fn inherit(&mut self, veto: Veto) {
+        if let Some(doubt) = &veto.doubt {
+            self.leave_to_person(doubt);
+        } else if veto.stops.is_empty() {
+            self.add_stop(old_stop(veto.old_decliner, veto.old_reason));
+        }
+        for stop in veto.stops {
+            self.add_stop(stop);
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Holds the trustee's policy, and gives its rules what they depend on.
+
+use std::sync::Arc;
+
+use quorate_protocol::wire::PolicyRuling;
+use quorate_protocol::{TxId, Value};
+
+use super::Engine;
+use crate::api::{Consent, Effect, Mandate, Now, PolicyRecords, Ruled};
+use crate::policy::{Action, Case, Policy, Signal};
+
+impl Engine {
+    /// Sets the policy that the engine starts with, and loads its records from the journal.
+    #[must_use]
+    pub fn governed(mut self, mandate: Mandate, mut kept: PolicyRecords) -> Self {
+        let consents = kept.consents.values_mut().flat_map(|all| &mut all.each);
+        consents.for_each(Consent::upgrade);
+        self.gate.mandate = mandate;
+        self.gate.kept = kept;
+        self
+    }
+
+    /// The policy, whether it is enforced or only reports.
+    pub fn policy(&self) -> Option<&Arc<Policy>> {
+        self.gate.mandate.policy.as_ref().ok()?.as_ref()
+    }
+
+    pub(crate) fn enforces(&self) -> bool {
+        self.policy().is_some_and(|policy| !policy.only_reports)
+    }
+
+    /// Whether the node needs a policy and has no valid one.
+    pub fn lacks_policy(&self) -> bool {
+        self.gate.mandate.policy.is_err()
+    }
+
+    /// What is unusual about a value.
+    pub fn signals(&self, action: &Action) -> Vec<Signal> {
+        self.with_case(0, action, None, |case| case.all_signals())
+    }
+
+    /// Gathers what a rule can depend on, and passes it to `rule`.
+    pub fn with_case<T>(
+        &self,
+        now_ms: u64,
+        action: &Action,
+        clients: Option<&[&str]>,
+        rule: impl FnOnce(&Case<'_>) -> T,
+    ) -> T {
+        let signals = &|it: &Action| self.gate.habits.signals(it, &self.gate.mandate.known);
+        rule(&Case {
+            action,
+            clients,
+            now_ms,
+            signals,
+        })
+    }
+
+    pub(crate) fn set_mandate(&mut self, now: Now, mandate: Mandate) {
+        let limits = |engine: &Self| engine.policy().map(|policy| policy.limits.clone());
+        let before = limits(self);
+        self.gate.mandate = mandate;
+        self.gate.screenings.repeat();
+        if before != limits(self) {
+            self.gate.counted = None;
+        }
+        self.reconsider(now);
+    }
+
+    pub(crate) fn report_ruling(
+        &mut self,
+        occasion: &'static str,
+        (tx_id, value): (&TxId, &Value),
+        client: String,
+        ruling: PolicyRuling,
+    ) {
+        let (tx_id, value) = (tx_id.clone(), value.clone());
+        self.out.push(Effect::Ruled(Box::new(Ruled {
+            tx_id,
+            value,
+            occasion,
+            client,
+            ruling,
+        })));
+    }
+}

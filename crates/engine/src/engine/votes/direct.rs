@@ -1,0 +1,137 @@
+//! Applies the trustee's policy to the votes that clients submit, and abstains in their place.
+
+use quorate_protocol::ballot::{Ballot, is_final};
+use quorate_protocol::{Choice, TxId};
+
+use super::clients::unavailable;
+use crate::api::{Now, Reject};
+use crate::engine::Engine;
+use crate::engine::gate::Deed;
+use crate::engine::local::Journal;
+use crate::policy::Verdict;
+
+/// How many refused votes are remembered, so that the node can abstain if their ballots start.
+const MOST_REFUSED: usize = 1_024;
+
+/// How soon an abstention that could not be signed is tried again.
+const RETRY_MS: u64 = 1_000;
+
+impl Engine {
+    /// Checks a vote that a client submits, whether the node or the client signs it.
+    pub(crate) fn admit_vote(
+        &mut self,
+        now: Now,
+        tx_id: &TxId,
+        choice: &Choice,
+        client: &str,
+    ) -> Result<(), Reject> {
+        let Some(value) = choice.value() else {
+            return Ok(());
+        };
+        self.check_replacing_vote(tx_id)?;
+        self.check_unstopped_vote(tx_id, value, client)
+            .inspect_err(|_| self.note_refused(tx_id))?;
+        let Some(policy) = self.policy().cloned() else {
+            return Ok(());
+        };
+        self.permit(Deed::Vote(tx_id, value))?;
+        let user_id = tx_id.user_id();
+        let owed = self
+            .owed_vote(&user_id)
+            .filter(|(it, _)| it.ballot == *tx_id);
+        if let Some(is_due) = owed.map(|(_, holding)| holding.is_none()) {
+            return match is_due && self.still_grants(now, &user_id) || policy.only_reports {
+                true => Ok(()),
+                false => Err(unavailable(
+                    "VOTE_NOT_DUE",
+                    "this request's vote is not due yet",
+                )),
+            };
+        }
+        let (asked, action) = ((tx_id, value), self.state.action(tx_id, value));
+        let ruling = self.with_case(now.wall_ms, &action, Some(&[client]), |it| {
+            policy.rule_direct(it)
+        });
+        let view = policy.view(ruling);
+        let refusal =
+            (view.enforced && *ruling.verdict == Verdict::Refuse).then(|| view.message.clone());
+        self.report_ruling("vote", asked, client.to_owned(), view);
+        let Some(why) = refusal else {
+            return Ok(());
+        };
+        self.note_refused(tx_id);
+        Err(Reject::Policy {
+            reason: "POLICY_REFUSED",
+            why,
+        })
+    }
+
+    fn note_refused(&mut self, tx_id: &TxId) {
+        self.gate.refused.truncate(MOST_REFUSED);
+        self.gate.refused.push_front(tx_id.clone());
+        self.touch(tx_id);
+    }
+
+    /// Abstains in a direct ballot that this node will not vote in, so that it is not marked silent.
+    /// An abstention is final, so the node first leaves half of the vote timeout for a correction.
+    /// Returns when to look again.
+    pub(crate) fn abstain(&mut self, now: Now, ballot: &Ballot) -> Option<u64> {
+        let has_voted = self.own_recorded(&ballot.tx_id).is_some();
+        if has_voted || ballot.requested.is_some() || ballot.roll_called {
+            return None;
+        }
+        let is_unverified = self
+            .verification(&ballot.tx_id)
+            .is_some_and(|it| it.problem().is_some());
+        let is_barred = match ballot.leading() {
+            // A node that only waits for its clock or its quarantine may still vote in time.
+            Some((value, _)) => matches!(
+                self.permit(Deed::Vote(&ballot.tx_id, value)),
+                Err(Reject::Policy { .. })
+            ),
+            None => self.paused().is_some() || self.lacks_policy(),
+        };
+        let was_refused = self.gate.refused.contains(&ballot.tx_id);
+        let may_refuse = self.enforces() || is_barred || is_unverified || was_refused;
+        if !may_refuse {
+            return None;
+        }
+        let (tx_id, deadline_ms) = (&ballot.tx_id, ballot.deadline_ms()?);
+        let local = self.locals.get(tx_id)?;
+        let is_free = self
+            .first_choice(tx_id)
+            .is_none_or(|it| it == Choice::Abstention);
+        let is_able =
+            self.is_in_service() && self.config.signs_votes && local.journal == Journal::Known;
+        if !is_free || !is_able || local.is_voting() || now.wall_ms >= deadline_ms {
+            return None;
+        }
+        let wait_ms =
+            (deadline_ms - ballot.rules.vote_timeout_ms() / 2).saturating_sub(now.wall_ms);
+        let is_correctable = ballot.is_open() || is_unverified && !is_final(ballot.state);
+        let wait_ms = if is_correctable { wait_ms } else { 0 };
+        let wait_ms = wait_ms.max(local.abstain_mono.saturating_sub(now.mono_ms));
+        if wait_ms > 0 {
+            return Some(now.mono_ms + wait_ms);
+        }
+        let refusal = self
+            .policy()
+            .zip(ballot.leading())
+            .and_then(|(policy, (value, _))| {
+                let action = self.state.action(tx_id, value);
+                let ruling =
+                    self.with_case(now.wall_ms, &action, None, |it| policy.rule_direct(it));
+                (*ruling.verdict == Verdict::Refuse).then(|| (value, policy.view(ruling)))
+            });
+        match refusal {
+            Some((value, ruling)) => {
+                self.report_ruling("vote", (tx_id, value), String::new(), ruling)
+            }
+            None if is_barred || is_unverified || was_refused => {}
+            None => return None,
+        }
+        self.local(now, tx_id).abstain_mono = now.mono_ms + RETRY_MS;
+        self.begin_vote(now, tx_id, Choice::Abstention, None).ok()?;
+        Some(now.mono_ms + RETRY_MS)
+    }
+}
