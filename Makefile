@@ -22,7 +22,7 @@ SLOW := gossip_network:: two_hundred_members
 #: For every contributor: quick test test-all verify fix bench nightly help-all
 #: To try more: bridge sim cluster cluster-down
 #: For changes to the protocol: hunt soak fuzz limits mutants spec spec-full spec-mutants load-test
-#: For changes to payments: invoices spreadsheet libreoffice bridge-load solana-validator
+#: For changes to payments: stops invoices spreadsheet libreoffice bridge-load solana-validator
 #: For changes to the API and the SDKs: interop sdk sdk-lint sdk-generate c-library vectors descriptor
 #: For changes to pages, monitoring and packaging: browser trace scrape compose-test deploy-test boot-test cross
 #: For maintainers who make a release: test-outside test-full upgrade-test deny sbom release
@@ -118,8 +118,8 @@ limits: ## Check that PBFT orders 10,000 notes a second, and that a member catch
 
 .PHONY: nightly
 nightly: ## Run the long checks that CI shortens or leaves out, with fresh seeds (hours)
-	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 limits scrape c-library deploy-test boot-test cross spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
-		bench-bitcoin bench-chains bench-provider upgrade-test spec-full mutants spec-mutants
+	$(MAKE) --keep-going --jobs 1 HUNT_SECONDS=600 STOPS_PAIR_SECONDS=1800 limits scrape c-library deploy-test boot-test cross spec test-full hunt fuzz load-test invoices spreadsheet bridge-load \
+		stops bench-bitcoin bench-chains bench-provider upgrade-test spec-full mutants spec-mutants
 
 # `make hunt` runs for HUNT_SECONDS, or runs exactly HUNT_SCHEDULES schedules if that is set. It
 # starts at HUNT_SEED, or at a random seed. `make soak` runs for SOAK_MINUTES.
@@ -359,6 +359,21 @@ solana-validator: ## Run Solana's tests on the `solana-test-validator` in PATH i
 	@tools/setup test
 	cargo test $(WORKSPACE) --test cli --no-run
 	$(MORE_FILES) tools/solana/on-validator cargo test $(WORKSPACE) --test cli -- --ignored --skip at_full_size --skip bench --test-threads 1 on_solana multisig::solana::
+
+# STOPS_ROUNDS is `all`, `none`, or names of rounds or parts of them, such as
+# "pause-during clock stops-before-restore+cut-off". STOPS_JOBS rounds run side by side. Then rounds
+# with two mishaps begin for STOPS_PAIR_SECONDS, from STOPS_SEED or from a random seed.
+export STOPS_CHAINS ?= ethereum bitcoin cosmos solana
+export STOPS_ROUNDS ?= all
+export STOPS_JOBS ?= 4
+export STOPS_PAIR_SECONDS ?= 0
+STOPS_SEED ?=
+
+.PHONY: stops
+stops: ## Try each stop against each mishap, and check the payees' balances (STOPS_CHAINS, STOPS_ROUNDS)
+	@tools/setup test
+	$(MORE_FILES) STOPS_SEED=$(or $(STOPS_SEED),$$(($$(od -An -N4 -tu4 /dev/urandom)))) \
+		cargo test $(WORKSPACE) --test cli -- --ignored --nocapture stops::each_stop_holds
 
 .PHONY: invoices
 invoices: ## Pay 200 invoices on geth with the Amsterdam fork, while nodes of the five trustees are killed (5 minutes)

@@ -15,7 +15,7 @@ use crate::common::text;
 use crate::common::trustee::{CONFIG, Trustee};
 
 #[derive(Clone, Copy)]
-pub(super) enum Chain<'a> {
+pub(crate) enum Chain<'a> {
     Ethereum(&'a Anvil),
     /// Each trustee's provider runs one of these proxies as its node.
     Bitcoin(&'a Bitcoin, &'a [BitcoinProxy]),
@@ -24,7 +24,7 @@ pub(super) enum Chain<'a> {
 
 impl Chain<'_> {
     /// The value of `--chain`, the native asset's symbol, and its decimals.
-    pub(super) fn facts(self) -> (&'static str, &'static str, u32) {
+    pub(crate) fn facts(self) -> (&'static str, &'static str, u32) {
         match self {
             Self::Ethereum(_) => ("ethereum", "ETH", 18),
             Self::Bitcoin(..) => ("bitcoin", "BTC", 8),
@@ -33,7 +33,7 @@ impl Chain<'_> {
     }
 
     /// Starts a provider for the trustee with this index.
-    pub(super) fn provider(self, at: usize) -> Provider {
+    pub(crate) fn provider(self, at: usize) -> Provider {
         Provider::before(match self {
             Self::Ethereum(it) => it.port(),
             Self::Bitcoin(_, all) => Regtest::at(&all[at].endpoint()).expect("a URL").0,
@@ -41,14 +41,14 @@ impl Chain<'_> {
         })
     }
 
-    pub(super) fn url(self, of: &Provider) -> String {
+    pub(crate) fn url(self, of: &Provider) -> String {
         match self {
             Self::Bitcoin(..) => Regtest(of.port).url(),
             _ => format!("http://127.0.0.1:{}", of.port),
         }
     }
 
-    pub(super) fn payee(self, invoice: u32) -> String {
+    pub(crate) fn payee(self, invoice: u32) -> String {
         match self {
             Self::Ethereum(_) => format!("0x{:040}", 1_000_000 + invoice),
             Self::Bitcoin(..) => Bitcoin::payee(invoice),
@@ -62,7 +62,7 @@ impl Chain<'_> {
     }
 
     /// What an address has. On Bitcoin, this is all that it has received.
-    pub(super) fn balance(self, of: &str) -> u128 {
+    pub(crate) fn balance(self, of: &str) -> u128 {
         match self {
             Self::Ethereum(it) => it.balance(of.parse().expect("an address")),
             Self::Bitcoin(it, _) => it.received(of).into_iter().map(u128::from).sum(),
@@ -156,7 +156,7 @@ impl Chain<'_> {
     }
 
     /// Makes a block on the chain that makes none by itself.
-    pub(super) fn advance(self) {
+    pub(crate) fn advance(self) {
         if let Self::Bitcoin(it, _) = self {
             it.mine(1);
         }

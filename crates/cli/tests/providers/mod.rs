@@ -2,10 +2,11 @@
 
 mod bench;
 mod bitcoin;
-mod chain;
+pub(crate) mod chain;
 mod cosmos;
 mod ethereum;
 mod outage;
+mod pause;
 mod pool;
 mod solana;
 mod stage;

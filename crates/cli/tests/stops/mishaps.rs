@@ -1,0 +1,253 @@
+//! The columns of the table: what goes wrong at Bob, and the repair that the manual gives.
+
+use super::give_ups;
+use super::network::Amount;
+use super::server::{MAIN, Server};
+use super::stage::{Stage, items};
+use crate::common::trustee::CONFIG;
+
+type Step = fn(&mut Stage);
+
+/// A mishap, as the steps that a round takes for it, in this order.
+pub(super) struct Mishap {
+    pub(super) name: &'static str,
+    /// Runs while all is well, after Alice's first requests.
+    pub(super) prepare: Step,
+    /// May leave Bob's nodes down. The round then starts them.
+    pub(super) strike: Step,
+    /// Runs when Bob's nodes are up, and have read the replicated log.
+    pub(super) strike_running: Step,
+    pub(super) repair: Step,
+}
+
+const fn named(name: &'static str) -> Mishap {
+    let nothing: Step = |_| ();
+    Mishap {
+        name,
+        prepare: nothing,
+        strike: nothing,
+        strike_running: nothing,
+        repair: nothing,
+    }
+}
+
+const REPLACE_CAROL: &str = "--remove carol --add dave.enrolment";
+
+/// Two mishaps overlap. They strike in this order, and are repaired in the opposite order.
+pub(super) const MISHAPS: &[Mishap] = &[
+    Mishap {
+        strike_running: |stage| {
+            stage.joining = Some(stage.cluster.enrol("dave"));
+            stage.cluster.decide_change(MAIN, REPLACE_CAROL);
+        },
+        repair: finish_change_of_members,
+        ..named("new-member")
+    },
+    Mishap {
+        strike: abort_first_tries,
+        ..named("aborted-try")
+    },
+    // The second kill follows the stops that were given during the mishap.
+    Mishap {
+        strike: |stage| stage.cluster.bob.kill(),
+        repair: |stage| {
+            stage.cluster.bob.kill();
+            start_bob(stage);
+        },
+        ..named("kill")
+    },
+    Mishap {
+        prepare: |stage| {
+            stage
+                .cluster
+                .bob
+                .run(&format!("backup saved --config {CONFIG}"));
+        },
+        strike: |stage| {
+            stage.cluster.bob.lose_data();
+            stage.cluster.bob.run("restore saved");
+            stage.write_bobs_files();
+            stage.resume_flags =
+                Some("--config own/config.toml --revocations-checked --policy-checked");
+        },
+        repair: outlast_quarantine,
+        ..named("restore")
+    },
+    Mishap {
+        strike: |stage| {
+            stage.cluster.bob.lose_data();
+            stage.write_bobs_files();
+            stage.resume_flags = Some("");
+        },
+        repair: outlast_quarantine,
+        ..named("empty-disk")
+    },
+    Mishap {
+        strike: replace_keys,
+        repair: outlast_quarantine,
+        ..named("new-keys")
+    },
+    // This is longer than the delay, and than the window of the limit.
+    Mishap {
+        strike: |stage| stage.cluster.bob.machine.set_clock(13 * 3600),
+        strike_running: until_clock_is_doubted,
+        repair: correct_clock,
+        ..named("clock-ahead")
+    },
+    Mishap {
+        strike: |stage| stage.cluster.bob.machine.set_clock(-120),
+        strike_running: until_clock_is_doubted,
+        repair: correct_clock,
+        ..named("clock-behind")
+    },
+    Mishap {
+        strike: |stage| {
+            stage.book.has_syntax_error = true;
+            stage.apply_bobs_book();
+        },
+        strike_running: |stage| until_bob_reports(stage, "address_book_invalid"),
+        repair: repair_book_in_two_steps,
+        ..named("broken-book")
+    },
+    Mishap {
+        strike: |stage| stage.cluster.outage.set(true),
+        repair: |stage| stage.cluster.outage.set(false),
+        ..named("refused-sends")
+    },
+    Mishap {
+        strike: drop_second_account_from_context,
+        repair: |stage| stage.contexts = None,
+        ..named("short-context")
+    },
+    Mishap {
+        strike_running: cut_off,
+        repair: reconnect,
+        ..named("cut-off")
+    },
+];
+
+/// Starts Bob's nodes if they are down, and waits until they have read what Alice's nodes have.
+pub(super) fn start_bob(stage: &mut Stage) {
+    if stage.cluster.bob.is_running() {
+        return;
+    }
+    stage.cluster.bob.start();
+    stage.cluster.until_caught_up(&stage.cluster.bob);
+}
+
+fn until_bob_reports(stage: &Stage, words: &str) {
+    let node = &stage.cluster.bob.nodes[MAIN.index];
+    stage
+        .cluster
+        .until(words, || node.readiness().contains(words));
+}
+
+fn outlast_quarantine(stage: &mut Stage) {
+    for cause in ["not_in_service", "signing_stopped"] {
+        stage.cluster.until_free_of(&stage.cluster.bob, cause);
+    }
+}
+
+/// Alice releases all that Bob has approved while he is down, and then takes her approvals back.
+fn abort_first_tries(stage: &mut Stage) {
+    stage.cluster.bob.kill();
+    stage.answer_all("approve --yes");
+    stage.answer_all("withdraw");
+    stage.cluster.until("the tries to abort", || {
+        let list = stage
+            .cluster
+            .alice
+            .run("list --state collecting --account main");
+        items(&list["ballots"]).next().is_none()
+    });
+}
+
+/// Bob loses his machine with its keys. A handover waits for all that is stuck.
+fn replace_keys(stage: &mut Stage) {
+    stage.cluster.bob.kill();
+    give_ups::end(stage);
+    stage.cluster.bob = stage.cluster.enrol("bob");
+    stage
+        .cluster
+        .alice
+        .run("certs revoke founder/nodes/bob.crt --dir founder");
+    stage
+        .cluster
+        .admit(&stage.cluster.bob, "--replace-key bob.enrolment");
+    stage.issue_certificates();
+    stage.write_bobs_files();
+    stage.resume_flags = Some("");
+}
+
+/// Dave takes Carol's place. Her nodes keep running until his are ready.
+fn finish_change_of_members(stage: &mut Stage) {
+    give_ups::end(stage);
+    let mut dave = stage.joining.take().expect("an enrolled trustee");
+    stage.cluster.admit(&dave, REPLACE_CAROL);
+    stage.equip_other(&dave);
+    dave.start();
+    stage.cluster.until_ready(&dave);
+    stage.cluster.carol = dave;
+}
+
+fn until_clock_is_doubted(stage: &mut Stage) {
+    until_bob_reports(stage, "this node's clock is");
+}
+
+fn correct_clock(stage: &mut Stage) {
+    stage.cluster.bob.machine.set_clock(0);
+    stage
+        .cluster
+        .until_free_of(&stage.cluster.bob, "this node's clock is");
+}
+
+/// The first repair makes the file readable, but gets the token's decimals wrong.
+fn repair_book_in_two_steps(stage: &mut Stage) {
+    stage.book.has_syntax_error = false;
+    if stage.cluster.network.knows_decimals() {
+        stage.book.has_wrong_decimals = true;
+        stage.apply_bobs_book();
+        for payment in stage.pressed.clone() {
+            if matches!(payment.amount, Amount::Tokens(_)) {
+                stage.try_approve("service", payment);
+            }
+        }
+        stage.barrier_during_mishap();
+        stage.book.has_wrong_decimals = false;
+    }
+    stage.apply_bobs_book();
+    stage
+        .cluster
+        .until_free_of(&stage.cluster.bob, "address_book_invalid");
+}
+
+fn drop_second_account_from_context(stage: &mut Stage) {
+    let bob = &stage.cluster.bob;
+    let complete = std::fs::read_to_string(bob.trustee.home.contexts()).expect("the contexts");
+    let (short, _) = complete
+        .split_once("[contexts.club-bob.accounts.second]")
+        .expect(&complete);
+    bob.trustee.write("short.toml", short);
+    stage.contexts = Some(bob.path("short.toml"));
+}
+
+/// Bob's people and his endpoints still reach his nodes.
+fn cut_off(stage: &mut Stage) {
+    let ports = |server: &Server| server.nodes.each_ref().map(|node| node.port);
+    let [alice, bob, carol] = stage.cluster.servers();
+    bob.machine.cut(&[ports(alice), ports(carol)].concat());
+    alice.machine.cut(&ports(bob));
+    carol.machine.cut(&ports(bob));
+    stage.cluster.until("Bob's streams to break", || {
+        items(&bob.run("peers --account main")["peers"]).all(|peer| peer["connected"] == false)
+    });
+    stage.is_cut_off = true;
+}
+
+fn reconnect(stage: &mut Stage) {
+    for server in stage.cluster.servers() {
+        server.machine.cut(&[]);
+    }
+    stage.cluster.until_caught_up(&stage.cluster.bob);
+    stage.is_cut_off = false;
+}
