@@ -42,6 +42,7 @@ func TestCluster(t *testing.T) {
 	s := scenario{cluster, ctx, verifier}
 	t.Run("a node is killed", s.kill)
 	t.Run("a person and a callback approve a request", s.request)
+	t.Run("a repeated job does not overrule a colleague", s.overrule)
 	t.Run("a certificate is replaced", s.replace)
 	t.Run("mistakes fail without retries", s.mistakes)
 	t.Run("a call for another cluster is refused", s.otherCluster)
@@ -109,6 +110,32 @@ func (s scenario) kill(t *testing.T) {
 	require.ErrorIs(t, err, quorate.ErrSecondChoice)
 	_, err = two.SignVote(s.ctx, quorate.Abstain("new"), key, strings.Repeat("0", 64))
 	require.ErrorIs(t, err, quorate.ErrWrongCluster)
+}
+
+func (s scenario) overrule(t *testing.T) {
+	service := s.Client(t, "node2")
+	config := s.Config(t, "node2")
+	config.Cert = filepath.Join(s.Dir, "node2", "operator.crt")
+	config.Key = filepath.Join(s.Dir, "node2", "operator.key")
+	colleague, err := quorate.NewClient(config)
+	require.NoError(t, err)
+	defer colleague.Close()
+
+	payments, err := service.Request(s.ctx, 0, quorate.Number("payout", 901).Item(""))
+	require.NoError(t, err)
+	_, err = service.Approve(s.ctx, payments[0])
+	require.NoError(t, err)
+	seen, err := colleague.Decline(s.ctx, payments[0], "fraud")
+	require.NoError(t, err)
+	_, err = service.Approve(s.ctx, seen.Payment)
+	require.ErrorIs(t, err, quorate.ErrDeclined)
+	result, err := service.Overrule(s.ctx, seen.Payment)
+	require.NoError(t, err)
+	require.Equal(t, []string{"node2"}, result.Payment.ApprovedBy)
+	_, err = colleague.Decline(s.ctx, payments[0], "fraud")
+	require.NoError(t, err)
+	_, err = service.Overrule(s.ctx, seen.Payment)
+	require.ErrorIs(t, err, quorate.ErrDeclined)
 }
 
 func (s scenario) request(t *testing.T) {

@@ -65,12 +65,26 @@ func (c *Client) Approve(ctx context.Context, payment *pb.Payment) (*pb.AnswerRe
 	return c.answer(ctx, pb.RequestAct_REQUEST_ACT_APPROVE, payment, "")
 }
 
+// Overrule approves in spite of payment.Stops, which a person must have seen. Any other stop of a
+// colleague stays in force, and the call fails with [ErrDeclined].
+func (c *Client) Overrule(ctx context.Context, payment *pb.Payment) (*pb.AnswerResult, error) {
+	overrule := &pb.Overrule{Request: &pb.RequestName{TxId: payment.GetTxId(), Digest: payment.GetDigest()}}
+	for _, stop := range payment.GetStops() {
+		overrule.StopIds = append(overrule.StopIds, stop.GetId())
+	}
+	answer, err := call(ctx, c, c.requests.OverruleStops, &pb.OverruleStopsRequest{Overrules: []*pb.Overrule{overrule}})
+	if err != nil {
+		return nil, err
+	}
+	return onlyResult(answer.Results)
+}
+
 // Decline declines a request. The other trustees see the reason.
 func (c *Client) Decline(ctx context.Context, payment *pb.Payment, reason string) (*pb.AnswerResult, error) {
 	return c.answer(ctx, pb.RequestAct_REQUEST_ACT_DECLINE, payment, reason)
 }
 
-// Withdraw takes back this trustee's answer.
+// Withdraw takes back this trustee's approval, or the caller's own decline.
 func (c *Client) Withdraw(ctx context.Context, payment *pb.Payment) (*pb.AnswerResult, error) {
 	return c.answer(ctx, pb.RequestAct_REQUEST_ACT_WITHDRAW, payment, "")
 }
@@ -84,11 +98,15 @@ func (c *Client) answer(ctx context.Context, act pb.RequestAct, payment *pb.Paym
 	if err != nil {
 		return nil, err
 	}
-	if len(answer.Results) != 1 {
+	return onlyResult(answer.Results)
+}
+
+func onlyResult(results []*pb.AnswerResult) (*pb.AnswerResult, error) {
+	if len(results) != 1 {
 		return nil, &Error{Reason: ErrInternal, Message: "the node did not answer with one result"}
 	}
-	if refusal := answer.Results[0].Error; refusal != nil {
+	if refusal := results[0].Error; refusal != nil {
 		return nil, &Error{Reason: Reason(refusal.Reason), Message: refusal.Message}
 	}
-	return answer.Results[0], nil
+	return results[0], nil
 }

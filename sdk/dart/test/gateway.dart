@@ -86,6 +86,11 @@ Future<void> main() async {
     await refused('REVIEW_OUTDATED', ann.approve(review));
     await refused('DECLINED', ann.approve(await ann.review(payment)));
     expect((await ann.payments('doubtful')).single.isDeclined, true);
+    final seen = await ann.review(payment);
+    expect(seen.payment.stops.single.reason, 'Not ordered');
+    await connect().decline(payment, reason: 'Fraud');
+    await refused('DECLINED', ann.overrule(seen));
+    expect(await ann.overrule(await ann.review(payment)) is Approved, true);
   });
 
   await test("an approval that needs a passkey gives the payment's page", () async {

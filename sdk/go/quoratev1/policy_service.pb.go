@@ -430,7 +430,10 @@ type GetPolicyResponse struct {
 	// The trustees whose voting has changed lately.
 	Signals []*TrusteeSignal `protobuf:"bytes,8,rep,name=signals,proto3" json:"signals,omitempty"`
 	// What is valid in the policy, but may not be what its author wants.
-	Warnings      []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,9,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// All accounts of the trustee, beginning with this node's own. The list is empty if there is only
+	// one. Unlike GetAddressBook, this call also works while the address book has an error.
+	AccountNames  []string `protobuf:"bytes,10,rep,name=account_names,json=accountNames,proto3" json:"account_names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -524,6 +527,13 @@ func (x *GetPolicyResponse) GetSignals() []*TrusteeSignal {
 func (x *GetPolicyResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *GetPolicyResponse) GetAccountNames() []string {
+	if x != nil {
+		return x.AccountNames
 	}
 	return nil
 }
@@ -862,7 +872,9 @@ func (x *PauseRequest) GetReason() string {
 type PauseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If the trustee was paused already, this is the earlier pause.
-	Paused        *Paused `protobuf:"bytes,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	Paused *Paused `protobuf:"bytes,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	// What the node could not do, although it obeys the pause. It is empty if the pause is stored.
+	Warning       string `protobuf:"bytes,2,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -902,6 +914,13 @@ func (x *PauseResponse) GetPaused() *Paused {
 		return x.Paused
 	}
 	return nil
+}
+
+func (x *PauseResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 // The request has no fields.
@@ -987,6 +1006,272 @@ func (x *ResumeResponse) GetWasPaused() bool {
 	return false
 }
 
+// A request from before a restore or a lost disk.
+type HeldDeposit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The request's id.
+	TxId string `protobuf:"bytes,1,opt,name=tx_id,json=txId,proto3" json:"tx_id,omitempty"`
+	// The request's digest, which covers its id and its value.
+	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// What it pays, as in Payment.
+	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
+	// A human-readable reason why it cannot continue. It is empty if it can.
+	Obstacle      string `protobuf:"bytes,4,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HeldDeposit) Reset() {
+	*x = HeldDeposit{}
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HeldDeposit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HeldDeposit) ProtoMessage() {}
+
+func (x *HeldDeposit) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HeldDeposit.ProtoReflect.Descriptor instead.
+func (*HeldDeposit) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *HeldDeposit) GetTxId() string {
+	if x != nil {
+		return x.TxId
+	}
+	return ""
+}
+
+func (x *HeldDeposit) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *HeldDeposit) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *HeldDeposit) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+// The request has no fields.
+type ListHeldDepositsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListHeldDepositsRequest) Reset() {
+	*x = ListHeldDepositsRequest{}
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListHeldDepositsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListHeldDepositsRequest) ProtoMessage() {}
+
+func (x *ListHeldDepositsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListHeldDepositsRequest.ProtoReflect.Descriptor instead.
+func (*ListHeldDepositsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{16}
+}
+
+// What waits because of a loss. Each list has at most 2,000 entries.
+type ListHeldDepositsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The deposits that the node's own watchers have verified, and that have no known stop.
+	Deposits []*HeldDeposit `protobuf:"bytes,1,rep,name=deposits,proto3" json:"deposits,omitempty"`
+	// The other requests.
+	LeftOut []*HeldDeposit `protobuf:"bytes,2,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	// Whether a list was cut short.
+	HasMore       bool `protobuf:"varint,3,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListHeldDepositsResponse) Reset() {
+	*x = ListHeldDepositsResponse{}
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListHeldDepositsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListHeldDepositsResponse) ProtoMessage() {}
+
+func (x *ListHeldDepositsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListHeldDepositsResponse.ProtoReflect.Descriptor instead.
+func (*ListHeldDepositsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ListHeldDepositsResponse) GetDeposits() []*HeldDeposit {
+	if x != nil {
+		return x.Deposits
+	}
+	return nil
+}
+
+func (x *ListHeldDepositsResponse) GetLeftOut() []*HeldDeposit {
+	if x != nil {
+		return x.LeftOut
+	}
+	return nil
+}
+
+func (x *ListHeldDepositsResponse) GetHasMore() bool {
+	if x != nil {
+		return x.HasMore
+	}
+	return false
+}
+
+// The deposits that an operator has reviewed.
+type ContinueDepositsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 2,000 digests from ListHeldDepositsResponse.deposits.
+	Digests       [][]byte `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ContinueDepositsRequest) Reset() {
+	*x = ContinueDepositsRequest{}
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ContinueDepositsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ContinueDepositsRequest) ProtoMessage() {}
+
+func (x *ContinueDepositsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ContinueDepositsRequest.ProtoReflect.Descriptor instead.
+func (*ContinueDepositsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ContinueDepositsRequest) GetDigests() [][]byte {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
+// The deposits that continue.
+type ContinueDepositsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Their ids. A deposit is missing here if the node would no longer list it.
+	TxIds         []string `protobuf:"bytes,1,rep,name=tx_ids,json=txIds,proto3" json:"tx_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ContinueDepositsResponse) Reset() {
+	*x = ContinueDepositsResponse{}
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ContinueDepositsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ContinueDepositsResponse) ProtoMessage() {}
+
+func (x *ContinueDepositsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_policy_service_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ContinueDepositsResponse.ProtoReflect.Descriptor instead.
+func (*ContinueDepositsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_policy_service_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ContinueDepositsResponse) GetTxIds() []string {
+	if x != nil {
+		return x.TxIds
+	}
+	return nil
+}
+
 var File_quorate_v1_policy_service_proto protoreflect.FileDescriptor
 
 const file_quorate_v1_policy_service_proto_rawDesc = "" +
@@ -1013,7 +1298,7 @@ const file_quorate_v1_policy_service_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\"\x12\n" +
-	"\x10GetPolicyRequest\"\xec\x02\n" +
+	"\x10GetPolicyRequest\"\x91\x03\n" +
 	"\x11GetPolicyResponse\x12*\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x16.quorate.v1.PolicyModeR\x04mode\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12 \n" +
@@ -1023,7 +1308,9 @@ const file_quorate_v1_policy_service_proto_rawDesc = "" +
 	"\x06limits\x18\x06 \x03(\v2\x14.quorate.v1.LimitUseR\x06limits\x124\n" +
 	"\bprograms\x18\a \x03(\v2\x18.quorate.v1.ProgramStateR\bprograms\x123\n" +
 	"\asignals\x18\b \x03(\v2\x19.quorate.v1.TrusteeSignalR\asignals\x12\x1a\n" +
-	"\bwarnings\x18\t \x03(\tR\bwarnings\"\x17\n" +
+	"\bwarnings\x18\t \x03(\tR\bwarnings\x12#\n" +
+	"\raccount_names\x18\n" +
+	" \x03(\tR\faccountNames\"\x17\n" +
 	"\x15DescribePolicyRequest\"\xb2\x01\n" +
 	"\x16DescribePolicyResponse\x120\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1a.quorate.v1.PolicySentenceR\x05rules\x122\n" +
@@ -1042,25 +1329,42 @@ const file_quorate_v1_policy_service_proto_rawDesc = "" +
 	"\askipped\x18\x03 \x03(\tR\askipped\x12\x16\n" +
 	"\x06limits\x18\x04 \x03(\tR\x06limits\"&\n" +
 	"\fPauseRequest\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\";\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\"U\n" +
 	"\rPauseResponse\x12*\n" +
-	"\x06paused\x18\x01 \x01(\v2\x12.quorate.v1.PausedR\x06paused\"\x0f\n" +
+	"\x06paused\x18\x01 \x01(\v2\x12.quorate.v1.PausedR\x06paused\x12\x18\n" +
+	"\awarning\x18\x02 \x01(\tR\awarning\"\x0f\n" +
 	"\rResumeRequest\"/\n" +
 	"\x0eResumeResponse\x12\x1d\n" +
 	"\n" +
-	"was_paused\x18\x01 \x01(\bR\twasPaused*t\n" +
+	"was_paused\x18\x01 \x01(\bR\twasPaused\"x\n" +
+	"\vHeldDeposit\x12\x13\n" +
+	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\x12 \n" +
+	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x1a\n" +
+	"\bobstacle\x18\x04 \x01(\tR\bobstacle\"\x19\n" +
+	"\x17ListHeldDepositsRequest\"\x9e\x01\n" +
+	"\x18ListHeldDepositsResponse\x123\n" +
+	"\bdeposits\x18\x01 \x03(\v2\x17.quorate.v1.HeldDepositR\bdeposits\x122\n" +
+	"\bleft_out\x18\x02 \x03(\v2\x17.quorate.v1.HeldDepositR\aleftOut\x12\x19\n" +
+	"\bhas_more\x18\x03 \x01(\bR\ahasMore\"3\n" +
+	"\x17ContinueDepositsRequest\x12\x18\n" +
+	"\adigests\x18\x01 \x03(\fR\adigests\"1\n" +
+	"\x18ContinueDepositsResponse\x12\x15\n" +
+	"\x06tx_ids\x18\x01 \x03(\tR\x05txIds*t\n" +
 	"\n" +
 	"PolicyMode\x12\x1b\n" +
 	"\x17POLICY_MODE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13POLICY_MODE_ENFORCE\x10\x01\x12\x16\n" +
 	"\x12POLICY_MODE_REPORT\x10\x02\x12\x18\n" +
-	"\x14POLICY_MODE_UNUSABLE\x10\x032\x87\x03\n" +
+	"\x14POLICY_MODE_UNUSABLE\x10\x032\xc5\x04\n" +
 	"\rPolicyService\x12H\n" +
 	"\tGetPolicy\x12\x1c.quorate.v1.GetPolicyRequest\x1a\x1d.quorate.v1.GetPolicyResponse\x12W\n" +
 	"\x0eDescribePolicy\x12!.quorate.v1.DescribePolicyRequest\x1a\".quorate.v1.DescribePolicyResponse\x12T\n" +
 	"\rExplainPolicy\x12 .quorate.v1.ExplainPolicyRequest\x1a!.quorate.v1.ExplainPolicyResponse\x12<\n" +
 	"\x05Pause\x12\x18.quorate.v1.PauseRequest\x1a\x19.quorate.v1.PauseResponse\x12?\n" +
-	"\x06Resume\x12\x19.quorate.v1.ResumeRequest\x1a\x1a.quorate.v1.ResumeResponseB\x9a\x01\n" +
+	"\x06Resume\x12\x19.quorate.v1.ResumeRequest\x1a\x1a.quorate.v1.ResumeResponse\x12]\n" +
+	"\x10ListHeldDeposits\x12#.quorate.v1.ListHeldDepositsRequest\x1a$.quorate.v1.ListHeldDepositsResponse\x12]\n" +
+	"\x10ContinueDeposits\x12#.quorate.v1.ContinueDepositsRequest\x1a$.quorate.v1.ContinueDepositsResponseB\x9a\x01\n" +
 	"\x0ecom.quorate.v1B\x12PolicyServiceProtoP\x01Z+github.com/quorate/quorate/sdk/go/quoratev1\xa2\x02\x03QXX\xaa\x02\n" +
 	"Quorate.V1\xca\x02\n" +
 	"Quorate\\V1\xe2\x02\x16Quorate\\V1\\GPBMetadata\xea\x02\vQuorate::V1b\x06proto3"
@@ -1078,27 +1382,32 @@ func file_quorate_v1_policy_service_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_policy_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_quorate_v1_policy_service_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_quorate_v1_policy_service_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_quorate_v1_policy_service_proto_goTypes = []any{
-	(PolicyMode)(0),                // 0: quorate.v1.PolicyMode
-	(*Paused)(nil),                 // 1: quorate.v1.Paused
-	(*LimitUse)(nil),               // 2: quorate.v1.LimitUse
-	(*ProgramState)(nil),           // 3: quorate.v1.ProgramState
-	(*TrusteeSignal)(nil),          // 4: quorate.v1.TrusteeSignal
-	(*GetPolicyRequest)(nil),       // 5: quorate.v1.GetPolicyRequest
-	(*GetPolicyResponse)(nil),      // 6: quorate.v1.GetPolicyResponse
-	(*DescribePolicyRequest)(nil),  // 7: quorate.v1.DescribePolicyRequest
-	(*DescribePolicyResponse)(nil), // 8: quorate.v1.DescribePolicyResponse
-	(*PolicySentence)(nil),         // 9: quorate.v1.PolicySentence
-	(*ExplainPolicyRequest)(nil),   // 10: quorate.v1.ExplainPolicyRequest
-	(*ExplainPolicyResponse)(nil),  // 11: quorate.v1.ExplainPolicyResponse
-	(*PauseRequest)(nil),           // 12: quorate.v1.PauseRequest
-	(*PauseResponse)(nil),          // 13: quorate.v1.PauseResponse
-	(*ResumeRequest)(nil),          // 14: quorate.v1.ResumeRequest
-	(*ResumeResponse)(nil),         // 15: quorate.v1.ResumeResponse
-	(*RequestItem)(nil),            // 16: quorate.v1.RequestItem
-	(*Payment)(nil),                // 17: quorate.v1.Payment
-	(*PolicyRuling)(nil),           // 18: quorate.v1.PolicyRuling
+	(PolicyMode)(0),                  // 0: quorate.v1.PolicyMode
+	(*Paused)(nil),                   // 1: quorate.v1.Paused
+	(*LimitUse)(nil),                 // 2: quorate.v1.LimitUse
+	(*ProgramState)(nil),             // 3: quorate.v1.ProgramState
+	(*TrusteeSignal)(nil),            // 4: quorate.v1.TrusteeSignal
+	(*GetPolicyRequest)(nil),         // 5: quorate.v1.GetPolicyRequest
+	(*GetPolicyResponse)(nil),        // 6: quorate.v1.GetPolicyResponse
+	(*DescribePolicyRequest)(nil),    // 7: quorate.v1.DescribePolicyRequest
+	(*DescribePolicyResponse)(nil),   // 8: quorate.v1.DescribePolicyResponse
+	(*PolicySentence)(nil),           // 9: quorate.v1.PolicySentence
+	(*ExplainPolicyRequest)(nil),     // 10: quorate.v1.ExplainPolicyRequest
+	(*ExplainPolicyResponse)(nil),    // 11: quorate.v1.ExplainPolicyResponse
+	(*PauseRequest)(nil),             // 12: quorate.v1.PauseRequest
+	(*PauseResponse)(nil),            // 13: quorate.v1.PauseResponse
+	(*ResumeRequest)(nil),            // 14: quorate.v1.ResumeRequest
+	(*ResumeResponse)(nil),           // 15: quorate.v1.ResumeResponse
+	(*HeldDeposit)(nil),              // 16: quorate.v1.HeldDeposit
+	(*ListHeldDepositsRequest)(nil),  // 17: quorate.v1.ListHeldDepositsRequest
+	(*ListHeldDepositsResponse)(nil), // 18: quorate.v1.ListHeldDepositsResponse
+	(*ContinueDepositsRequest)(nil),  // 19: quorate.v1.ContinueDepositsRequest
+	(*ContinueDepositsResponse)(nil), // 20: quorate.v1.ContinueDepositsResponse
+	(*RequestItem)(nil),              // 21: quorate.v1.RequestItem
+	(*Payment)(nil),                  // 22: quorate.v1.Payment
+	(*PolicyRuling)(nil),             // 23: quorate.v1.PolicyRuling
 }
 var file_quorate_v1_policy_service_proto_depIdxs = []int32{
 	0,  // 0: quorate.v1.GetPolicyResponse.mode:type_name -> quorate.v1.PolicyMode
@@ -1109,25 +1418,31 @@ var file_quorate_v1_policy_service_proto_depIdxs = []int32{
 	9,  // 5: quorate.v1.DescribePolicyResponse.rules:type_name -> quorate.v1.PolicySentence
 	9,  // 6: quorate.v1.DescribePolicyResponse.limits:type_name -> quorate.v1.PolicySentence
 	9,  // 7: quorate.v1.DescribePolicyResponse.others:type_name -> quorate.v1.PolicySentence
-	16, // 8: quorate.v1.ExplainPolicyRequest.item:type_name -> quorate.v1.RequestItem
-	17, // 9: quorate.v1.ExplainPolicyResponse.payment:type_name -> quorate.v1.Payment
-	18, // 10: quorate.v1.ExplainPolicyResponse.direct_vote:type_name -> quorate.v1.PolicyRuling
+	21, // 8: quorate.v1.ExplainPolicyRequest.item:type_name -> quorate.v1.RequestItem
+	22, // 9: quorate.v1.ExplainPolicyResponse.payment:type_name -> quorate.v1.Payment
+	23, // 10: quorate.v1.ExplainPolicyResponse.direct_vote:type_name -> quorate.v1.PolicyRuling
 	1,  // 11: quorate.v1.PauseResponse.paused:type_name -> quorate.v1.Paused
-	5,  // 12: quorate.v1.PolicyService.GetPolicy:input_type -> quorate.v1.GetPolicyRequest
-	7,  // 13: quorate.v1.PolicyService.DescribePolicy:input_type -> quorate.v1.DescribePolicyRequest
-	10, // 14: quorate.v1.PolicyService.ExplainPolicy:input_type -> quorate.v1.ExplainPolicyRequest
-	12, // 15: quorate.v1.PolicyService.Pause:input_type -> quorate.v1.PauseRequest
-	14, // 16: quorate.v1.PolicyService.Resume:input_type -> quorate.v1.ResumeRequest
-	6,  // 17: quorate.v1.PolicyService.GetPolicy:output_type -> quorate.v1.GetPolicyResponse
-	8,  // 18: quorate.v1.PolicyService.DescribePolicy:output_type -> quorate.v1.DescribePolicyResponse
-	11, // 19: quorate.v1.PolicyService.ExplainPolicy:output_type -> quorate.v1.ExplainPolicyResponse
-	13, // 20: quorate.v1.PolicyService.Pause:output_type -> quorate.v1.PauseResponse
-	15, // 21: quorate.v1.PolicyService.Resume:output_type -> quorate.v1.ResumeResponse
-	17, // [17:22] is the sub-list for method output_type
-	12, // [12:17] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	16, // 12: quorate.v1.ListHeldDepositsResponse.deposits:type_name -> quorate.v1.HeldDeposit
+	16, // 13: quorate.v1.ListHeldDepositsResponse.left_out:type_name -> quorate.v1.HeldDeposit
+	5,  // 14: quorate.v1.PolicyService.GetPolicy:input_type -> quorate.v1.GetPolicyRequest
+	7,  // 15: quorate.v1.PolicyService.DescribePolicy:input_type -> quorate.v1.DescribePolicyRequest
+	10, // 16: quorate.v1.PolicyService.ExplainPolicy:input_type -> quorate.v1.ExplainPolicyRequest
+	12, // 17: quorate.v1.PolicyService.Pause:input_type -> quorate.v1.PauseRequest
+	14, // 18: quorate.v1.PolicyService.Resume:input_type -> quorate.v1.ResumeRequest
+	17, // 19: quorate.v1.PolicyService.ListHeldDeposits:input_type -> quorate.v1.ListHeldDepositsRequest
+	19, // 20: quorate.v1.PolicyService.ContinueDeposits:input_type -> quorate.v1.ContinueDepositsRequest
+	6,  // 21: quorate.v1.PolicyService.GetPolicy:output_type -> quorate.v1.GetPolicyResponse
+	8,  // 22: quorate.v1.PolicyService.DescribePolicy:output_type -> quorate.v1.DescribePolicyResponse
+	11, // 23: quorate.v1.PolicyService.ExplainPolicy:output_type -> quorate.v1.ExplainPolicyResponse
+	13, // 24: quorate.v1.PolicyService.Pause:output_type -> quorate.v1.PauseResponse
+	15, // 25: quorate.v1.PolicyService.Resume:output_type -> quorate.v1.ResumeResponse
+	18, // 26: quorate.v1.PolicyService.ListHeldDeposits:output_type -> quorate.v1.ListHeldDepositsResponse
+	20, // 27: quorate.v1.PolicyService.ContinueDeposits:output_type -> quorate.v1.ContinueDepositsResponse
+	21, // [21:28] is the sub-list for method output_type
+	14, // [14:21] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_policy_service_proto_init() }
@@ -1142,7 +1457,7 @@ func file_quorate_v1_policy_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_policy_service_proto_rawDesc), len(file_quorate_v1_policy_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   15,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,11 +22,13 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	PolicyService_GetPolicy_FullMethodName      = "/quorate.v1.PolicyService/GetPolicy"
-	PolicyService_DescribePolicy_FullMethodName = "/quorate.v1.PolicyService/DescribePolicy"
-	PolicyService_ExplainPolicy_FullMethodName  = "/quorate.v1.PolicyService/ExplainPolicy"
-	PolicyService_Pause_FullMethodName          = "/quorate.v1.PolicyService/Pause"
-	PolicyService_Resume_FullMethodName         = "/quorate.v1.PolicyService/Resume"
+	PolicyService_GetPolicy_FullMethodName        = "/quorate.v1.PolicyService/GetPolicy"
+	PolicyService_DescribePolicy_FullMethodName   = "/quorate.v1.PolicyService/DescribePolicy"
+	PolicyService_ExplainPolicy_FullMethodName    = "/quorate.v1.PolicyService/ExplainPolicy"
+	PolicyService_Pause_FullMethodName            = "/quorate.v1.PolicyService/Pause"
+	PolicyService_Resume_FullMethodName           = "/quorate.v1.PolicyService/Resume"
+	PolicyService_ListHeldDeposits_FullMethodName = "/quorate.v1.PolicyService/ListHeldDeposits"
+	PolicyService_ContinueDeposits_FullMethodName = "/quorate.v1.PolicyService/ContinueDeposits"
 )
 
 // PolicyServiceClient is the client API for PolicyService service.
@@ -46,6 +48,12 @@ type PolicyServiceClient interface {
 	Pause(ctx context.Context, in *PauseRequest, opts ...grpc.CallOption) (*PauseResponse, error)
 	// Ends a pause. The caller must be an operator.
 	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*ResumeResponse, error)
+	// Lists the requests that wait for a person because the node was restored or has lost its disk.
+	// The caller must be an operator.
+	ListHeldDeposits(ctx context.Context, in *ListHeldDepositsRequest, opts ...grpc.CallOption) (*ListHeldDepositsResponse, error)
+	// Lets the watchers approve listed deposits again, as far as the policy allows. It ends no stop.
+	// The caller must be an operator.
+	ContinueDeposits(ctx context.Context, in *ContinueDepositsRequest, opts ...grpc.CallOption) (*ContinueDepositsResponse, error)
 }
 
 type policyServiceClient struct {
@@ -106,6 +114,26 @@ func (c *policyServiceClient) Resume(ctx context.Context, in *ResumeRequest, opt
 	return out, nil
 }
 
+func (c *policyServiceClient) ListHeldDeposits(ctx context.Context, in *ListHeldDepositsRequest, opts ...grpc.CallOption) (*ListHeldDepositsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListHeldDepositsResponse)
+	err := c.cc.Invoke(ctx, PolicyService_ListHeldDeposits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *policyServiceClient) ContinueDeposits(ctx context.Context, in *ContinueDepositsRequest, opts ...grpc.CallOption) (*ContinueDepositsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ContinueDepositsResponse)
+	err := c.cc.Invoke(ctx, PolicyService_ContinueDeposits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PolicyServiceServer is the server API for PolicyService service.
 // All implementations must embed UnimplementedPolicyServiceServer
 // for forward compatibility.
@@ -123,6 +151,12 @@ type PolicyServiceServer interface {
 	Pause(context.Context, *PauseRequest) (*PauseResponse, error)
 	// Ends a pause. The caller must be an operator.
 	Resume(context.Context, *ResumeRequest) (*ResumeResponse, error)
+	// Lists the requests that wait for a person because the node was restored or has lost its disk.
+	// The caller must be an operator.
+	ListHeldDeposits(context.Context, *ListHeldDepositsRequest) (*ListHeldDepositsResponse, error)
+	// Lets the watchers approve listed deposits again, as far as the policy allows. It ends no stop.
+	// The caller must be an operator.
+	ContinueDeposits(context.Context, *ContinueDepositsRequest) (*ContinueDepositsResponse, error)
 	mustEmbedUnimplementedPolicyServiceServer()
 }
 
@@ -147,6 +181,12 @@ func (UnimplementedPolicyServiceServer) Pause(context.Context, *PauseRequest) (*
 }
 func (UnimplementedPolicyServiceServer) Resume(context.Context, *ResumeRequest) (*ResumeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Resume not implemented")
+}
+func (UnimplementedPolicyServiceServer) ListHeldDeposits(context.Context, *ListHeldDepositsRequest) (*ListHeldDepositsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListHeldDeposits not implemented")
+}
+func (UnimplementedPolicyServiceServer) ContinueDeposits(context.Context, *ContinueDepositsRequest) (*ContinueDepositsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ContinueDeposits not implemented")
 }
 func (UnimplementedPolicyServiceServer) mustEmbedUnimplementedPolicyServiceServer() {}
 func (UnimplementedPolicyServiceServer) testEmbeddedByValue()                       {}
@@ -259,6 +299,42 @@ func _PolicyService_Resume_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PolicyService_ListHeldDeposits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListHeldDepositsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PolicyServiceServer).ListHeldDeposits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PolicyService_ListHeldDeposits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PolicyServiceServer).ListHeldDeposits(ctx, req.(*ListHeldDepositsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _PolicyService_ContinueDeposits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ContinueDepositsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PolicyServiceServer).ContinueDeposits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PolicyService_ContinueDeposits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PolicyServiceServer).ContinueDeposits(ctx, req.(*ContinueDepositsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // PolicyService_ServiceDesc is the grpc.ServiceDesc for PolicyService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -285,6 +361,14 @@ var PolicyService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Resume",
 			Handler:    _PolicyService_Resume_Handler,
+		},
+		{
+			MethodName: "ListHeldDeposits",
+			Handler:    _PolicyService_ListHeldDeposits_Handler,
+		},
+		{
+			MethodName: "ContinueDeposits",
+			Handler:    _PolicyService_ContinueDeposits_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -903,9 +903,14 @@ type Payment struct {
 	Replaceable bool `protobuf:"varint,46,opt,name=replaceable,proto3" json:"replaceable,omitempty"`
 	// True from release 0.3.0 on. An older node sets neither replaceable, nor the mentions of warnings
 	// and rulings, nor uncounted_people.
-	StatesFacts   bool `protobuf:"varint,47,opt,name=states_facts,json=statesFacts,proto3" json:"states_facts,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	StatesFacts bool `protobuf:"varint,47,opt,name=states_facts,json=statesFacts,proto3" json:"states_facts,omitempty"`
+	// The stops of this trustee's callers that are in force for an undecided request, oldest first.
+	Stops []*Stop `protobuf:"bytes,48,rep,name=stops,proto3" json:"stops,omitempty"`
+	// Whether this node obeys those stops, but the replicated log does not show them yet. The other
+	// trustees may not have heard of them, and the other fields may be out of date.
+	StopUnpublished bool `protobuf:"varint,49,opt,name=stop_unpublished,json=stopUnpublished,proto3" json:"stop_unpublished,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Payment) Reset() {
@@ -1267,6 +1272,240 @@ func (x *Payment) GetStatesFacts() bool {
 	return false
 }
 
+func (x *Payment) GetStops() []*Stop {
+	if x != nil {
+		return x.Stops
+	}
+	return nil
+}
+
+func (x *Payment) GetStopUnpublished() bool {
+	if x != nil {
+		return x.StopUnpublished
+	}
+	return false
+}
+
+// One caller's decline, withdrawal or cancellation. Callers who share a TLS certificate count as one.
+type Stop struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Identifies the stop within its request. A caller who stops the request again gets a new id.
+	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The name of the person, TLS certificate or program. It is empty if the node has lost the name.
+	Caller string `protobuf:"bytes,2,opt,name=caller,proto3" json:"caller,omitempty"`
+	// DECLINE, WITHDRAW or CANCEL.
+	Act RequestAct `protobuf:"varint,3,opt,name=act,proto3,enum=quorate.v1.RequestAct" json:"act,omitempty"`
+	// The reason of a decline.
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Stop) Reset() {
+	*x = Stop{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Stop) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Stop) ProtoMessage() {}
+
+func (x *Stop) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Stop.ProtoReflect.Descriptor instead.
+func (*Stop) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Stop) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Stop) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
+func (x *Stop) GetAct() RequestAct {
+	if x != nil {
+		return x.Act
+	}
+	return RequestAct_REQUEST_ACT_UNSPECIFIED
+}
+
+func (x *Stop) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+// An approval by somebody who has seen the stops of colleagues.
+type Overrule struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The request.
+	Request *RequestName `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	// The ids of the stops that the caller has seen in Payment.stops.
+	StopIds       []uint64 `protobuf:"varint,2,rep,packed,name=stop_ids,json=stopIds,proto3" json:"stop_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Overrule) Reset() {
+	*x = Overrule{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Overrule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Overrule) ProtoMessage() {}
+
+func (x *Overrule) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Overrule.ProtoReflect.Descriptor instead.
+func (*Overrule) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Overrule) GetRequest() *RequestName {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *Overrule) GetStopIds() []uint64 {
+	if x != nil {
+		return x.StopIds
+	}
+	return nil
+}
+
+// The requests to approve in spite of their stops.
+type OverruleStopsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Each must have a different tx_id.
+	Overrules     []*Overrule `protobuf:"bytes,1,rep,name=overrules,proto3" json:"overrules,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OverruleStopsRequest) Reset() {
+	*x = OverruleStopsRequest{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OverruleStopsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OverruleStopsRequest) ProtoMessage() {}
+
+func (x *OverruleStopsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OverruleStopsRequest.ProtoReflect.Descriptor instead.
+func (*OverruleStopsRequest) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *OverruleStopsRequest) GetOverrules() []*Overrule {
+	if x != nil {
+		return x.Overrules
+	}
+	return nil
+}
+
+// What has become of the overrules.
+type OverruleStopsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One result for each request, in the same order.
+	Results       []*AnswerResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OverruleStopsResponse) Reset() {
+	*x = OverruleStopsResponse{}
+	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OverruleStopsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OverruleStopsResponse) ProtoMessage() {}
+
+func (x *OverruleStopsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OverruleStopsResponse.ProtoReflect.Descriptor instead.
+func (*OverruleStopsResponse) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *OverruleStopsResponse) GetResults() []*AnswerResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 // Money that leaves the account. All fields but call are as in Payment.
 type Movement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1291,7 +1530,7 @@ type Movement struct {
 
 func (x *Movement) Reset() {
 	*x = Movement{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[6]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1303,7 +1542,7 @@ func (x *Movement) String() string {
 func (*Movement) ProtoMessage() {}
 
 func (x *Movement) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[6]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1316,7 +1555,7 @@ func (x *Movement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Movement.ProtoReflect.Descriptor instead.
 func (*Movement) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Movement) GetCall() uint32 {
@@ -1400,7 +1639,7 @@ type CallReview struct {
 
 func (x *CallReview) Reset() {
 	*x = CallReview{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[7]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1412,7 +1651,7 @@ func (x *CallReview) String() string {
 func (*CallReview) ProtoMessage() {}
 
 func (x *CallReview) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[7]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1425,7 +1664,7 @@ func (x *CallReview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallReview.ProtoReflect.Descriptor instead.
 func (*CallReview) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CallReview) GetNumber() uint32 {
@@ -1513,7 +1752,7 @@ type CallLine struct {
 
 func (x *CallLine) Reset() {
 	*x = CallLine{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1764,7 @@ func (x *CallLine) String() string {
 func (*CallLine) ProtoMessage() {}
 
 func (x *CallLine) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[8]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1777,7 @@ func (x *CallLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallLine.ProtoReflect.Descriptor instead.
 func (*CallLine) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CallLine) GetDepth() uint32 {
@@ -1575,7 +1814,7 @@ type Effects struct {
 
 func (x *Effects) Reset() {
 	*x = Effects{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1826,7 @@ func (x *Effects) String() string {
 func (*Effects) ProtoMessage() {}
 
 func (x *Effects) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[9]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1839,7 @@ func (x *Effects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Effects.ProtoReflect.Descriptor instead.
 func (*Effects) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Effects) GetChanges() []*AccountChange {
@@ -1640,7 +1879,7 @@ type AccountChange struct {
 
 func (x *AccountChange) Reset() {
 	*x = AccountChange{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1891,7 @@ func (x *AccountChange) String() string {
 func (*AccountChange) ProtoMessage() {}
 
 func (x *AccountChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[10]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1904,7 @@ func (x *AccountChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountChange.ProtoReflect.Descriptor instead.
 func (*AccountChange) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AccountChange) GetAsset() string {
@@ -1738,7 +1977,7 @@ type PolicyRuling struct {
 
 func (x *PolicyRuling) Reset() {
 	*x = PolicyRuling{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +1989,7 @@ func (x *PolicyRuling) String() string {
 func (*PolicyRuling) ProtoMessage() {}
 
 func (x *PolicyRuling) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[11]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +2002,7 @@ func (x *PolicyRuling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRuling.ProtoReflect.Descriptor instead.
 func (*PolicyRuling) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PolicyRuling) GetResult() string {
@@ -1821,7 +2060,7 @@ type DueVote struct {
 
 func (x *DueVote) Reset() {
 	*x = DueVote{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1833,7 +2072,7 @@ func (x *DueVote) String() string {
 func (*DueVote) ProtoMessage() {}
 
 func (x *DueVote) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[12]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1846,7 +2085,7 @@ func (x *DueVote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DueVote.ProtoReflect.Descriptor instead.
 func (*DueVote) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DueVote) GetTxId() string {
@@ -1878,7 +2117,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1890,7 +2129,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[13]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1903,7 +2142,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{13}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Warning) GetReason() string {
@@ -1957,7 +2196,7 @@ type Mention struct {
 
 func (x *Mention) Reset() {
 	*x = Mention{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2208,7 @@ func (x *Mention) String() string {
 func (*Mention) ProtoMessage() {}
 
 func (x *Mention) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[14]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2221,7 @@ func (x *Mention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mention.ProtoReflect.Descriptor instead.
 func (*Mention) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{14}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Mention) GetStart() uint32 {
@@ -2184,7 +2423,7 @@ type PaymentLookup struct {
 
 func (x *PaymentLookup) Reset() {
 	*x = PaymentLookup{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2196,7 +2435,7 @@ func (x *PaymentLookup) String() string {
 func (*PaymentLookup) ProtoMessage() {}
 
 func (x *PaymentLookup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[15]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2209,7 +2448,7 @@ func (x *PaymentLookup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PaymentLookup.ProtoReflect.Descriptor instead.
 func (*PaymentLookup) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{15}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PaymentLookup) GetTxId() string {
@@ -2243,7 +2482,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2494,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[16]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2507,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{16}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ItemError) GetField() string {
@@ -2326,7 +2565,7 @@ type Total struct {
 
 func (x *Total) Reset() {
 	*x = Total{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2577,7 @@ func (x *Total) String() string {
 func (*Total) ProtoMessage() {}
 
 func (x *Total) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[17]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2590,7 @@ func (x *Total) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Total.ProtoReflect.Descriptor instead.
 func (*Total) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{17}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Total) GetAsset() string {
@@ -2425,7 +2664,7 @@ type LimitShare struct {
 
 func (x *LimitShare) Reset() {
 	*x = LimitShare{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2437,7 +2676,7 @@ func (x *LimitShare) String() string {
 func (*LimitShare) ProtoMessage() {}
 
 func (x *LimitShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[18]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2450,7 +2689,7 @@ func (x *LimitShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitShare.ProtoReflect.Descriptor instead.
 func (*LimitShare) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{18}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LimitShare) GetName() string {
@@ -2490,7 +2729,7 @@ type ReviewRequest struct {
 
 func (x *ReviewRequest) Reset() {
 	*x = ReviewRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2502,7 +2741,7 @@ func (x *ReviewRequest) String() string {
 func (*ReviewRequest) ProtoMessage() {}
 
 func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[19]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2515,7 +2754,7 @@ func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRequest.ProtoReflect.Descriptor instead.
 func (*ReviewRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{19}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReviewRequest) GetItems() []*RequestItem {
@@ -2556,7 +2795,7 @@ type ReviewResponse struct {
 
 func (x *ReviewResponse) Reset() {
 	*x = ReviewResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2568,7 +2807,7 @@ func (x *ReviewResponse) String() string {
 func (*ReviewResponse) ProtoMessage() {}
 
 func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[20]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2581,7 +2820,7 @@ func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewResponse.ProtoReflect.Descriptor instead.
 func (*ReviewResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{20}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReviewResponse) GetReviews() []*ItemReview {
@@ -2631,7 +2870,7 @@ type ItemReview struct {
 
 func (x *ItemReview) Reset() {
 	*x = ItemReview{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2643,7 +2882,7 @@ func (x *ItemReview) String() string {
 func (*ItemReview) ProtoMessage() {}
 
 func (x *ItemReview) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[21]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2656,7 +2895,7 @@ func (x *ItemReview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemReview.ProtoReflect.Descriptor instead.
 func (*ItemReview) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{21}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ItemReview) GetPayment() *Payment {
@@ -2700,7 +2939,7 @@ type MatchRowsRequest struct {
 
 func (x *MatchRowsRequest) Reset() {
 	*x = MatchRowsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2951,7 @@ func (x *MatchRowsRequest) String() string {
 func (*MatchRowsRequest) ProtoMessage() {}
 
 func (x *MatchRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[22]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2964,7 @@ func (x *MatchRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MatchRowsRequest.ProtoReflect.Descriptor instead.
 func (*MatchRowsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{22}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *MatchRowsRequest) GetIdPrefix() string {
@@ -2753,7 +2992,7 @@ type MatchRowsResponse struct {
 
 func (x *MatchRowsResponse) Reset() {
 	*x = MatchRowsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2765,7 +3004,7 @@ func (x *MatchRowsResponse) String() string {
 func (*MatchRowsResponse) ProtoMessage() {}
 
 func (x *MatchRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[23]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2778,7 +3017,7 @@ func (x *MatchRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MatchRowsResponse.ProtoReflect.Descriptor instead.
 func (*MatchRowsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MatchRowsResponse) GetMatches() []*RowMatch {
@@ -2805,7 +3044,7 @@ type RowMatch struct {
 
 func (x *RowMatch) Reset() {
 	*x = RowMatch{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2817,7 +3056,7 @@ func (x *RowMatch) String() string {
 func (*RowMatch) ProtoMessage() {}
 
 func (x *RowMatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[24]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2830,7 +3069,7 @@ func (x *RowMatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowMatch.ProtoReflect.Descriptor instead.
 func (*RowMatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RowMatch) GetTxId() string {
@@ -2867,7 +3106,7 @@ type CreateRequestsRequest struct {
 
 func (x *CreateRequestsRequest) Reset() {
 	*x = CreateRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2879,7 +3118,7 @@ func (x *CreateRequestsRequest) String() string {
 func (*CreateRequestsRequest) ProtoMessage() {}
 
 func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[25]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2892,7 +3131,7 @@ func (x *CreateRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CreateRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CreateRequestsRequest) GetItems() []*RequestItem {
@@ -2924,7 +3163,7 @@ type CreateRequestsResponse struct {
 
 func (x *CreateRequestsResponse) Reset() {
 	*x = CreateRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2936,7 +3175,7 @@ func (x *CreateRequestsResponse) String() string {
 func (*CreateRequestsResponse) ProtoMessage() {}
 
 func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[26]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2949,7 +3188,7 @@ func (x *CreateRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CreateRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CreateRequestsResponse) GetPayments() []*Payment {
@@ -2987,7 +3226,7 @@ type RunId struct {
 
 func (x *RunId) Reset() {
 	*x = RunId{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2999,7 +3238,7 @@ func (x *RunId) String() string {
 func (*RunId) ProtoMessage() {}
 
 func (x *RunId) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[27]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3012,7 +3251,7 @@ func (x *RunId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunId.ProtoReflect.Descriptor instead.
 func (*RunId) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RunId) GetRequestedBy() string {
@@ -3042,7 +3281,7 @@ type ExtendRunRequest struct {
 
 func (x *ExtendRunRequest) Reset() {
 	*x = ExtendRunRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3054,7 +3293,7 @@ func (x *ExtendRunRequest) String() string {
 func (*ExtendRunRequest) ProtoMessage() {}
 
 func (x *ExtendRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[28]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3067,7 +3306,7 @@ func (x *ExtendRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRunRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRunRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ExtendRunRequest) GetItems() []*RequestItem {
@@ -3095,7 +3334,7 @@ type ExtendRunResponse struct {
 
 func (x *ExtendRunResponse) Reset() {
 	*x = ExtendRunResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3107,7 +3346,7 @@ func (x *ExtendRunResponse) String() string {
 func (*ExtendRunResponse) ProtoMessage() {}
 
 func (x *ExtendRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[29]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3120,7 +3359,7 @@ func (x *ExtendRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRunResponse.ProtoReflect.Descriptor instead.
 func (*ExtendRunResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ExtendRunResponse) GetRequests() *CreateRequestsResponse {
@@ -3147,7 +3386,7 @@ type RequestName struct {
 
 func (x *RequestName) Reset() {
 	*x = RequestName{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3159,7 +3398,7 @@ func (x *RequestName) String() string {
 func (*RequestName) ProtoMessage() {}
 
 func (x *RequestName) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[30]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3172,7 +3411,7 @@ func (x *RequestName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestName.ProtoReflect.Descriptor instead.
 func (*RequestName) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RequestName) GetTxId() string {
@@ -3208,7 +3447,7 @@ type ShownWarnings struct {
 
 func (x *ShownWarnings) Reset() {
 	*x = ShownWarnings{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3220,7 +3459,7 @@ func (x *ShownWarnings) String() string {
 func (*ShownWarnings) ProtoMessage() {}
 
 func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[31]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3233,7 +3472,7 @@ func (x *ShownWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShownWarnings.ProtoReflect.Descriptor instead.
 func (*ShownWarnings) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ShownWarnings) GetReasons() []string {
@@ -3258,7 +3497,7 @@ type AnswerRequestsRequest struct {
 
 func (x *AnswerRequestsRequest) Reset() {
 	*x = AnswerRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3270,7 +3509,7 @@ func (x *AnswerRequestsRequest) String() string {
 func (*AnswerRequestsRequest) ProtoMessage() {}
 
 func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[32]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3283,7 +3522,7 @@ func (x *AnswerRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsRequest.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AnswerRequestsRequest) GetAct() RequestAct {
@@ -3319,7 +3558,7 @@ type AnswerRequestsResponse struct {
 
 func (x *AnswerRequestsResponse) Reset() {
 	*x = AnswerRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3331,7 +3570,7 @@ func (x *AnswerRequestsResponse) String() string {
 func (*AnswerRequestsResponse) ProtoMessage() {}
 
 func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[33]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3344,7 +3583,7 @@ func (x *AnswerRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerRequestsResponse.ProtoReflect.Descriptor instead.
 func (*AnswerRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AnswerRequestsResponse) GetResults() []*AnswerResult {
@@ -3365,7 +3604,7 @@ type ApproveUnlessDeclinedRequest struct {
 
 func (x *ApproveUnlessDeclinedRequest) Reset() {
 	*x = ApproveUnlessDeclinedRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3616,7 @@ func (x *ApproveUnlessDeclinedRequest) String() string {
 func (*ApproveUnlessDeclinedRequest) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[34]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3629,7 @@ func (x *ApproveUnlessDeclinedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedRequest.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ApproveUnlessDeclinedRequest) GetRequests() []*RequestName {
@@ -3411,7 +3650,7 @@ type ApproveUnlessDeclinedResponse struct {
 
 func (x *ApproveUnlessDeclinedResponse) Reset() {
 	*x = ApproveUnlessDeclinedResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3423,7 +3662,7 @@ func (x *ApproveUnlessDeclinedResponse) String() string {
 func (*ApproveUnlessDeclinedResponse) ProtoMessage() {}
 
 func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[35]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3436,7 +3675,7 @@ func (x *ApproveUnlessDeclinedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveUnlessDeclinedResponse.ProtoReflect.Descriptor instead.
 func (*ApproveUnlessDeclinedResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ApproveUnlessDeclinedResponse) GetResults() []*AnswerResult {
@@ -3457,7 +3696,7 @@ type CancelRequestsRequest struct {
 
 func (x *CancelRequestsRequest) Reset() {
 	*x = CancelRequestsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3469,7 +3708,7 @@ func (x *CancelRequestsRequest) String() string {
 func (*CancelRequestsRequest) ProtoMessage() {}
 
 func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[36]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3482,7 +3721,7 @@ func (x *CancelRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{36}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CancelRequestsRequest) GetRequests() []*RequestName {
@@ -3503,7 +3742,7 @@ type CancelRequestsResponse struct {
 
 func (x *CancelRequestsResponse) Reset() {
 	*x = CancelRequestsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3515,7 +3754,7 @@ func (x *CancelRequestsResponse) String() string {
 func (*CancelRequestsResponse) ProtoMessage() {}
 
 func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[37]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3528,7 +3767,7 @@ func (x *CancelRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequestsResponse.ProtoReflect.Descriptor instead.
 func (*CancelRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{37}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CancelRequestsResponse) GetResults() []*AnswerResult {
@@ -3558,7 +3797,7 @@ type AnswerResult struct {
 
 func (x *AnswerResult) Reset() {
 	*x = AnswerResult{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3570,7 +3809,7 @@ func (x *AnswerResult) String() string {
 func (*AnswerResult) ProtoMessage() {}
 
 func (x *AnswerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[38]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3583,7 +3822,7 @@ func (x *AnswerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerResult.ProtoReflect.Descriptor instead.
 func (*AnswerResult) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{38}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AnswerResult) GetPayment() *Payment {
@@ -3651,7 +3890,7 @@ type ListPaymentsRequest struct {
 
 func (x *ListPaymentsRequest) Reset() {
 	*x = ListPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3663,7 +3902,7 @@ func (x *ListPaymentsRequest) String() string {
 func (*ListPaymentsRequest) ProtoMessage() {}
 
 func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[39]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3676,7 +3915,7 @@ func (x *ListPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{39}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListPaymentsRequest) GetScope() PaymentScope {
@@ -3783,7 +4022,7 @@ type ListPaymentsResponse struct {
 
 func (x *ListPaymentsResponse) Reset() {
 	*x = ListPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3795,7 +4034,7 @@ func (x *ListPaymentsResponse) String() string {
 func (*ListPaymentsResponse) ProtoMessage() {}
 
 func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[40]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3808,7 +4047,7 @@ func (x *ListPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{40}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListPaymentsResponse) GetPayments() []*Payment {
@@ -3869,7 +4108,7 @@ type SearchPaymentsRequest struct {
 
 func (x *SearchPaymentsRequest) Reset() {
 	*x = SearchPaymentsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3881,7 +4120,7 @@ func (x *SearchPaymentsRequest) String() string {
 func (*SearchPaymentsRequest) ProtoMessage() {}
 
 func (x *SearchPaymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[41]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3894,7 +4133,7 @@ func (x *SearchPaymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPaymentsRequest.ProtoReflect.Descriptor instead.
 func (*SearchPaymentsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{41}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SearchPaymentsRequest) GetText() string {
@@ -3981,7 +4220,7 @@ type SearchPaymentsResponse struct {
 
 func (x *SearchPaymentsResponse) Reset() {
 	*x = SearchPaymentsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3993,7 +4232,7 @@ func (x *SearchPaymentsResponse) String() string {
 func (*SearchPaymentsResponse) ProtoMessage() {}
 
 func (x *SearchPaymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[42]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4006,7 +4245,7 @@ func (x *SearchPaymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPaymentsResponse.ProtoReflect.Descriptor instead.
 func (*SearchPaymentsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{42}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SearchPaymentsResponse) GetPayments() []*Payment {
@@ -4070,7 +4309,7 @@ type PaymentSum struct {
 
 func (x *PaymentSum) Reset() {
 	*x = PaymentSum{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4082,7 +4321,7 @@ func (x *PaymentSum) String() string {
 func (*PaymentSum) ProtoMessage() {}
 
 func (x *PaymentSum) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[43]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4095,7 +4334,7 @@ func (x *PaymentSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PaymentSum.ProtoReflect.Descriptor instead.
 func (*PaymentSum) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{43}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PaymentSum) GetAsset() string {
@@ -4150,7 +4389,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4162,7 +4401,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[44]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4175,7 +4414,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{44}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListRunsRequest) GetScope() PaymentScope {
@@ -4221,7 +4460,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4233,7 +4472,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[45]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4246,7 +4485,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{45}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListRunsResponse) GetRuns() []*Run {
@@ -4294,7 +4533,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4306,7 +4545,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[46]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4319,7 +4558,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{46}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Run) GetId() *RunId {
@@ -4384,7 +4623,7 @@ type GetPaymentRequest struct {
 
 func (x *GetPaymentRequest) Reset() {
 	*x = GetPaymentRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4396,7 +4635,7 @@ func (x *GetPaymentRequest) String() string {
 func (*GetPaymentRequest) ProtoMessage() {}
 
 func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[47]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4409,7 +4648,7 @@ func (x *GetPaymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentRequest.ProtoReflect.Descriptor instead.
 func (*GetPaymentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{47}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetPaymentRequest) GetTxId() string {
@@ -4440,7 +4679,7 @@ type GetPaymentResponse struct {
 
 func (x *GetPaymentResponse) Reset() {
 	*x = GetPaymentResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4452,7 +4691,7 @@ func (x *GetPaymentResponse) String() string {
 func (*GetPaymentResponse) ProtoMessage() {}
 
 func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[48]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4465,7 +4704,7 @@ func (x *GetPaymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPaymentResponse.ProtoReflect.Descriptor instead.
 func (*GetPaymentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{48}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GetPaymentResponse) GetPayments() []*Payment {
@@ -4493,7 +4732,7 @@ type GetAddressBookRequest struct {
 
 func (x *GetAddressBookRequest) Reset() {
 	*x = GetAddressBookRequest{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4505,7 +4744,7 @@ func (x *GetAddressBookRequest) String() string {
 func (*GetAddressBookRequest) ProtoMessage() {}
 
 func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[49]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4518,7 +4757,7 @@ func (x *GetAddressBookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressBookRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{49}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *GetAddressBookRequest) GetBalances() bool {
@@ -4549,7 +4788,7 @@ type GetAddressBookResponse struct {
 
 func (x *GetAddressBookResponse) Reset() {
 	*x = GetAddressBookResponse{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4561,7 +4800,7 @@ func (x *GetAddressBookResponse) String() string {
 func (*GetAddressBookResponse) ProtoMessage() {}
 
 func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[50]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4574,7 +4813,7 @@ func (x *GetAddressBookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressBookResponse.ProtoReflect.Descriptor instead.
 func (*GetAddressBookResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{50}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GetAddressBookResponse) GetPayees() []*Payee {
@@ -4636,7 +4875,7 @@ type Payee struct {
 
 func (x *Payee) Reset() {
 	*x = Payee{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4648,7 +4887,7 @@ func (x *Payee) String() string {
 func (*Payee) ProtoMessage() {}
 
 func (x *Payee) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[51]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4661,7 +4900,7 @@ func (x *Payee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Payee.ProtoReflect.Descriptor instead.
 func (*Payee) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{51}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Payee) GetName() string {
@@ -4711,7 +4950,7 @@ type Asset struct {
 
 func (x *Asset) Reset() {
 	*x = Asset{}
-	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4723,7 +4962,7 @@ func (x *Asset) String() string {
 func (*Asset) ProtoMessage() {}
 
 func (x *Asset) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_request_service_proto_msgTypes[52]
+	mi := &file_quorate_v1_request_service_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4736,7 +4975,7 @@ func (x *Asset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asset.ProtoReflect.Descriptor instead.
 func (*Asset) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{52}
+	return file_quorate_v1_request_service_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Asset) GetSymbol() string {
@@ -4810,7 +5049,7 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x06amount\x18\x02 \x01(\tR\x06amount\x12\x14\n" +
 	"\x05asset\x18\x03 \x01(\tR\x05asset\x12\x1d\n" +
 	"\n" +
-	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\xc5\r\n" +
+	"chain_memo\x18\x04 \x01(\tR\tchainMemo\"\x98\x0e\n" +
 	"\aPayment\x12\x13\n" +
 	"\x05tx_id\x18\x01 \x01(\tR\x04txId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12(\n" +
@@ -4865,7 +5104,21 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\bown_file\x18, \x01(\tR\aownFile\x12%\n" +
 	"\x0eapproval_sends\x18- \x01(\bR\rapprovalSends\x12 \n" +
 	"\vreplaceable\x18. \x01(\bR\vreplaceable\x12!\n" +
-	"\fstates_facts\x18/ \x01(\bR\vstatesFacts\"\xb6\x01\n" +
+	"\fstates_facts\x18/ \x01(\bR\vstatesFacts\x12&\n" +
+	"\x05stops\x180 \x03(\v2\x10.quorate.v1.StopR\x05stops\x12)\n" +
+	"\x10stop_unpublished\x181 \x01(\bR\x0fstopUnpublished\"p\n" +
+	"\x04Stop\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
+	"\x06caller\x18\x02 \x01(\tR\x06caller\x12(\n" +
+	"\x03act\x18\x03 \x01(\x0e2\x16.quorate.v1.RequestActR\x03act\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"X\n" +
+	"\bOverrule\x121\n" +
+	"\arequest\x18\x01 \x01(\v2\x17.quorate.v1.RequestNameR\arequest\x12\x19\n" +
+	"\bstop_ids\x18\x02 \x03(\x04R\astopIds\"J\n" +
+	"\x14OverruleStopsRequest\x122\n" +
+	"\toverrules\x18\x01 \x03(\v2\x14.quorate.v1.OverruleR\toverrules\"K\n" +
+	"\x15OverruleStopsResponse\x122\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.quorate.v1.AnswerResultR\aresults\"\xb6\x01\n" +
 	"\bMovement\x12\x12\n" +
 	"\x04call\x18\x01 \x01(\rR\x04call\x12\x14\n" +
 	"\x05payee\x18\x02 \x01(\tR\x05payee\x12\x1d\n" +
@@ -5148,14 +5401,15 @@ const file_quorate_v1_request_service_proto_rawDesc = "" +
 	"\x19PAYMENT_STAGE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12PAYMENT_STAGE_OPEN\x10\x01\x12\x16\n" +
 	"\x12PAYMENT_STAGE_PAID\x10\x02\x12\x17\n" +
-	"\x13PAYMENT_STAGE_ENDED\x10\x032\xe1\b\n" +
+	"\x13PAYMENT_STAGE_ENDED\x10\x032\xb7\t\n" +
 	"\x0eRequestService\x12?\n" +
 	"\x06Review\x12\x19.quorate.v1.ReviewRequest\x1a\x1a.quorate.v1.ReviewResponse\x12H\n" +
 	"\tMatchRows\x12\x1c.quorate.v1.MatchRowsRequest\x1a\x1d.quorate.v1.MatchRowsResponse\x12W\n" +
 	"\x0eCreateRequests\x12!.quorate.v1.CreateRequestsRequest\x1a\".quorate.v1.CreateRequestsResponse\x12H\n" +
 	"\tExtendRun\x12\x1c.quorate.v1.ExtendRunRequest\x1a\x1d.quorate.v1.ExtendRunResponse\x12W\n" +
 	"\x0eAnswerRequests\x12!.quorate.v1.AnswerRequestsRequest\x1a\".quorate.v1.AnswerRequestsResponse\x12l\n" +
-	"\x15ApproveUnlessDeclined\x12(.quorate.v1.ApproveUnlessDeclinedRequest\x1a).quorate.v1.ApproveUnlessDeclinedResponse\x12W\n" +
+	"\x15ApproveUnlessDeclined\x12(.quorate.v1.ApproveUnlessDeclinedRequest\x1a).quorate.v1.ApproveUnlessDeclinedResponse\x12T\n" +
+	"\rOverruleStops\x12 .quorate.v1.OverruleStopsRequest\x1a!.quorate.v1.OverruleStopsResponse\x12W\n" +
 	"\x0eCancelRequests\x12!.quorate.v1.CancelRequestsRequest\x1a\".quorate.v1.CancelRequestsResponse\x12Q\n" +
 	"\fListPayments\x12\x1f.quorate.v1.ListPaymentsRequest\x1a .quorate.v1.ListPaymentsResponse\x12W\n" +
 	"\x0eSearchPayments\x12!.quorate.v1.SearchPaymentsRequest\x1a\".quorate.v1.SearchPaymentsResponse\x12E\n" +
@@ -5181,7 +5435,7 @@ func file_quorate_v1_request_service_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_request_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_quorate_v1_request_service_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_quorate_v1_request_service_proto_goTypes = []any{
 	(NameSource)(0),                       // 0: quorate.v1.NameSource
 	(InputOption)(0),                      // 1: quorate.v1.InputOption
@@ -5194,171 +5448,182 @@ var file_quorate_v1_request_service_proto_goTypes = []any{
 	(*AttachedValue)(nil),                 // 8: quorate.v1.AttachedValue
 	(*PaymentOrder)(nil),                  // 9: quorate.v1.PaymentOrder
 	(*Payment)(nil),                       // 10: quorate.v1.Payment
-	(*Movement)(nil),                      // 11: quorate.v1.Movement
-	(*CallReview)(nil),                    // 12: quorate.v1.CallReview
-	(*CallLine)(nil),                      // 13: quorate.v1.CallLine
-	(*Effects)(nil),                       // 14: quorate.v1.Effects
-	(*AccountChange)(nil),                 // 15: quorate.v1.AccountChange
-	(*PolicyRuling)(nil),                  // 16: quorate.v1.PolicyRuling
-	(*DueVote)(nil),                       // 17: quorate.v1.DueVote
-	(*Warning)(nil),                       // 18: quorate.v1.Warning
-	(*Mention)(nil),                       // 19: quorate.v1.Mention
-	(*PaymentLookup)(nil),                 // 20: quorate.v1.PaymentLookup
-	(*ItemError)(nil),                     // 21: quorate.v1.ItemError
-	(*Total)(nil),                         // 22: quorate.v1.Total
-	(*LimitShare)(nil),                    // 23: quorate.v1.LimitShare
-	(*ReviewRequest)(nil),                 // 24: quorate.v1.ReviewRequest
-	(*ReviewResponse)(nil),                // 25: quorate.v1.ReviewResponse
-	(*ItemReview)(nil),                    // 26: quorate.v1.ItemReview
-	(*MatchRowsRequest)(nil),              // 27: quorate.v1.MatchRowsRequest
-	(*MatchRowsResponse)(nil),             // 28: quorate.v1.MatchRowsResponse
-	(*RowMatch)(nil),                      // 29: quorate.v1.RowMatch
-	(*CreateRequestsRequest)(nil),         // 30: quorate.v1.CreateRequestsRequest
-	(*CreateRequestsResponse)(nil),        // 31: quorate.v1.CreateRequestsResponse
-	(*RunId)(nil),                         // 32: quorate.v1.RunId
-	(*ExtendRunRequest)(nil),              // 33: quorate.v1.ExtendRunRequest
-	(*ExtendRunResponse)(nil),             // 34: quorate.v1.ExtendRunResponse
-	(*RequestName)(nil),                   // 35: quorate.v1.RequestName
-	(*ShownWarnings)(nil),                 // 36: quorate.v1.ShownWarnings
-	(*AnswerRequestsRequest)(nil),         // 37: quorate.v1.AnswerRequestsRequest
-	(*AnswerRequestsResponse)(nil),        // 38: quorate.v1.AnswerRequestsResponse
-	(*ApproveUnlessDeclinedRequest)(nil),  // 39: quorate.v1.ApproveUnlessDeclinedRequest
-	(*ApproveUnlessDeclinedResponse)(nil), // 40: quorate.v1.ApproveUnlessDeclinedResponse
-	(*CancelRequestsRequest)(nil),         // 41: quorate.v1.CancelRequestsRequest
-	(*CancelRequestsResponse)(nil),        // 42: quorate.v1.CancelRequestsResponse
-	(*AnswerResult)(nil),                  // 43: quorate.v1.AnswerResult
-	(*ListPaymentsRequest)(nil),           // 44: quorate.v1.ListPaymentsRequest
-	(*ListPaymentsResponse)(nil),          // 45: quorate.v1.ListPaymentsResponse
-	(*SearchPaymentsRequest)(nil),         // 46: quorate.v1.SearchPaymentsRequest
-	(*SearchPaymentsResponse)(nil),        // 47: quorate.v1.SearchPaymentsResponse
-	(*PaymentSum)(nil),                    // 48: quorate.v1.PaymentSum
-	(*ListRunsRequest)(nil),               // 49: quorate.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),              // 50: quorate.v1.ListRunsResponse
-	(*Run)(nil),                           // 51: quorate.v1.Run
-	(*GetPaymentRequest)(nil),             // 52: quorate.v1.GetPaymentRequest
-	(*GetPaymentResponse)(nil),            // 53: quorate.v1.GetPaymentResponse
-	(*GetAddressBookRequest)(nil),         // 54: quorate.v1.GetAddressBookRequest
-	(*GetAddressBookResponse)(nil),        // 55: quorate.v1.GetAddressBookResponse
-	(*Payee)(nil),                         // 56: quorate.v1.Payee
-	(*Asset)(nil),                         // 57: quorate.v1.Asset
-	(*Choice)(nil),                        // 58: quorate.v1.Choice
-	(*Attachment)(nil),                    // 59: quorate.v1.Attachment
-	(*Request)(nil),                       // 60: quorate.v1.Request
-	(BallotState)(0),                      // 61: quorate.v1.BallotState
-	(RequestAct)(0),                       // 62: quorate.v1.RequestAct
-	(FailureEvidence)(0),                  // 63: quorate.v1.FailureEvidence
-	(*Ballot)(nil),                        // 64: quorate.v1.Ballot
-	(*GetAccountStatementRequest)(nil),    // 65: quorate.v1.GetAccountStatementRequest
-	(*GetAccountStatementResponse)(nil),   // 66: quorate.v1.GetAccountStatementResponse
+	(*Stop)(nil),                          // 11: quorate.v1.Stop
+	(*Overrule)(nil),                      // 12: quorate.v1.Overrule
+	(*OverruleStopsRequest)(nil),          // 13: quorate.v1.OverruleStopsRequest
+	(*OverruleStopsResponse)(nil),         // 14: quorate.v1.OverruleStopsResponse
+	(*Movement)(nil),                      // 15: quorate.v1.Movement
+	(*CallReview)(nil),                    // 16: quorate.v1.CallReview
+	(*CallLine)(nil),                      // 17: quorate.v1.CallLine
+	(*Effects)(nil),                       // 18: quorate.v1.Effects
+	(*AccountChange)(nil),                 // 19: quorate.v1.AccountChange
+	(*PolicyRuling)(nil),                  // 20: quorate.v1.PolicyRuling
+	(*DueVote)(nil),                       // 21: quorate.v1.DueVote
+	(*Warning)(nil),                       // 22: quorate.v1.Warning
+	(*Mention)(nil),                       // 23: quorate.v1.Mention
+	(*PaymentLookup)(nil),                 // 24: quorate.v1.PaymentLookup
+	(*ItemError)(nil),                     // 25: quorate.v1.ItemError
+	(*Total)(nil),                         // 26: quorate.v1.Total
+	(*LimitShare)(nil),                    // 27: quorate.v1.LimitShare
+	(*ReviewRequest)(nil),                 // 28: quorate.v1.ReviewRequest
+	(*ReviewResponse)(nil),                // 29: quorate.v1.ReviewResponse
+	(*ItemReview)(nil),                    // 30: quorate.v1.ItemReview
+	(*MatchRowsRequest)(nil),              // 31: quorate.v1.MatchRowsRequest
+	(*MatchRowsResponse)(nil),             // 32: quorate.v1.MatchRowsResponse
+	(*RowMatch)(nil),                      // 33: quorate.v1.RowMatch
+	(*CreateRequestsRequest)(nil),         // 34: quorate.v1.CreateRequestsRequest
+	(*CreateRequestsResponse)(nil),        // 35: quorate.v1.CreateRequestsResponse
+	(*RunId)(nil),                         // 36: quorate.v1.RunId
+	(*ExtendRunRequest)(nil),              // 37: quorate.v1.ExtendRunRequest
+	(*ExtendRunResponse)(nil),             // 38: quorate.v1.ExtendRunResponse
+	(*RequestName)(nil),                   // 39: quorate.v1.RequestName
+	(*ShownWarnings)(nil),                 // 40: quorate.v1.ShownWarnings
+	(*AnswerRequestsRequest)(nil),         // 41: quorate.v1.AnswerRequestsRequest
+	(*AnswerRequestsResponse)(nil),        // 42: quorate.v1.AnswerRequestsResponse
+	(*ApproveUnlessDeclinedRequest)(nil),  // 43: quorate.v1.ApproveUnlessDeclinedRequest
+	(*ApproveUnlessDeclinedResponse)(nil), // 44: quorate.v1.ApproveUnlessDeclinedResponse
+	(*CancelRequestsRequest)(nil),         // 45: quorate.v1.CancelRequestsRequest
+	(*CancelRequestsResponse)(nil),        // 46: quorate.v1.CancelRequestsResponse
+	(*AnswerResult)(nil),                  // 47: quorate.v1.AnswerResult
+	(*ListPaymentsRequest)(nil),           // 48: quorate.v1.ListPaymentsRequest
+	(*ListPaymentsResponse)(nil),          // 49: quorate.v1.ListPaymentsResponse
+	(*SearchPaymentsRequest)(nil),         // 50: quorate.v1.SearchPaymentsRequest
+	(*SearchPaymentsResponse)(nil),        // 51: quorate.v1.SearchPaymentsResponse
+	(*PaymentSum)(nil),                    // 52: quorate.v1.PaymentSum
+	(*ListRunsRequest)(nil),               // 53: quorate.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),              // 54: quorate.v1.ListRunsResponse
+	(*Run)(nil),                           // 55: quorate.v1.Run
+	(*GetPaymentRequest)(nil),             // 56: quorate.v1.GetPaymentRequest
+	(*GetPaymentResponse)(nil),            // 57: quorate.v1.GetPaymentResponse
+	(*GetAddressBookRequest)(nil),         // 58: quorate.v1.GetAddressBookRequest
+	(*GetAddressBookResponse)(nil),        // 59: quorate.v1.GetAddressBookResponse
+	(*Payee)(nil),                         // 60: quorate.v1.Payee
+	(*Asset)(nil),                         // 61: quorate.v1.Asset
+	(*Choice)(nil),                        // 62: quorate.v1.Choice
+	(*Attachment)(nil),                    // 63: quorate.v1.Attachment
+	(*Request)(nil),                       // 64: quorate.v1.Request
+	(BallotState)(0),                      // 65: quorate.v1.BallotState
+	(RequestAct)(0),                       // 66: quorate.v1.RequestAct
+	(FailureEvidence)(0),                  // 67: quorate.v1.FailureEvidence
+	(*Ballot)(nil),                        // 68: quorate.v1.Ballot
+	(*GetAccountStatementRequest)(nil),    // 69: quorate.v1.GetAccountStatementRequest
+	(*GetAccountStatementResponse)(nil),   // 70: quorate.v1.GetAccountStatementResponse
 }
 var file_quorate_v1_request_service_proto_depIdxs = []int32{
-	58, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
+	62, // 0: quorate.v1.RequestItem.value:type_name -> quorate.v1.Choice
 	9,  // 1: quorate.v1.RequestItem.order:type_name -> quorate.v1.PaymentOrder
 	6,  // 2: quorate.v1.RequestItem.calls:type_name -> quorate.v1.CallsOrder
 	8,  // 3: quorate.v1.RequestItem.attached:type_name -> quorate.v1.AttachedValue
 	7,  // 4: quorate.v1.CallsOrder.calls:type_name -> quorate.v1.CallOrder
-	58, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
-	59, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
-	58, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
-	60, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
-	61, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
-	62, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
-	17, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
-	18, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
-	16, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
-	18, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
-	63, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
-	12, // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
-	59, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
-	14, // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
-	11, // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
-	13, // 20: quorate.v1.CallReview.lines:type_name -> quorate.v1.CallLine
-	0,  // 21: quorate.v1.CallLine.source:type_name -> quorate.v1.NameSource
-	15, // 22: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
-	19, // 23: quorate.v1.PolicyRuling.mentions:type_name -> quorate.v1.Mention
-	58, // 24: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
-	19, // 25: quorate.v1.Warning.mentions:type_name -> quorate.v1.Mention
-	20, // 26: quorate.v1.Mention.lookup:type_name -> quorate.v1.PaymentLookup
-	1,  // 27: quorate.v1.Mention.input:type_name -> quorate.v1.InputOption
-	19, // 28: quorate.v1.ItemError.mentions:type_name -> quorate.v1.Mention
-	23, // 29: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
-	5,  // 30: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
-	22, // 31: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
-	26, // 32: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
-	22, // 33: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
-	18, // 34: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
-	10, // 35: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
-	21, // 36: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
-	10, // 37: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
-	5,  // 38: quorate.v1.MatchRowsRequest.items:type_name -> quorate.v1.RequestItem
-	29, // 39: quorate.v1.MatchRowsResponse.matches:type_name -> quorate.v1.RowMatch
-	5,  // 40: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
-	10, // 41: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
-	32, // 42: quorate.v1.CreateRequestsResponse.run:type_name -> quorate.v1.RunId
-	5,  // 43: quorate.v1.ExtendRunRequest.items:type_name -> quorate.v1.RequestItem
-	31, // 44: quorate.v1.ExtendRunResponse.requests:type_name -> quorate.v1.CreateRequestsResponse
-	36, // 45: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
-	62, // 46: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
-	35, // 47: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	43, // 48: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	35, // 49: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
-	43, // 50: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
-	35, // 51: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
-	43, // 52: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
-	10, // 53: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
-	21, // 54: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
-	16, // 55: quorate.v1.AnswerResult.hold:type_name -> quorate.v1.PolicyRuling
-	2,  // 56: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
-	3,  // 57: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
-	10, // 58: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	10, // 59: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
-	4,  // 60: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
-	32, // 61: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
-	10, // 62: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
-	48, // 63: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
-	4,  // 64: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
-	2,  // 65: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
-	32, // 66: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
-	51, // 67: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
-	32, // 68: quorate.v1.Run.id:type_name -> quorate.v1.RunId
-	10, // 69: quorate.v1.Run.first:type_name -> quorate.v1.Payment
-	48, // 70: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
-	10, // 71: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
-	64, // 72: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
-	56, // 73: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
-	57, // 74: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
-	18, // 75: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
-	24, // 76: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
-	27, // 77: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
-	30, // 78: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
-	33, // 79: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
-	37, // 80: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
-	39, // 81: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
-	41, // 82: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
-	44, // 83: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
-	46, // 84: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
-	49, // 85: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
-	52, // 86: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
-	54, // 87: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
-	65, // 88: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
-	25, // 89: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
-	28, // 90: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
-	31, // 91: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
-	34, // 92: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
-	38, // 93: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
-	40, // 94: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
-	42, // 95: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
-	45, // 96: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
-	47, // 97: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
-	50, // 98: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
-	53, // 99: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
-	55, // 100: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
-	66, // 101: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
-	89, // [89:102] is the sub-list for method output_type
-	76, // [76:89] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	62, // 5: quorate.v1.AttachedValue.value:type_name -> quorate.v1.Choice
+	63, // 6: quorate.v1.AttachedValue.attachment:type_name -> quorate.v1.Attachment
+	62, // 7: quorate.v1.Payment.value:type_name -> quorate.v1.Choice
+	64, // 8: quorate.v1.Payment.request:type_name -> quorate.v1.Request
+	65, // 9: quorate.v1.Payment.ballot_state:type_name -> quorate.v1.BallotState
+	66, // 10: quorate.v1.Payment.own_answer:type_name -> quorate.v1.RequestAct
+	21, // 11: quorate.v1.Payment.due_vote:type_name -> quorate.v1.DueVote
+	22, // 12: quorate.v1.Payment.warnings:type_name -> quorate.v1.Warning
+	20, // 13: quorate.v1.Payment.policy:type_name -> quorate.v1.PolicyRuling
+	22, // 14: quorate.v1.Payment.signals:type_name -> quorate.v1.Warning
+	67, // 15: quorate.v1.Payment.failure:type_name -> quorate.v1.FailureEvidence
+	16, // 16: quorate.v1.Payment.calls:type_name -> quorate.v1.CallReview
+	63, // 17: quorate.v1.Payment.attachment:type_name -> quorate.v1.Attachment
+	18, // 18: quorate.v1.Payment.effects:type_name -> quorate.v1.Effects
+	15, // 19: quorate.v1.Payment.movements:type_name -> quorate.v1.Movement
+	11, // 20: quorate.v1.Payment.stops:type_name -> quorate.v1.Stop
+	66, // 21: quorate.v1.Stop.act:type_name -> quorate.v1.RequestAct
+	39, // 22: quorate.v1.Overrule.request:type_name -> quorate.v1.RequestName
+	12, // 23: quorate.v1.OverruleStopsRequest.overrules:type_name -> quorate.v1.Overrule
+	47, // 24: quorate.v1.OverruleStopsResponse.results:type_name -> quorate.v1.AnswerResult
+	17, // 25: quorate.v1.CallReview.lines:type_name -> quorate.v1.CallLine
+	0,  // 26: quorate.v1.CallLine.source:type_name -> quorate.v1.NameSource
+	19, // 27: quorate.v1.Effects.changes:type_name -> quorate.v1.AccountChange
+	23, // 28: quorate.v1.PolicyRuling.mentions:type_name -> quorate.v1.Mention
+	62, // 29: quorate.v1.DueVote.value:type_name -> quorate.v1.Choice
+	23, // 30: quorate.v1.Warning.mentions:type_name -> quorate.v1.Mention
+	24, // 31: quorate.v1.Mention.lookup:type_name -> quorate.v1.PaymentLookup
+	1,  // 32: quorate.v1.Mention.input:type_name -> quorate.v1.InputOption
+	23, // 33: quorate.v1.ItemError.mentions:type_name -> quorate.v1.Mention
+	27, // 34: quorate.v1.Total.limits:type_name -> quorate.v1.LimitShare
+	5,  // 35: quorate.v1.ReviewRequest.items:type_name -> quorate.v1.RequestItem
+	26, // 36: quorate.v1.ReviewRequest.earlier:type_name -> quorate.v1.Total
+	30, // 37: quorate.v1.ReviewResponse.reviews:type_name -> quorate.v1.ItemReview
+	26, // 38: quorate.v1.ReviewResponse.totals:type_name -> quorate.v1.Total
+	22, // 39: quorate.v1.ReviewResponse.warnings:type_name -> quorate.v1.Warning
+	10, // 40: quorate.v1.ItemReview.payment:type_name -> quorate.v1.Payment
+	25, // 41: quorate.v1.ItemReview.error:type_name -> quorate.v1.ItemError
+	10, // 42: quorate.v1.ItemReview.others:type_name -> quorate.v1.Payment
+	5,  // 43: quorate.v1.MatchRowsRequest.items:type_name -> quorate.v1.RequestItem
+	33, // 44: quorate.v1.MatchRowsResponse.matches:type_name -> quorate.v1.RowMatch
+	5,  // 45: quorate.v1.CreateRequestsRequest.items:type_name -> quorate.v1.RequestItem
+	10, // 46: quorate.v1.CreateRequestsResponse.payments:type_name -> quorate.v1.Payment
+	36, // 47: quorate.v1.CreateRequestsResponse.run:type_name -> quorate.v1.RunId
+	5,  // 48: quorate.v1.ExtendRunRequest.items:type_name -> quorate.v1.RequestItem
+	35, // 49: quorate.v1.ExtendRunResponse.requests:type_name -> quorate.v1.CreateRequestsResponse
+	40, // 50: quorate.v1.RequestName.shown:type_name -> quorate.v1.ShownWarnings
+	66, // 51: quorate.v1.AnswerRequestsRequest.act:type_name -> quorate.v1.RequestAct
+	39, // 52: quorate.v1.AnswerRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	47, // 53: quorate.v1.AnswerRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	39, // 54: quorate.v1.ApproveUnlessDeclinedRequest.requests:type_name -> quorate.v1.RequestName
+	47, // 55: quorate.v1.ApproveUnlessDeclinedResponse.results:type_name -> quorate.v1.AnswerResult
+	39, // 56: quorate.v1.CancelRequestsRequest.requests:type_name -> quorate.v1.RequestName
+	47, // 57: quorate.v1.CancelRequestsResponse.results:type_name -> quorate.v1.AnswerResult
+	10, // 58: quorate.v1.AnswerResult.payment:type_name -> quorate.v1.Payment
+	25, // 59: quorate.v1.AnswerResult.error:type_name -> quorate.v1.ItemError
+	20, // 60: quorate.v1.AnswerResult.hold:type_name -> quorate.v1.PolicyRuling
+	2,  // 61: quorate.v1.ListPaymentsRequest.scope:type_name -> quorate.v1.PaymentScope
+	3,  // 62: quorate.v1.ListPaymentsRequest.sort:type_name -> quorate.v1.PaymentSort
+	10, // 63: quorate.v1.ListPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	10, // 64: quorate.v1.ListPaymentsResponse.undone:type_name -> quorate.v1.Payment
+	4,  // 65: quorate.v1.SearchPaymentsRequest.stage:type_name -> quorate.v1.PaymentStage
+	36, // 66: quorate.v1.SearchPaymentsRequest.run:type_name -> quorate.v1.RunId
+	10, // 67: quorate.v1.SearchPaymentsResponse.payments:type_name -> quorate.v1.Payment
+	52, // 68: quorate.v1.SearchPaymentsResponse.sums:type_name -> quorate.v1.PaymentSum
+	4,  // 69: quorate.v1.PaymentSum.stage:type_name -> quorate.v1.PaymentStage
+	2,  // 70: quorate.v1.ListRunsRequest.scope:type_name -> quorate.v1.PaymentScope
+	36, // 71: quorate.v1.ListRunsRequest.runs:type_name -> quorate.v1.RunId
+	55, // 72: quorate.v1.ListRunsResponse.runs:type_name -> quorate.v1.Run
+	36, // 73: quorate.v1.Run.id:type_name -> quorate.v1.RunId
+	10, // 74: quorate.v1.Run.first:type_name -> quorate.v1.Payment
+	52, // 75: quorate.v1.Run.sums:type_name -> quorate.v1.PaymentSum
+	10, // 76: quorate.v1.GetPaymentResponse.payments:type_name -> quorate.v1.Payment
+	68, // 77: quorate.v1.GetPaymentResponse.ballots:type_name -> quorate.v1.Ballot
+	60, // 78: quorate.v1.GetAddressBookResponse.payees:type_name -> quorate.v1.Payee
+	61, // 79: quorate.v1.GetAddressBookResponse.assets:type_name -> quorate.v1.Asset
+	22, // 80: quorate.v1.GetAddressBookResponse.findings:type_name -> quorate.v1.Warning
+	28, // 81: quorate.v1.RequestService.Review:input_type -> quorate.v1.ReviewRequest
+	31, // 82: quorate.v1.RequestService.MatchRows:input_type -> quorate.v1.MatchRowsRequest
+	34, // 83: quorate.v1.RequestService.CreateRequests:input_type -> quorate.v1.CreateRequestsRequest
+	37, // 84: quorate.v1.RequestService.ExtendRun:input_type -> quorate.v1.ExtendRunRequest
+	41, // 85: quorate.v1.RequestService.AnswerRequests:input_type -> quorate.v1.AnswerRequestsRequest
+	43, // 86: quorate.v1.RequestService.ApproveUnlessDeclined:input_type -> quorate.v1.ApproveUnlessDeclinedRequest
+	13, // 87: quorate.v1.RequestService.OverruleStops:input_type -> quorate.v1.OverruleStopsRequest
+	45, // 88: quorate.v1.RequestService.CancelRequests:input_type -> quorate.v1.CancelRequestsRequest
+	48, // 89: quorate.v1.RequestService.ListPayments:input_type -> quorate.v1.ListPaymentsRequest
+	50, // 90: quorate.v1.RequestService.SearchPayments:input_type -> quorate.v1.SearchPaymentsRequest
+	53, // 91: quorate.v1.RequestService.ListRuns:input_type -> quorate.v1.ListRunsRequest
+	56, // 92: quorate.v1.RequestService.GetPayment:input_type -> quorate.v1.GetPaymentRequest
+	58, // 93: quorate.v1.RequestService.GetAddressBook:input_type -> quorate.v1.GetAddressBookRequest
+	69, // 94: quorate.v1.RequestService.GetAccountStatement:input_type -> quorate.v1.GetAccountStatementRequest
+	29, // 95: quorate.v1.RequestService.Review:output_type -> quorate.v1.ReviewResponse
+	32, // 96: quorate.v1.RequestService.MatchRows:output_type -> quorate.v1.MatchRowsResponse
+	35, // 97: quorate.v1.RequestService.CreateRequests:output_type -> quorate.v1.CreateRequestsResponse
+	38, // 98: quorate.v1.RequestService.ExtendRun:output_type -> quorate.v1.ExtendRunResponse
+	42, // 99: quorate.v1.RequestService.AnswerRequests:output_type -> quorate.v1.AnswerRequestsResponse
+	44, // 100: quorate.v1.RequestService.ApproveUnlessDeclined:output_type -> quorate.v1.ApproveUnlessDeclinedResponse
+	14, // 101: quorate.v1.RequestService.OverruleStops:output_type -> quorate.v1.OverruleStopsResponse
+	46, // 102: quorate.v1.RequestService.CancelRequests:output_type -> quorate.v1.CancelRequestsResponse
+	49, // 103: quorate.v1.RequestService.ListPayments:output_type -> quorate.v1.ListPaymentsResponse
+	51, // 104: quorate.v1.RequestService.SearchPayments:output_type -> quorate.v1.SearchPaymentsResponse
+	54, // 105: quorate.v1.RequestService.ListRuns:output_type -> quorate.v1.ListRunsResponse
+	57, // 106: quorate.v1.RequestService.GetPayment:output_type -> quorate.v1.GetPaymentResponse
+	59, // 107: quorate.v1.RequestService.GetAddressBook:output_type -> quorate.v1.GetAddressBookResponse
+	70, // 108: quorate.v1.RequestService.GetAccountStatement:output_type -> quorate.v1.GetAccountStatementResponse
+	95, // [95:109] is the sub-list for method output_type
+	81, // [81:95] is the sub-list for method input_type
+	81, // [81:81] is the sub-list for extension type_name
+	81, // [81:81] is the sub-list for extension extendee
+	0,  // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_request_service_proto_init() }
@@ -5378,7 +5643,7 @@ func file_quorate_v1_request_service_proto_init() {
 		(*RequestItem_Calls)(nil),
 		(*RequestItem_Attached)(nil),
 	}
-	file_quorate_v1_request_service_proto_msgTypes[14].OneofWrappers = []any{
+	file_quorate_v1_request_service_proto_msgTypes[18].OneofWrappers = []any{
 		(*Mention_Call)(nil),
 		(*Mention_Subject)(nil),
 		(*Mention_Status)(nil),
@@ -5396,7 +5661,7 @@ func file_quorate_v1_request_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_request_service_proto_rawDesc), len(file_quorate_v1_request_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   53,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

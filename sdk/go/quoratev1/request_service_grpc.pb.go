@@ -28,6 +28,7 @@ const (
 	RequestService_ExtendRun_FullMethodName             = "/quorate.v1.RequestService/ExtendRun"
 	RequestService_AnswerRequests_FullMethodName        = "/quorate.v1.RequestService/AnswerRequests"
 	RequestService_ApproveUnlessDeclined_FullMethodName = "/quorate.v1.RequestService/ApproveUnlessDeclined"
+	RequestService_OverruleStops_FullMethodName         = "/quorate.v1.RequestService/OverruleStops"
 	RequestService_CancelRequests_FullMethodName        = "/quorate.v1.RequestService/CancelRequests"
 	RequestService_ListPayments_FullMethodName          = "/quorate.v1.RequestService/ListPayments"
 	RequestService_SearchPayments_FullMethodName        = "/quorate.v1.RequestService/SearchPayments"
@@ -58,12 +59,17 @@ type RequestServiceClient interface {
 	// begun, also on another account. Anybody else's run is refused with NOT_YOUR_RUN.
 	ExtendRun(ctx context.Context, in *ExtendRunRequest, opts ...grpc.CallOption) (*ExtendRunResponse, error)
 	// Approves, declines or withdraws for this node's trustee, and returns when the answers are
-	// in the replicated log. Repeating the call is safe. The caller must be an approver, client
-	// or operator of this node.
+	// in the replicated log. Repeating the call is safe: an approval ends only the caller's own stop,
+	// and gets the error DECLINED while a colleague's stop is in force. A stop that the node obeys but
+	// cannot publish gets the error NOT_RECORDED within seconds, and its payment has stop_unpublished.
+	// The caller must be an approver, client or operator of this node.
 	AnswerRequests(ctx context.Context, in *AnswerRequestsRequest, opts ...grpc.CallOption) (*AnswerRequestsResponse, error)
 	// Approves as AnswerRequests does, but leaves a request that this trustee has declined as it is,
 	// with the error DECLINED. Use it to approve a list, so that nobody's decline is undone unseen.
 	ApproveUnlessDeclined(ctx context.Context, in *ApproveUnlessDeclinedRequest, opts ...grpc.CallOption) (*ApproveUnlessDeclinedResponse, error)
+	// Approves as AnswerRequests does, and ends the named stops of colleagues. A request with any other
+	// colleague's stop stays as it is, with the error DECLINED, so repeating the call is safe.
+	OverruleStops(ctx context.Context, in *OverruleStopsRequest, opts ...grpc.CallOption) (*OverruleStopsResponse, error)
 	// Ends requests that the caller has made and that have never been released, and returns when the
 	// replicated log shows that. An operator may cancel any request that this node has made.
 	CancelRequests(ctx context.Context, in *CancelRequestsRequest, opts ...grpc.CallOption) (*CancelRequestsResponse, error)
@@ -144,6 +150,16 @@ func (c *requestServiceClient) ApproveUnlessDeclined(ctx context.Context, in *Ap
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ApproveUnlessDeclinedResponse)
 	err := c.cc.Invoke(ctx, RequestService_ApproveUnlessDeclined_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *requestServiceClient) OverruleStops(ctx context.Context, in *OverruleStopsRequest, opts ...grpc.CallOption) (*OverruleStopsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OverruleStopsResponse)
+	err := c.cc.Invoke(ctx, RequestService_OverruleStops_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -250,12 +266,17 @@ type RequestServiceServer interface {
 	// begun, also on another account. Anybody else's run is refused with NOT_YOUR_RUN.
 	ExtendRun(context.Context, *ExtendRunRequest) (*ExtendRunResponse, error)
 	// Approves, declines or withdraws for this node's trustee, and returns when the answers are
-	// in the replicated log. Repeating the call is safe. The caller must be an approver, client
-	// or operator of this node.
+	// in the replicated log. Repeating the call is safe: an approval ends only the caller's own stop,
+	// and gets the error DECLINED while a colleague's stop is in force. A stop that the node obeys but
+	// cannot publish gets the error NOT_RECORDED within seconds, and its payment has stop_unpublished.
+	// The caller must be an approver, client or operator of this node.
 	AnswerRequests(context.Context, *AnswerRequestsRequest) (*AnswerRequestsResponse, error)
 	// Approves as AnswerRequests does, but leaves a request that this trustee has declined as it is,
 	// with the error DECLINED. Use it to approve a list, so that nobody's decline is undone unseen.
 	ApproveUnlessDeclined(context.Context, *ApproveUnlessDeclinedRequest) (*ApproveUnlessDeclinedResponse, error)
+	// Approves as AnswerRequests does, and ends the named stops of colleagues. A request with any other
+	// colleague's stop stays as it is, with the error DECLINED, so repeating the call is safe.
+	OverruleStops(context.Context, *OverruleStopsRequest) (*OverruleStopsResponse, error)
 	// Ends requests that the caller has made and that have never been released, and returns when the
 	// replicated log shows that. An operator may cancel any request that this node has made.
 	CancelRequests(context.Context, *CancelRequestsRequest) (*CancelRequestsResponse, error)
@@ -299,6 +320,9 @@ func (UnimplementedRequestServiceServer) AnswerRequests(context.Context, *Answer
 }
 func (UnimplementedRequestServiceServer) ApproveUnlessDeclined(context.Context, *ApproveUnlessDeclinedRequest) (*ApproveUnlessDeclinedResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ApproveUnlessDeclined not implemented")
+}
+func (UnimplementedRequestServiceServer) OverruleStops(context.Context, *OverruleStopsRequest) (*OverruleStopsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method OverruleStops not implemented")
 }
 func (UnimplementedRequestServiceServer) CancelRequests(context.Context, *CancelRequestsRequest) (*CancelRequestsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelRequests not implemented")
@@ -446,6 +470,24 @@ func _RequestService_ApproveUnlessDeclined_Handler(srv interface{}, ctx context.
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(RequestServiceServer).ApproveUnlessDeclined(ctx, req.(*ApproveUnlessDeclinedRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RequestService_OverruleStops_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OverruleStopsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RequestServiceServer).OverruleStops(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RequestService_OverruleStops_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RequestServiceServer).OverruleStops(ctx, req.(*OverruleStopsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -599,6 +641,10 @@ var RequestService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ApproveUnlessDeclined",
 			Handler:    _RequestService_ApproveUnlessDeclined_Handler,
+		},
+		{
+			MethodName: "OverruleStops",
+			Handler:    _RequestService_OverruleStops_Handler,
 		},
 		{
 			MethodName: "CancelRequests",

@@ -128,6 +128,23 @@ class Accounts(BaseHTTPRequestHandler):
         self.wfile.write(reply.body)
 
 
+def test_a_repeated_job_does_not_overrule_a_colleague(cluster: DevCluster) -> None:
+    own = cluster.directory / "node2"
+    config = replace(cluster.config("node2"), cert=own / "operator.crt", key=own / "operator.key")
+    with connect(cluster, "node2") as service, Client(config, timeout=120) as colleague:
+        [payment] = service.request([quorate.request_item("payout", 901)])
+        service.approve(payment)
+        for _ in range(2):
+            colleague.decline(payment, "fraud")
+            for repeat in (service.approve, service.overrule):
+                with pytest.raises(NodeError) as refusal:
+                    repeat(payment)
+                assert refusal.value.reason == "DECLINED"
+            [payment] = service.payment("payout").payments
+            assert [stop.reason for stop in payment.stops] == ["fraud"]
+            assert service.overrule(payment).payment.approved_by == ["node2"]
+
+
 def test_a_person_and_a_callback_approve_a_request(cluster: DevCluster) -> None:
     with (
         connect(cluster, "node2") as client,

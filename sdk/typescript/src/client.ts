@@ -239,12 +239,25 @@ export class Client {
     return this.#answer(RequestAct.APPROVE, payment, "", options);
   }
 
+  /**
+   * Approves in spite of `payment.stops`, which a person must have seen. Any other stop of a
+   * colleague stays in force, and the call fails with `DECLINED`.
+   */
+  async overrule(
+    payment: RequestName & Pick<Payment, "stops">,
+    options?: CallOptions,
+  ): Promise<AnswerResult> {
+    const request = { txId: payment.txId, digest: payment.digest };
+    const overrules = [{ request, stopIds: payment.stops.map((stop) => stop.id) }];
+    return onlyResult(await this.call(requests.overruleStops, { overrules }, options));
+  }
+
   /** Declines a request. The other trustees see the reason. */
   decline(payment: RequestName, reason: string, options?: CallOptions): Promise<AnswerResult> {
     return this.#answer(RequestAct.DECLINE, payment, reason, options);
   }
 
-  /** Takes back this trustee's answer. */
+  /** Takes back this trustee's approval, or the caller's own decline. */
   withdraw(payment: RequestName, options?: CallOptions): Promise<AnswerResult> {
     return this.#answer(RequestAct.WITHDRAW, payment, "", options);
   }
@@ -265,9 +278,7 @@ export class Client {
     options?: CallOptions,
   ): Promise<AnswerResult> {
     const request = { act, requests: [{ txId, digest }], reason };
-    const result = present((await this.call(requests.answerRequests, request, options)).results[0]);
-    if (result.error) throw new NodeError(result.error.reason, result.error.message);
-    return result;
+    return onlyResult(await this.call(requests.answerRequests, request, options));
   }
 
   async #retry<T>(attempt: (signal: AbortSignal) => Promise<T>, options?: CallOptions): Promise<T> {
@@ -294,4 +305,10 @@ export class Client {
     operation.signal.addEventListener("abort", () => this.#running.delete(operation));
     return operation;
   }
+}
+
+function onlyResult(response: { results: AnswerResult[] }): AnswerResult {
+  const result = present(response.results[0]);
+  if (result.error) throw new NodeError(result.error.reason, result.error.message);
+  return result;
 }

@@ -48,6 +48,7 @@ const ROUTES: Record<string, ["GET" | "POST", string]> = {
   CreateRequests: ["POST", "requests"],
   AnswerRequests: ["POST", "requests/answers"],
   ApproveUnlessDeclined: ["POST", "requests/approvals"],
+  OverruleStops: ["POST", "requests/overrules"],
   ListPayments: ["GET", "payments"],
   GetPayment: ["GET", "payment"],
   GetAddressBook: ["GET", "address-book"],

@@ -86,6 +86,24 @@ for (const [name, open, length] of [
     await assert.rejects(two.signVote("new", 42n, foreign), { reason: "WRONG_CLUSTER" });
   });
 
+  test(`${name}: a repeated job does not overrule a colleague`, async (t) => {
+    const service = await open(t, "node2");
+    const files = join(cluster.directory, "node2/operator");
+    const colleague = grpc(t, "node2", { cert: `${files}.crt`, key: `${files}.key` });
+    const txId = `${name}-payout`;
+    const [payment] = await service.request([{ txId, value: 901n }]);
+    assert.ok(payment);
+    await service.approve(payment);
+    await colleague.decline(payment, "fraud");
+    await assert.rejects(service.approve(payment), { reason: "DECLINED" });
+    const [seen] = (await service.payment(txId)).payments;
+    assert.ok(seen);
+    assert.equal(seen.stops[0]?.reason, "fraud");
+    assert.deepEqual((await service.overrule(seen)).payment?.approvedBy, ["node2"]);
+    await colleague.decline(payment, "fraud");
+    await assert.rejects(service.overrule(seen), { reason: "DECLINED" });
+  });
+
   test(`${name}: a person and a callback approve a request`, async (t) => {
     const client = await open(t, "node2");
     const txId = `${name}-rent`;

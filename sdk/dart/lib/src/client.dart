@@ -106,11 +106,26 @@ final class Client {
   /// Approves exactly the reviewed value, after the person has seen all [Review.warnings].
   ///
   /// It throws `REVIEW_OUTDATED` if the node finds a further decisive warning, and `DECLINED` if
-  /// the trustee has declined. A person can overrule a decline on the payment's [page].
-  Future<Approval> approve(Review review) async {
-    final shown = {'reasons': review.warnings.map((it) => it.reason).toList()};
+  /// the trustee has declined or a colleague has withdrawn.
+  Future<Approval> approve(Review review) {
+    final requests = [_name(review.payment, review.warnings)];
+    return _approve(review, 'approvals', {'requests': requests});
+  }
+
+  /// Approves in spite of the reviewed [Payment.stops], which the person must have seen.
+  ///
+  /// It throws if a colleague has any other stop, which stays in force.
+  Future<Approval> overrule(Review review) {
+    final stopIds = [for (final stop in review.payment.stops) stop.id];
+    final overrules = [
+      {'request': _name(review.payment, review.warnings), 'stopIds': stopIds},
+    ];
+    return _approve(review, 'overrules', {'overrules': overrules});
+  }
+
+  Future<Approval> _approve(Review review, String route, Json body) async {
     try {
-      final (payment, held) = await _answer('approvals', review.payment, shown: shown);
+      final (payment, held) = await _answer(route, body);
       if (held.isEmpty) return Approved(payment);
       if (payment.needsPasskeys) return NeedsPasskey(payment, page(payment), held);
       return Held(payment, held);
@@ -121,8 +136,11 @@ final class Client {
   }
 
   /// Declines a request. The other trustees see the reason.
-  Future<Payment> decline(Payment payment, {String reason = ''}) async =>
-      (await _answer('answers', payment, act: {'act': 'REQUEST_ACT_DECLINE', 'reason': reason})).$1;
+  Future<Payment> decline(Payment payment, {String reason = ''}) async {
+    final requests = [_name(payment)];
+    final body = {'requests': requests, 'act': 'REQUEST_ACT_DECLINE', 'reason': reason};
+    return (await _answer('answers', body)).$1;
+  }
 
   /// Returns the link to a payment's page at the gateway. The link does not contain the token.
   Uri page(Payment payment) => _url('payment', {'tx_id': payment.txId});
@@ -172,11 +190,14 @@ final class Client {
     return _transport.events(_url('v1/events', query), onRetry);
   }
 
-  Future<(Payment, String)> _answer(String route, Payment payment, {Json? shown, Json? act}) {
-    final requests = [
-      {'txId': payment.txId, 'digest': payment.digest, 'shown': ?shown},
-    ];
-    return _post('requests/$route', {'requests': requests, ...?act}, (json) {
+  Json _name(Payment payment, [List<Warning>? shown]) => {
+    'txId': payment.txId,
+    'digest': payment.digest,
+    if (shown != null) 'shown': {'reasons': shown.map((warning) => warning.reason).toList()},
+  };
+
+  Future<(Payment, String)> _answer(String route, Json body) {
+    return _post('requests/$route', body, (json) {
       final result = _only(json, 'results');
       if (result.optional('error', problem) case final error?) throw error;
       return (Payment.fromJson(result.field('payment')), result.field<String>('held'));

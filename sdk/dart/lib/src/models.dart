@@ -119,6 +119,8 @@ final class Payment {
       ballotId = json.text('ballotId'),
       approvedBy = json.list('approvedBy'),
       isDeclined = json['ownAnswer'] == 'REQUEST_ACT_DECLINE',
+      stops = [if (json['stops'] != null) ...json.list<Json>('stops').map(Stop.fromJson)],
+      stopUnpublished = json['stopUnpublished'] == true,
       needsPasskeys = json['needsPasskeys'] == true;
 
   /// All fields, such as the `calls` and `effects` of a contract call.
@@ -148,6 +150,23 @@ final class Payment {
   /// Whether this trustee has declined the request.
   final bool isDeclined;
   final bool needsPasskeys;
+
+  /// The stops that are in force at this trustee.
+  final List<Stop> stops;
+
+  /// Whether the node obeys those stops, but the other trustees have not heard of them yet.
+  final bool stopUnpublished;
+}
+
+/// One caller's decline, withdrawal or cancellation.
+final class Stop {
+  Stop.fromJson(Json json)
+    : id = json.field('id'),
+      caller = json.text('caller'),
+      act = json.text('act'),
+      reason = json.text('reason');
+
+  final String id, caller, act, reason;
 }
 
 typedef Warning = ({String reason, String message});

@@ -207,12 +207,21 @@ class Client:
         """Approves exactly this value. `held` says what the trustee's policy still waits for."""
         return self._answer(RequestAct.REQUEST_ACT_APPROVE, payment)
 
+    def overrule(self, payment: requests.Payment) -> requests.AnswerResult:
+        """Approves in spite of `payment.stops`, which a person must have seen.
+
+        Any other stop of a colleague stays in force, and raises `DECLINED`.
+        """
+        request = _messages.overrule_request(payment)
+        response = self._retry(lambda node, t: node.requests.OverruleStops(request, timeout=t))
+        return _messages.answer_result(response)
+
     def decline(self, payment: requests.Payment, reason: str) -> requests.AnswerResult:
         """Declines a request. The other trustees see the reason."""
         return self._answer(RequestAct.REQUEST_ACT_DECLINE, payment, reason)
 
     def withdraw(self, payment: requests.Payment) -> requests.AnswerResult:
-        """Takes back this trustee's answer."""
+        """Takes back this trustee's approval, or the caller's own decline."""
         return self._answer(RequestAct.REQUEST_ACT_WITHDRAW, payment)
 
     def _answer(

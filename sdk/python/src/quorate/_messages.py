@@ -97,7 +97,15 @@ def answer_request(
     return requests.AnswerRequestsRequest(act=act, requests=[name], reason=reason)
 
 
-def answer_result(response: requests.AnswerRequestsResponse) -> requests.AnswerResult:
+def overrule_request(payment: requests.Payment) -> requests.OverruleStopsRequest:
+    name = requests.RequestName(tx_id=payment.tx_id, digest=payment.digest)
+    overrule = requests.Overrule(request=name, stop_ids=[stop.id for stop in payment.stops])
+    return requests.OverruleStopsRequest(overrules=[overrule])
+
+
+def answer_result(
+    response: requests.AnswerRequestsResponse | requests.OverruleStopsResponse,
+) -> requests.AnswerResult:
     [result] = response.results
     if result.HasField("error"):
         raise NodeError(result.error.reason, result.error.message)

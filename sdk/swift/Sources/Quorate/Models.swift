@@ -101,6 +101,13 @@ public struct Payment: Decodable, Sendable {
   public let needsPasskeys, approvalSends: Bool
   @Exact public var openedMs: UInt64
   @Exact public var undoneMs: UInt64
+  /// The stops that are in force at this trustee. An older gateway sends none.
+  public let stops: [Stop]?
+  /// Whether the node obeys those stops, but the other trustees have not heard of them yet.
+  public let stopUnpublished: Bool?
+
+  /// One caller's decline, withdrawal or cancellation.
+  public struct Stop: Decodable, Sendable { public let id, caller, act, reason: String }
 
   /// One contract call. Show its `claim` as the requester's unverified words.
   public struct Call: Decodable, Sendable { public let description, claim, to: String }

@@ -60,11 +60,27 @@ extension Client {
   }
 
   /// Approves exactly what was reviewed. The node refuses with `REVIEW_OUTDATED` if it has found a
-  /// further decisive warning, and with `DECLINED` if somebody has declined for this trustee.
+  /// further decisive warning, and with `DECLINED` after a decline or a colleague's withdrawal.
   public func approve(_ review: Review) async throws -> Approval {
+    try await approval("requests/approvals", Answers(requests: [name(of: review)]))
+  }
+
+  /// Approves in spite of `review.payment.stops`, which a person must have seen. Any other stop of
+  /// a colleague stays in force, and the node refuses.
+  public func overrule(_ review: Review) async throws -> Approval {
+    let stopIds = (review.payment.stops ?? []).map(\.id)
+    let overrule = Overrule(request: name(of: review), stopIds: stopIds)
+    return try await approval("requests/overrules", ["overrules": [overrule]])
+  }
+
+  private func name(of review: Review) -> RequestName {
     let shown = ["reasons": review.warnings.map(\.reason)]
-    let name = RequestName(txId: review.payment.txId, digest: review.payment.digest, shown: shown)
-    let (payment, held) = try await answer("requests/approvals", Answers(requests: [name]))
+    return RequestName(txId: review.payment.txId, digest: review.payment.digest, shown: shown)
+  }
+
+  private func approval(_ route: String, _ body: some Encodable & Sendable) async throws -> Approval
+  {
+    let (payment, held) = try await answer(route, body)
     if held.isEmpty { return .approved(payment) }
     return payment.needsPasskeys
       ? .needsPasskey(try page(payment.txId), waitsFor: held) : .held(payment, waitsFor: held)
@@ -81,7 +97,9 @@ extension Client {
   /// Returns the link to a payment's page on the gateway. The link contains no token.
   public func page(_ txId: String) throws -> URL { try link("payment", ["tx_id": txId]) }
 
-  private func answer(_ route: String, _ body: Answers) async throws -> (Payment, held: String) {
+  private func answer(_ route: String, _ body: some Encodable & Sendable) async throws -> (
+    Payment, held: String
+  ) {
     struct Answer: Decodable { let results: [ItemResult] }
     let results = try await (call(route, body: body) as Answer).results
     guard let result = results.first, result.error == nil, let payment = result.payment,
@@ -104,6 +122,11 @@ private struct RequestName: Encodable {
   let txId: String
   let digest: Data
   var shown: [String: [String]]?
+}
+
+private struct Overrule: Encodable {
+  let request: RequestName
+  let stopIds: [String]
 }
 
 private struct Answers: Encodable {

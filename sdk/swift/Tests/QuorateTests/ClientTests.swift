@@ -75,6 +75,12 @@ final class GatewayTests: XCTestCase {
     expect(await failure { try await client().approve(review) }, "refused REVIEW_OUTDATED")
     let again = try await client().review(review.payment)
     expect(await failure { try await client().approve(again) }, "refused DECLINED")
+    expect(again.payment.stops?.map(\.caller), ["ann"])
+    try await client("QUORATE_APPROVER_TOKEN").decline(review.payment, reason: "fraud")
+    expect(await failure { try await client().overrule(again) }, "refused DECLINED")
+    guard case .approved = try await client().overrule(client().review(review.payment)) else {
+      return XCTFail("the stop that was seen is not overruled")
+    }
   }
 
   func testAHeldApprovalIsNoSuccess() async throws {

@@ -14,6 +14,8 @@ import dev.quorate.v1.GetPaymentResponse;
 import dev.quorate.v1.GetRulesRequest;
 import dev.quorate.v1.GetRulesResponse;
 import dev.quorate.v1.ListPaymentsRequest;
+import dev.quorate.v1.Overrule;
+import dev.quorate.v1.OverruleStopsRequest;
 import dev.quorate.v1.Payment;
 import dev.quorate.v1.PaymentScope;
 import dev.quorate.v1.Proof;
@@ -215,12 +217,24 @@ public final class QuorateClient implements AutoCloseable {
     return answer(RequestAct.REQUEST_ACT_APPROVE, payment, "");
   }
 
+  /**
+   * Approves in spite of the payment's stops, which a person must have seen. Any other stop of a
+   * colleague stays in force, and the call fails with {@link Reason#DECLINED}.
+   */
+  public AnswerResult overrule(Payment payment) {
+    var name = RequestName.newBuilder().setTxId(payment.getTxId()).setDigest(payment.getDigest());
+    var overrule = Overrule.newBuilder().setRequest(name);
+    payment.getStopsList().forEach(stop -> overrule.addStopIds(stop.getId()));
+    var request = OverruleStopsRequest.newBuilder().addOverrules(overrule).build();
+    return accepted(call(RequestServiceGrpc.getOverruleStopsMethod(), request).getResults(0));
+  }
+
   /** Declines a request. The other trustees see the reason. */
   public AnswerResult decline(Payment payment, String reason) {
     return answer(RequestAct.REQUEST_ACT_DECLINE, payment, reason);
   }
 
-  /** Takes back this trustee's answer. */
+  /** Takes back this trustee's approval, or the caller's own decline. */
   public AnswerResult withdraw(Payment payment) {
     return answer(RequestAct.REQUEST_ACT_WITHDRAW, payment, "");
   }
@@ -236,7 +250,10 @@ public final class QuorateClient implements AutoCloseable {
     var name = RequestName.newBuilder().setTxId(payment.getTxId()).setDigest(payment.getDigest());
     var request =
         AnswerRequestsRequest.newBuilder().setAct(act).addRequests(name).setReason(reason).build();
-    AnswerResult result = call(RequestServiceGrpc.getAnswerRequestsMethod(), request).getResults(0);
+    return accepted(call(RequestServiceGrpc.getAnswerRequestsMethod(), request).getResults(0));
+  }
+
+  private static AnswerResult accepted(AnswerResult result) {
     if (result.hasError()) {
       throw NodeException.refused(result.getError().getReason(), result.getError().getMessage());
     }

@@ -111,6 +111,23 @@ class ClusterTest {
   }
 
   @Test
+  void repeatedJobDoesNotOverruleColleague() {
+    Config own = cluster.config("node2");
+    Path cert = own.getCert().resolveSibling("operator.crt");
+    Path key = own.getKey().resolveSibling("operator.key");
+    try (var colleague = connect(new Config(own.getEndpoint(), own.getCacert(), cert, key))) {
+      var items = List.of(Vote.number("payout", 901).toItem(""));
+      Payment payment = two.request(items, Duration.ofDays(1)).get(0);
+      two.approve(payment);
+      Payment seen = colleague.decline(payment, "fraud").getPayment();
+      assertRefused(Reason.DECLINED, () -> two.approve(seen));
+      assertEquals(List.of("node2"), two.overrule(seen).getPayment().getApprovedByList());
+      colleague.decline(payment, "fraud");
+      assertRefused(Reason.DECLINED, () -> two.overrule(seen));
+    }
+  }
+
+  @Test
   void certificateIsReplaced() throws Exception {
     Config own = cluster.config("node1");
     try (var idle = connect(own)) {
