@@ -131,6 +131,12 @@ test("people with passkeys", { timeout: 600_000 }, async (t) => {
     await ben.keys("Approve 2 payments");
     await ben.tap("Sign in with a passkey");
     await ben.sees(".totals", "0.35 ETH");
+    await ben.sees(".decide", "You overrule the stop by");
+    await check(ben.page, "passkey-overrule");
+    await home.run("withdraw inv-18");
+    await ben.keys("Approve 2 payments");
+    await ben.sees(".trouble", /has stopped inv-18.*approved nothing/);
+    await ben.page.reload();
     await home.run("request unrelated --pay acme --amount 1ETH --yes");
     await meanwhile((route) => home.run("decline unrelated --reason wrong").finally(() => route.continue()));
     await ben.keys("Approve 2 payments");

@@ -155,7 +155,7 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await press("Decline 2 payments");
     await follow("inv-20");
     await sees("dl", `Declined byyou ${MARKUP}`);
-    await sees(".decide", "You overrule");
+    await sees(".decide", "You end your own stop");
   });
 
   await t.test("a spreadsheet is requested whole or not at all, and only matching rows are approved", async () => {
@@ -236,6 +236,21 @@ test("payments on Ethereum", OPTIONS, async (t) => {
     await fitsOneScreen();
     await press(/^Approve$/);
     await sees(".standing.good", "Approved. Waiting for your policy's delay");
+  });
+
+  await t.test("a trustee that is cut off learns that only its own company has stopped", async () => {
+    await page.goto(`${dev.ui.url}/payment?tx_id=m-1`);
+    await home.run("dev partition node1");
+    await press("Decline…");
+    await page.getByLabel("Reason").fill(MARKUP);
+    await press("Decline 1 payment");
+    await sees("h1", "Tell the other trustees");
+    await check(page, "unpublished-result");
+    for (const [name, path] of [["unpublished", "payment?tx_id=m-1"], ["unpublished-list", "payments?stage=open"]]) {
+      await page.goto(`${dev.ui.url}/${path}`);
+      await sees(".stops", /Stopped only at your company.*2 of them can still pay/);
+      await check(page, name);
+    }
   });
   assert.deepEqual(troubles, []);
 });

@@ -92,8 +92,8 @@ test("payment runs", { timeout: 600_000 }, async (t) => {
     await ann.page.goto(`${site}payment?tx_id=INV-2026-12-1000`);
     await follow(ann.page, "Requested together");
     await follow(ann.page, "Take back my approvals…");
-    await ann.tap("Take back my answer to 48 payments");
-    await ann.sees("h1", "Took back your answer to 48 payments");
+    await ann.tap("Take back my answer to 50 payments");
+    await ann.sees("h1", "Took back your answer to 50 payments");
   });
 
   await t.test("one upload covers two accounts, and its maker learns what was too late to cancel", async () => {

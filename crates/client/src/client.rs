@@ -216,10 +216,12 @@ methods! {
     create_requests: CreateRequestsRequest -> CreateRequestsResponse;
     /// Adds requests to a payment run of the caller.
     extend_run: ExtendRunRequest -> ExtendRunResponse;
-    /// Approves, declines or withdraws.
+    /// Approves, declines or withdraws. Each result has its own error, so check all of them.
     answer_requests: AnswerRequestsRequest -> AnswerRequestsResponse;
     /// Approves the requests that this trustee has not declined.
     approve_unless_declined: ApproveUnlessDeclinedRequest -> ApproveUnlessDeclinedResponse;
+    /// Approves, and ends the stops of colleagues that the caller has seen in `Payment::stops`.
+    overrule_stops: OverruleStopsRequest -> OverruleStopsResponse;
     /// Ends requests that the caller has made.
     cancel_requests: CancelRequestsRequest -> CancelRequestsResponse;
     /// One page of the inbox, the open requests or the history.
@@ -246,6 +248,10 @@ methods! {
     pause: PauseRequest -> PauseResponse;
     /// Ends a pause.
     resume: ResumeRequest -> ResumeResponse;
+    /// The requests that wait because the node was restored or has lost its disk.
+    list_held_deposits: ListHeldDepositsRequest -> ListHeldDepositsResponse;
+    /// Lets the watchers approve such deposits again.
+    continue_deposits: ContinueDepositsRequest -> ContinueDepositsResponse;
 }
 
 methods! {
@@ -312,6 +318,8 @@ methods! {
     resolve_related: ResolveRelatedRequest -> ResolveRelatedResponse;
     /// Puts the next rules up for a vote.
     propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
+    /// Lets one change of the rules through the trustee's pause.
+    let_rules_through: LetRulesThroughRequest -> LetRulesThroughResponse;
     /// Asks to move the replicated log to another store.
     move_log: MoveLogRequest -> MoveLogResponse;
     /// Hands a message to another node.

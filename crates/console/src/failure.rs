@@ -59,6 +59,7 @@ struct Inner {
     retry_after: Option<std::time::Duration>,
     trouble: Option<Trouble>,
     is_for_another_account: bool,
+    is_warning: bool,
 }
 
 /// What a command returns.
@@ -77,6 +78,7 @@ impl Failure {
             retry_after: None,
             trouble: None,
             is_for_another_account: false,
+            is_warning: false,
         }))
     }
 
@@ -102,6 +104,24 @@ impl Failure {
         let mut failure = Self::usage(message);
         failure.0.reason = Some(reason.into());
         failure
+    }
+
+    /// The node obeys a stop that it could not publish. A script gets the same codes as for any
+    /// answer that is not recorded, but a person must not read that the stop has failed.
+    pub fn unpublished_stop(message: impl fmt::Display) -> Self {
+        let mut failure = Self::named(reasons::NOT_RECORDED, message).ending(Exit::Unavailable);
+        failure.0.code = Some(Code::Unavailable);
+        failure.0.is_warning = true;
+        failure
+    }
+
+    /// The word with which the terminal introduces the message.
+    pub(crate) fn label(&self) -> &'static str {
+        if self.0.is_warning {
+            "warning"
+        } else {
+            "error"
+        }
     }
 
     /// The same with another exit code.

@@ -27,7 +27,7 @@ use crate::error::Problem;
 use crate::node::{Caller, Node};
 
 /// HTTP method, path, and the node's method.
-pub(crate) const ROUTES: [(&str, &str, &str); 29] = [
+pub(crate) const ROUTES: [(&str, &str, &str); 30] = [
     ("get", "/v1/ballots", "VoteService/List"),
     ("get", "/v1/ballots/{tx_id}", "VoteService/Status"),
     ("post", "/v1/ballots/{tx_id}/votes", "VoteService/Submit"),
@@ -74,6 +74,11 @@ pub(crate) const ROUTES: [(&str, &str, &str); 29] = [
         "post",
         "/v1/requests/cancellations",
         "RequestService/CancelRequests",
+    ),
+    (
+        "post",
+        "/v1/requests/overrules",
+        "RequestService/OverruleStops",
     ),
     ("get", "/v1/runs", "RequestService/ListRuns"),
     ("post", "/v1/requests/rows", "RequestService/ExtendRun"),

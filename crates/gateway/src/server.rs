@@ -50,13 +50,14 @@ const MAX_BODY_LEN: usize = 64 * 1024;
 
 /// The paths that take long lists or a spreadsheet. Their bodies are read only after the caller
 /// is authenticated, so that strangers cannot fill the gateway's memory.
-const BULK_PATHS: [&str; 12] = [
+const BULK_PATHS: [&str; 13] = [
     "/v1/requests",
     "/v1/requests/rows",
     "/v1/requests/matches",
     "/v1/requests/review",
     "/v1/requests/answers",
     "/v1/requests/approvals",
+    "/v1/requests/overrules",
     "/v1/requests/cancellations",
     "/challenge",
     "/review",

@@ -28,7 +28,7 @@ macro_rules! messages {
 }
 
 /// Every message with the generated code that reads and writes it.
-const MESSAGES: [(&str, Again); 340] = messages![
+const MESSAGES: [(&str, Again); 351] = messages![
     Person,
     InvitePersonRequest,
     InvitePersonResponse,
@@ -182,6 +182,8 @@ const MESSAGES: [(&str, Again); 340] = messages![
     RelatedPayment,
     ResolveRelatedRequest,
     ResolveRelatedResponse,
+    LetRulesThroughRequest,
+    LetRulesThroughResponse,
     Goodbye,
     Graft,
     HeadStatement,
@@ -314,6 +316,15 @@ const MESSAGES: [(&str, Again); 340] = messages![
     AnswerResult,
     ApproveUnlessDeclinedRequest,
     ApproveUnlessDeclinedResponse,
+    Overrule,
+    OverruleStopsRequest,
+    OverruleStopsResponse,
+    Stop,
+    HeldDeposit,
+    ListHeldDepositsRequest,
+    ListHeldDepositsResponse,
+    ContinueDepositsRequest,
+    ContinueDepositsResponse,
     LimitShare,
     Asset,
     AssetSummary,

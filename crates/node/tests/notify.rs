@@ -416,7 +416,7 @@ async fn slack_hears_of_a_decline_a_colleagues_approval_a_limit_and_a_pause() {
         requests: vec![name.clone()],
         reason: "<!here> too much".into(),
     };
-    at("ben").answer_requests(decline.clone()).await.unwrap();
+    at("ann").answer_requests(decline.clone()).await.unwrap();
     hears("node1 has declined: &lt;!here&gt; too much").await;
     approve(at("ann"), &name).await.unwrap();
     hears("Approved by ann. It needs 1 more of these people: ben.").await;

@@ -11,6 +11,7 @@ mod notices;
 mod plan;
 mod rules;
 mod session;
+pub mod stops;
 
 pub use notices::{Group, Notice, NoticeKind, groups, lines_of, merged, warnings_of};
 pub use plan::{Entry, Plan, Source};

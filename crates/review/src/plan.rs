@@ -5,20 +5,22 @@ use quorate_invoice::Finding;
 use quorate_invoice::warning::{compare, decisive, message_of, rank};
 use quorate_protocol::message::Message;
 use quorate_protocol::wire::{
-    ItemError, ItemReview, Payment, RequestAct, RequestItem, ShownWarnings, Total,
+    GetCallerRequest, ItemError, ItemReview, Payment, RequestAct, RequestItem, ShownWarnings, Total,
 };
 use quorate_protocol::{compose, reasons};
 use quorate_sheet::{Note, Sheet};
 
 use crate::notices::{Notice, NoticeKind};
 use crate::session::{Pick, Session, Skipped, exact, has_threshold, is_open, refusal};
-use crate::{accounts, earlier};
+use crate::{accounts, earlier, stops};
 
 /// Where the items come from.
 #[derive(Clone, Copy)]
 pub enum Source<'a> {
     /// The rows of a spreadsheet.
     File(&'a Sheet),
+    /// The rows of a payment run.
+    Run(&'a [RequestItem]),
     /// Items that a person has typed or selected one by one.
     Named(&'a [RequestItem]),
 }
@@ -78,7 +80,7 @@ impl Plan {
                 }
                 (Some((sheet, payer)), items)
             }
-            Source::Named(items) => (None, items.to_vec()),
+            Source::Run(items) | Source::Named(items) => (None, items.to_vec()),
         };
         let mut reviewed = session.review(&items).await?;
         let sheet = file.as_mut().map(|(sheet, payer)| {
@@ -95,15 +97,16 @@ impl Plan {
             );
             plan.notices.extend(adopted.await?);
         }
+        if act == RequestAct::Approve && !matches!(source, Source::Named(_)) {
+            leave_out_stopped(session, &mut reviewed.reviews).await?;
+        }
         for (at, (item, review)) in items
             .into_iter()
             .zip(reviewed.reviews.drain(..))
             .enumerate()
         {
-            let (row, obstacle) = (
-                sheet.map(|it| it.rows[at].line),
-                obstacle(act, sheet.is_some(), &review),
-            );
+            let row = sheet.map(|sheet| sheet.rows[at].line);
+            let obstacle = obstacle(act, &review);
             let entry = Entry {
                 row,
                 memo: item.memo,
@@ -237,8 +240,47 @@ impl Plan {
     }
 }
 
+/// Refuses the rows of a file or a run whose approval would undo a decision about that one row.
+async fn leave_out_stopped(session: Session<'_>, reviews: &mut [ItemReview]) -> Result<(), Error> {
+    let mut caller = String::new();
+    for review in reviews {
+        let Some(payment) = &review.payment else {
+            continue;
+        };
+        if caller.is_empty() && !payment.stops.is_empty() {
+            caller = session.client.get_caller(GetCallerRequest {}).await?.name;
+        }
+        if is_open(payment) && !has_threshold(payment) && stops::needs_own_review(payment, &caller)
+        {
+            review.error.get_or_insert_with(|| stopped_row(payment));
+        }
+    }
+    Ok(())
+}
+
+fn stopped_row(payment: &Payment) -> ItemError {
+    let cause = if payment.stops.is_empty() {
+        let declines = payment.request.iter().flat_map(|request| &request.declines);
+        let quoted = declines.map(|decline| format!("{}: \"{}\"", decline.node_id, decline.reason));
+        format!(
+            "this trustee has declined the request ({})",
+            Vec::from_iter(quoted).join(", ")
+        )
+    } else {
+        Vec::from_iter(payment.stops.iter().map(stops::words)).join(", and ")
+    };
+    let tx_id = &payment.tx_id;
+    let message =
+        format!("{cause}. A file or a run never overrules that, so review {tx_id} by itself");
+    refusal(reasons::DECLINED, message)
+}
+
 /// Why an act does not apply to a reviewed item, if it does not.
-fn obstacle(act: RequestAct, is_file: bool, review: &ItemReview) -> Option<ItemError> {
+fn obstacle(act: RequestAct, review: &ItemReview) -> Option<ItemError> {
+    // The node keeps the stop of an ended request too, in case that request is made again.
+    if review.payment.is_some() && matches!(act, RequestAct::Decline | RequestAct::Withdraw) {
+        return None;
+    }
     let own = review
         .payment
         .as_ref()
@@ -247,15 +289,7 @@ fn obstacle(act: RequestAct, is_file: bool, review: &ItemReview) -> Option<ItemE
         return review.error.clone();
     };
     if is_open(own) {
-        // A file is approved again and again, and must not undo a decision about one of its rows.
-        let declines = own.request.iter().flat_map(|it| &it.declines);
-        let reasons: Vec<_> = declines
-            .map(|it| format!("{}: \"{}\"", it.node_id, it.reason))
-            .collect();
-        return (is_file && own.own_answer() == RequestAct::Decline).then(|| refusal(reasons::DECLINED, format!(
-            "this trustee has declined the request ({}). A file never overrules that, so review {} by itself",
-            reasons.join(", "), own.tx_id
-        )));
+        return None;
     }
     if !review.others.is_empty() {
         let line = |it: &Payment| {

@@ -9,11 +9,13 @@ use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{
     AnswerRequestsRequest, AnswerResult, ApproveUnlessDeclinedRequest, ApproveWithPasskeyRequest,
     AttachedValue, CancelRequestsRequest, CreateChallengeRequest, CreateChallengeResponse,
-    CreateRequestsRequest, CreateRequestsResponse, ExtendRunRequest, ItemError, PasskeyAssertion,
-    Payment, PolicyRuling, RequestAct, RequestItem, RequestName, ReviewRequest, ReviewResponse,
-    RunId, Submission,
+    CreateRequestsRequest, CreateRequestsResponse, ExtendRunRequest, ItemError, Overrule,
+    OverruleStopsRequest, PasskeyAssertion, Payment, PolicyRuling, RequestAct, RequestItem,
+    RequestName, ReviewRequest, ReviewResponse, RunId, Submission,
 };
 use tonic::Code;
+
+use crate::stops::is_declined;
 
 /// The most items that the node takes in one call, and so the most that one use of a passkey approves.
 pub const CHUNK: usize = 1_000;
@@ -70,7 +72,42 @@ pub struct Pick {
     /// Its id and its digest.
     pub name: RequestName,
     /// Whether the review has shown this trustee's decline. Only then may an approval replace it.
-    pub overrules: bool,
+    pub replaces_decline: bool,
+    /// The stops that a person has seen, and has chosen to overrule.
+    pub stop_ids: Vec<u64>,
+}
+
+/// The call that carries an answer.
+#[derive(PartialEq)]
+enum Method {
+    Answer,
+    ApproveUnlessDeclined,
+    Overrule,
+    Cancel,
+}
+
+impl Pick {
+    /// Makes the approval overrule the stops of a payment that a person has been shown.
+    pub fn overrule(&mut self, shown: &Payment) {
+        self.stop_ids = shown.stops.iter().map(|stop| stop.id).collect();
+    }
+
+    /// The request with the stops to overrule.
+    pub fn to_overrule(&self) -> Overrule {
+        Overrule {
+            request: Some(self.name.clone()),
+            stop_ids: self.stop_ids.clone(),
+        }
+    }
+
+    fn method(&self, act: RequestAct) -> Method {
+        match act {
+            RequestAct::Cancel => Method::Cancel,
+            RequestAct::Approve if !self.stop_ids.is_empty() => Method::Overrule,
+            RequestAct::Approve if !self.replaces_decline => Method::ApproveUnlessDeclined,
+            _ => Method::Answer,
+        }
+    }
 }
 
 impl From<&Payment> for Pick {
@@ -82,7 +119,8 @@ impl From<&Payment> for Pick {
                 digest,
                 shown: None,
             },
-            overrules: payment.own_answer() == RequestAct::Decline,
+            replaces_decline: is_declined(payment),
+            stop_ids: Vec::new(),
         }
     }
 }
@@ -110,6 +148,8 @@ pub struct Held {
 pub struct Answered {
     /// The requests whose answers are in the replicated log.
     pub recorded: Vec<Payment>,
+    /// The requests whose stops the node obeys, although the other trustees have not heard of them.
+    pub unpublished: Vec<Payment>,
     /// How many the other trustees had decided before this trustee could approve them.
     pub paid: usize,
     /// How many of those are not yet confirmed.
@@ -126,7 +166,15 @@ impl Answered {
     fn add(&mut self, act: RequestAct, picks: &[Pick], results: Vec<AnswerResult>) {
         for (pick, result) in picks.iter().zip(results) {
             let tx_id = pick.name.tx_id.clone();
+            let is_unpublished_stop = act != RequestAct::Approve
+                && result
+                    .payment
+                    .as_ref()
+                    .is_some_and(|payment| payment.stop_unpublished);
             match result.error {
+                Some(error) if is_unpublished_stop && error.reason == reasons::NOT_RECORDED => {
+                    self.unpublished.extend(result.payment);
+                }
                 None if result.hold.is_some() => self.held.push(Held {
                     tx_id,
                     ruling: result.hold.unwrap_or_default(),
@@ -285,30 +333,34 @@ impl Session<'_> {
         picks: &[Pick],
     ) -> Result<Answered, Interrupted> {
         let (mut all, mut sent) = (Answered::default(), 0);
-        let is_guarded = |it: &Pick| act == RequestAct::Approve && !it.overrules;
-        let alike = picks.chunk_by(|one, next| is_guarded(one) == is_guarded(next));
-        let chunks: Vec<_> = alike.flat_map(|it| it.chunks(CHUNK)).collect();
+        let mut unrecorded = None;
+        let alike = picks.chunk_by(|one, next| one.method(act) == next.method(act));
+        let chunks: Vec<_> = alike.flat_map(|same| same.chunks(CHUNK)).collect();
         for chunk in chunks {
             (self.progress)(sent, picks.len());
             sent += chunk.len();
-            let request = AnswerRequestsRequest {
-                act: act.into(),
-                requests: chunk.iter().map(|it| it.name.clone()).collect(),
-                reason: reason.to_owned(),
-            };
-            let (done, results) = (
-                all.recorded.len(),
-                self.send(request, is_guarded(&chunk[0])).await,
-            );
-            let results = results.map_err(|error| Interrupted { done, error })?;
-            all.add(act, chunk, results);
+            let done = all.recorded.len();
+            match self.send(act, reason, chunk).await {
+                Ok(results) => all.add(act, chunk, results),
+                // An older node that cannot publish fails the whole call, but it obeys the stops.
+                Err(error)
+                    if act != RequestAct::Approve
+                        && error.reason().as_deref() == Some(reasons::NOT_RECORDED) =>
+                {
+                    unrecorded.get_or_insert(Interrupted { done, error });
+                }
+                Err(error) => return Err(unrecorded.unwrap_or(Interrupted { done, error })),
+            }
         }
-        Ok(all)
+        unrecorded.map_or(Ok(all), Err)
     }
 
-    /// Asks what a passkey must sign in order to approve these requests.
+    /// Asks what a passkey must sign in order to approve these requests. The node adds the stops that
+    /// are in force now, so the caller must compare them with those that the person has seen.
     pub async fn challenge(self, picks: &[Pick]) -> Result<CreateChallengeResponse, Error> {
-        let overruled = picks.iter().filter(|it| it.overrules);
+        let overruled = picks
+            .iter()
+            .filter(|pick| pick.replaces_decline || !pick.stop_ids.is_empty());
         let request = CreateChallengeRequest {
             requests: picks.iter().map(|it| it.name.clone()).collect(),
             overruled: overruled.map(|it| it.name.tx_id.clone()).collect(),
@@ -330,30 +382,40 @@ impl Session<'_> {
         Ok(all)
     }
 
+    /// Sends picks that all need the same call.
     async fn send(
         self,
-        request: AnswerRequestsRequest,
-        is_guarded: bool,
+        act: RequestAct,
+        reason: &str,
+        picks: &[Pick],
     ) -> Result<Vec<AnswerResult>, Error> {
-        if request.act() == RequestAct::Cancel {
-            let requests = request.requests;
-            return Ok(self
-                .client
-                .cancel_requests(CancelRequestsRequest { requests })
-                .await?
-                .results);
-        }
-        if is_guarded {
-            let requests = request.requests.clone();
-            match self
-                .client
-                .approve_unless_declined(ApproveUnlessDeclinedRequest { requests })
-                .await
-            {
-                Err(error) if is_unknown_method(&error) => {}
-                answer => return Ok(answer?.results),
+        let requests = Vec::from_iter(picks.iter().map(|pick| pick.name.clone()));
+        match picks[0].method(act) {
+            Method::Cancel => {
+                let request = CancelRequestsRequest { requests };
+                return Ok(self.client.cancel_requests(request).await?.results);
             }
+            Method::Overrule => {
+                let overrules = picks.iter().map(Pick::to_overrule).collect();
+                let request = OverruleStopsRequest { overrules };
+                return Ok(self.client.overrule_stops(request).await?.results);
+            }
+            Method::ApproveUnlessDeclined => {
+                let request = ApproveUnlessDeclinedRequest {
+                    requests: requests.clone(),
+                };
+                match self.client.approve_unless_declined(request).await {
+                    Err(error) if is_unknown_method(&error) => {}
+                    answer => return Ok(answer?.results),
+                }
+            }
+            Method::Answer => {}
         }
+        let request = AnswerRequestsRequest {
+            act: act.into(),
+            requests,
+            reason: reason.to_owned(),
+        };
         Ok(self.client.answer_requests(request).await?.results)
     }
 }

@@ -17,6 +17,7 @@ fn a_person_approves_what_they_saw_and_their_decline_lasts() {
     it.step(a_terminal_leaves_out_the_rows_with_a_new_warning);
     it.step(a_second_decline_or_duplicate_outdates_a_review);
     it.step(a_broken_address_book_stops_no_withdrawal);
+    super::stops::steps(&it);
     it.step(a_decline_and_a_withdrawal_outlast_the_request_and_kill_9);
     it.step(a_vote_for_rules_asks_only_in_a_terminal);
     it.step(a_decline_outlasts_a_lost_journal);
@@ -135,10 +136,7 @@ fn a_decline_and_a_withdrawal_outlast_the_request_and_kill_9(it: &Stage) {
             "forged"
         );
     }
-    has(
-        &it.says("status withdrawn"),
-        &["only a person can approve it"],
-    );
+    has(&it.says("status withdrawn"), &["withdrew approval"]);
     // A person can overrule the decline, and the withdrawal does not cover another value.
     it.pay("refused");
     it.run("cancel withdrawn -n node2");
@@ -161,12 +159,14 @@ fn a_vote_for_rules_asks_only_in_a_terminal(it: &Stage) {
 
 /// It comes last, because the node casts no vote for a long time afterwards.
 fn a_decline_outlasts_a_lost_journal(it: &Stage) {
-    let both = [("forgotten", 91), ("taken-back", 92)];
-    for (id, dollars) in both {
+    let all = [("forgotten", 91), ("taken-back", 92), ("unstopped", 93)];
+    for (id, dollars) in all {
         request(it, id, dollars);
         it.until(id, |it| it.own_answer() == RequestAct::Approve);
     }
-    it.run("decline forgotten; withdraw taken-back; cancel forgotten taken-back -n node2");
+    it.run(
+        "decline forgotten; withdraw taken-back; cancel forgotten taken-back unstopped -n node2",
+    );
     run(&it.home, "dev kill node1 --data-dir cluster");
     for file in it.data(1, "").read_dir().expect("a directory").flatten() {
         if file.file_name().to_string_lossy().starts_with("journal") {
@@ -176,11 +176,18 @@ fn a_decline_outlasts_a_lost_journal(it: &Stage) {
     it.run("dev start node1 --data-dir cluster");
     let until_says =
         |line: &str, words| until(words, || it.says(line).contains(words).then_some(()));
-    for (id, dollars) in both {
+    until_says("policy continue --dry-run", "No verified deposit");
+    has(&it.says("resume"), &["a pause may have been lost"]);
+    for (id, dollars) in all {
         request(it, id, dollars);
-        until_says(&format!("status {id}"), "before its node was restored");
-        assert!(!it.has_approved(id));
     }
+    it.until("forgotten", |payment| {
+        payment.own_answer() == RequestAct::Decline
+    });
+    it.until("taken-back", |payment| !payment.stops.is_empty());
+    until_says("status unstopped", "before its node was restored");
+    until_says("policy continue --yes", "unstopped, because no watcher");
+    assert_eq!(all.map(|(id, _)| it.has_approved(id)), [false; 3]);
     until_says("doctor -n node1", "approval_held");
 }
 

@@ -134,9 +134,9 @@ impl Out {
         }
         let red = io::stderr().is_terminal() && self.colour;
         let label = if red {
-            "\x1b[1;31merror:\x1b[0m"
+            format!("\x1b[1;31m{}:\x1b[0m", failure.label())
         } else {
-            "error:"
+            format!("{}:", failure.label())
         };
         self.note(format!("{label} {failure}"));
         if let Some(hint) = failure.advice() {

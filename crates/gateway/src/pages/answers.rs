@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use quorate_invoice::{Finding, Status};
 use quorate_protocol::wire::{Payment, PolicyRuling, RequestAct};
+use quorate_review::stops::is_by;
 use quorate_review::{has_threshold, is_open};
 
 use super::View;
@@ -14,13 +15,25 @@ pub(super) fn own(view: &View, payment: &Payment) -> RequestAct {
         // An older node knows only its trustee.
         name if name.is_empty() => payment.own_answer(),
         name if payment.approved_by_people.contains(name) => RequestAct::Approve,
-        name if payment.declined_by_person == *name => RequestAct::Decline,
+        name if payment.declined_by_person == *name || has_own_decline(view, payment) => {
+            RequestAct::Decline
+        }
         _ => RequestAct::Unspecified,
     }
 }
 
+/// Whether a decline of the person is in force.
+fn has_own_decline(view: &View, payment: &Payment) -> bool {
+    let mut stops = payment.stops.iter();
+    stops.any(|stop| is_by(stop, &view.me.name) && stop.act() == RequestAct::Decline)
+}
+
 /// The person's own answer as a badge, or else that of their trustee.
 pub(super) fn own_badge(view: &View, payment: &Payment) -> Option<Markup> {
+    // A row names its stops, and the trustee's published answer can be older than they are.
+    if !payment.stops.is_empty() {
+        return None;
+    }
     let trustee = &view.rules.node_id;
     Some(match (own(view, payment), payment.own_answer()) {
         (RequestAct::Approve, _) if uncounted(view, payment).is_some() => {
@@ -47,7 +60,10 @@ pub(super) fn may(view: &View, act: RequestAct, payment: &Payment) -> bool {
                 it.tries.is_empty() && view.requests() && (is_operator || is_maker(view, payment))
             }),
             _ if !view.approves() => false,
-            RequestAct::Approve => own != act && trustee != act && !has_threshold(payment),
+            RequestAct::Approve if has_threshold(payment) => false,
+            RequestAct::Approve => !payment.stops.is_empty() || (own != act && trustee != act),
+            // Each person's decline is separate, except on an older node.
+            RequestAct::Decline if payment.states_facts => !has_own_decline(view, payment),
             RequestAct::Decline => trustee != act,
             // A colleague's answer is replaced by an answer of one's own, and not by a withdrawal.
             _ => own != RequestAct::Unspecified || trustee != own && is_nobodys,

@@ -8,13 +8,16 @@ use axum::{Extension, Form, Json};
 use maud::{Markup, html};
 use quorate_protocol::message::Message;
 use quorate_protocol::reasons;
-use quorate_protocol::wire::{RequestAct, RequestItem, RunId};
+use quorate_protocol::wire::{Overrule, RequestAct, RequestItem, RunId};
+use quorate_review::stops::caveat;
 use quorate_review::{Answered, CHUNK, Held, Interrupted, Pick, Plan, Source};
 
 use super::drafts::{Content, Visit, gone};
 use super::review::{self, Intent, picked};
 use super::words::{count, payment_url, run_url};
-use super::{Accounts, Page, View, answers, field, passkeys, payment, problem, run, wording};
+use super::{
+    Accounts, Page, View, answers, field, passkeys, payment, problem, run, stops, wording,
+};
 use crate::api::Pairs;
 use crate::error::Problem;
 use crate::node::Node;
@@ -25,15 +28,27 @@ pub(super) const DAY_MS: u64 = 86_400_000;
 const MOST_HOLDS: usize = 20;
 
 const UNCOUNTED: &str = "Your policy asks for other approvals than yours.";
+const UNPUBLISHED: &str = "Stopped at your company. The other trustees have not heard of it yet and can still pay, so tell them yourself.";
+const AFTER_RELEASE: &str = "Stopped at your company, but only after it had all its approvals. Check whether it is still paid.";
 const UNSURE: &str = "It is not known whether this was recorded. Go back and repeat the step with the same references, which is safe.";
 const UNSENT: &str = "Not requested. Go back and request the rest with the same references, which pays nothing twice.";
 
 /// The requests that a form answers. A form for several accounts ends its names with `.ACCOUNT`.
 fn picks(form: &Pairs, suffix: &str) -> Result<Vec<Pick>, Problem> {
     let mut picks = Vec::new();
-    for (field, overrules) in [("pick", false), ("overrule", true)] {
-        let names = picked(form, &format!("{field}{suffix}"))?.into_iter();
-        picks.extend(names.map(|name| Pick { name, overrules }));
+    for name in picked(form, &format!("pick{suffix}"))? {
+        picks.push(Pick {
+            name,
+            replaces_decline: false,
+            stop_ids: Vec::new(),
+        });
+    }
+    for overrule in picked::<Overrule>(form, &format!("overrule{suffix}"))? {
+        picks.push(Pick {
+            name: overrule.request.unwrap_or_default(),
+            replaces_decline: true,
+            stop_ids: overrule.stop_ids,
+        });
     }
     if !field(form, "ticks").is_empty() {
         let ticked = picked::<RequestItem>(form, "row")?.into_iter();
@@ -51,9 +66,10 @@ pub(super) async fn challenge(
     Extension(node): Extension<Arc<Node>>,
     Form(form): Form<Pairs>,
 ) -> Result<Json<serde_json::Value>, Problem> {
-    Ok(passkeys::offer(
-        node.session().challenge(&picks(&form, "")?).await?,
-    ))
+    let picks = picks(&form, "")?;
+    let made = node.session().challenge(&picks).await?;
+    stops::check_challenge(made.challenge.as_ref(), &picks)?;
+    Ok(passkeys::offer(made))
 }
 
 /// Has the browser forget what was typed or ticked for an act that is done.
@@ -182,7 +198,19 @@ impl<'a> Outcome<'a> {
                 _ => ("good", format!("{}.", intent.past)),
             };
             rest.remove(&it.tx_id);
-            self.add(fate, view, &it.tx_id, "");
+            match caveat(it) {
+                Some(caveat) => self.add(("warn", AFTER_RELEASE), view, &it.tx_id, caveat),
+                None => self.add(fate, view, &it.tx_id, ""),
+            }
+        }
+        for payment in &answered.unpublished {
+            rest.remove(&payment.tx_id);
+            self.add(
+                ("warn", UNPUBLISHED),
+                view,
+                &payment.tx_id,
+                &payment.waits_for,
+            );
         }
         let mut holds = BTreeMap::new();
         for Held { tx_id: id, ruling } in &answered.held {
@@ -213,6 +241,9 @@ impl<'a> Outcome<'a> {
             let text = match &*it.error.reason {
                 reasons::REVIEW_OUTDATED => {
                     "Not approved, because something has changed since your review. Read it, and decide again."
+                }
+                reasons::DECLINED => {
+                    "Not approved, because it was stopped. Open the payment to read why."
                 }
                 reasons::TOO_LATE => "Too late.",
                 _ => "This had no effect.",
@@ -255,13 +286,25 @@ pub(super) async fn submit(
             "it is not certain what the file means. Go back, read the warnings, and tick the box",
         ));
     }
-    // Nothing is signed unless the whole form can be read, and all its accounts answer.
+    let is_stop = !matches!(intent.act, RequestAct::Request | RequestAct::Approve);
+    let mut missing =
+        BTreeSet::from_iter(form.iter().filter(|it| it.0 == "missing").map(|it| &*it.1));
+    let mut absence = None;
+    // Nothing is signed unless the whole form can be read. Only a stop goes on without an account.
     let (mut seen, mut parts) = (HashSet::new(), Vec::new());
     for (name, _) in &form {
         if let Some(suffix) = name.strip_prefix("pick").or(name.strip_prefix("overrule"))
             && seen.insert(suffix)
         {
-            let view = run::view_of(&accounts, suffix.strip_prefix('.').unwrap_or(&node.account))?;
+            let account = suffix.strip_prefix('.').unwrap_or(&node.account);
+            let view = match run::view_of(&accounts, account) {
+                Err(problem) if is_stop => {
+                    missing.insert(account);
+                    absence = Some(problem);
+                    continue;
+                }
+                view => view?,
+            };
             parts.push(match intent.act {
                 RequestAct::Request => (view, picked(&form, name)?, Vec::new()),
                 _ => (view, Vec::new(), picks(&form, suffix)?),
@@ -270,7 +313,7 @@ pub(super) async fn submit(
     }
     let view = parts
         .first()
-        .ok_or_else(|| Problem::invalid("no payment is selected"))?
+        .ok_or_else(|| absence.unwrap_or_else(|| Problem::invalid("no payment is selected")))?
         .0;
     let mut outcome = Outcome::default();
     for (view, items, picks) in &parts {
@@ -294,8 +337,6 @@ pub(super) async fn submit(
     );
     let next = Some(field(&form, "next")).filter(|it| it.starts_with("./"));
     let rest = field(&form, "rest").parse().unwrap_or(0);
-    let mut missing =
-        BTreeSet::from_iter(form.iter().filter(|it| it.0 == "missing").map(|it| &*it.1));
     let mut unreached = None;
     if next.is_some() && matches!(intent.act, RequestAct::Cancel | RequestAct::Withdraw) {
         missing.extend(accounts.missing());
@@ -312,6 +353,10 @@ pub(super) async fn submit(
     }
     let title = match done.len() {
         0 if problem.is_some() => "That did not work".to_owned(),
+        _ if is_stop && !is_whole => "Not all accounts were reached".to_owned(),
+        _ if groups.keys().any(|(_, text)| text == UNPUBLISHED) => {
+            "Tell the other trustees".to_owned()
+        }
         0 if groups.keys().any(|it| it.1 == UNCOUNTED) => "Your approval does not count".to_owned(),
         0 => "Check what has happened".to_owned(),
         done if done < all => format!("{} {done} of {all} payments", intent.past),
@@ -344,6 +389,10 @@ pub(super) async fn submit(
     };
     match problem {
         _ if visit.is_browser => Ok(visit.keep(Content::Result(title, main))?.into_response()),
+        None if is_stop && !is_whole => {
+            let status = axum::http::StatusCode::CONFLICT;
+            Ok((status, accounts.show(&title, &main)).into_response())
+        }
         None => Ok(accounts.show(&title, &main).into_response()),
         Some(mut problem) => {
             if !done.is_empty() {

@@ -35,6 +35,7 @@ mod run;
 mod settings;
 pub(crate) mod sign_in;
 mod statement;
+mod stops;
 mod trustees;
 mod upload;
 mod wording;

@@ -9,6 +9,7 @@ use quorate_invoice::{Finding, Status};
 use quorate_protocol::wire::{
     Ballot, GetPaymentRequest, GetPaymentResponse, Payment, RequestAct, RunId,
 };
+use quorate_review::stops::{caveat, is_declined};
 use quorate_review::{Notice, Plan, Source, exact, has_threshold, is_open};
 
 use super::review::{self, pick};
@@ -16,7 +17,7 @@ use super::words::{
     advice, amount, ballot_url, copy, copyable, outcome, payment_url, run_url, sentence, state,
     status, technical, url,
 };
-use super::{Page, View, answers, calls, confirm, field, findings, problem, rules, wording};
+use super::{Page, View, answers, calls, confirm, field, findings, problem, rules, stops, wording};
 use crate::api::Pairs;
 use crate::error::Problem;
 
@@ -47,7 +48,7 @@ pub(super) async fn page(mut view: View, Query(query): Query<Pairs>) -> Page {
         .await;
         reviewed = Some(
             plan.map_err(Problem::from)
-                .and_then(|plan| review::inline(&view, plan, answers::is_refused(first))),
+                .and_then(|plan| review::inline(&view, plan, first)),
         );
     }
     let is_final = Status::of(first) == Status::Confirmed && !first.transaction_hash.is_empty();
@@ -109,7 +110,11 @@ fn version(payment: &Payment) -> String {
         .as_ref()
         .map(|it| (it.expires_ms, it.closed, &it.declines));
     let warnings = Vec::from_iter(decisive(payment).map(|it| &it.reason));
-    let answers = (&payment.approved_by, &payment.approved_by_people);
+    let answers = (
+        &payment.approved_by,
+        &payment.approved_by_people,
+        &payment.stops,
+    );
     let facts = format!(
         "{:?}",
         (
@@ -151,7 +156,7 @@ fn standing(view: &View, payment: &Payment) -> Markup {
                 @else if payment.ended_ms > 0 { (view.time(payment.ended_ms)) }
             }
         }
-        @if is_pending && waiting.is_none() && !payment.waits_for.is_empty() {
+        @if is_pending && waiting.is_none() && caveat(payment).is_none() && !payment.waits_for.is_empty() {
             p .small.faint { (sentence(&payment.waits_for)) }
         }
         @if view.operates() { (advice(&payment.advice)) } @else if !payment.advice.is_empty() {
@@ -174,6 +179,7 @@ pub(super) fn facts(view: &View, payment: &Payment, note: &str) -> Markup {
         answers::approvers(view, payment),
     );
     html! {
+        (stops::notice(view, payment))
         (rules::change(view, &payment.tx_id, payment.value.as_ref()))
         dl .facts {
             dt { "Reference" } dd { (payment.tx_id) }
@@ -256,7 +262,7 @@ fn actions(view: &View, payment: &Payment, competes: bool) -> Markup {
                 @if competes && may(RequestAct::Approve) && !is_barred(payment) { button .quiet name="act" value="approve" { "Approve this one…" } }
                 @if may(RequestAct::Decline) { button .quiet name="act" value="decline" { "Decline…" } }
                 @if may(RequestAct::Withdraw) {
-                    button .quiet name="act" value="withdraw" { "Take back my " @if payment.own_answer() == RequestAct::Decline { "decline…" } @else { "approval…" } }
+                    button .quiet name="act" value="withdraw" { "Take back my " @if is_declined(payment) { "decline…" } @else { "approval…" } }
                 }
                 @if may(RequestAct::Cancel) { button .quiet name="act" value="cancel" { "Cancel…" } }
             }

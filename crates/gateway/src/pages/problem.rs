@@ -44,7 +44,7 @@ fn explain(problem: &Problem, only_looked: bool) -> (String, String) {
     let (what, next) = match (&*problem.reason, problem.status.as_u16()) {
         (reasons::UNKNOWN_TRANSACTION, _) => (
             "This account has no payment with that reference",
-            "Search for it under Payments, which covers all accounts. A payment that was just requested may still appear, so do not pay it in another way",
+            "Search for it under Payments, which covers all accounts. A payment that was just requested may still appear, so do not pay it in another way. You cannot decline it until then, so pause if it must not be paid",
         ),
         (reasons::WRONG_ROLE, _) => (
             "Your role does not allow this",

@@ -10,11 +10,12 @@ use maud::{Markup, html};
 use prost::Message as _;
 use quorate_invoice::warning::is_decisive;
 use quorate_protocol::wire::{Payment, RequestAct, RequestItem};
+use quorate_review::stops::needs_own_review;
 use quorate_review::{CHUNK, Entry, Pick, Plan, Source, exact};
 
 use super::drafts::Sent;
 use super::words::{amount, count};
-use super::{Page, View, answers, calls, findings, passkeys, payment, run, wording};
+use super::{Page, View, answers, calls, findings, passkeys, payment, run, stops, wording};
 use crate::api::Pairs;
 use crate::error::Problem;
 
@@ -242,6 +243,21 @@ fn signs(view: &View, intent: Intent) -> bool {
     intent.act == RequestAct::Approve && view.node.person.is_some()
 }
 
+/// The hidden field for one payment. That of an overrule has the ids of the stops on the page.
+fn entry_field(view: &View, intent: Intent, entry: &Entry, mut pick: Pick, suffix: &str) -> Markup {
+    let field = |name: &str, bytes: Vec<u8>| {
+        html! { input type="hidden" name={ (name) (suffix) } value=(hex::encode(bytes)); }
+    };
+    match intent.act {
+        RequestAct::Request => field("pick", entry.item().encode_to_vec()),
+        RequestAct::Approve if needs_own_review(&entry.payment, &view.me.name) => {
+            pick.overrule(&entry.payment);
+            field("overrule", pick.to_overrule().encode_to_vec())
+        }
+        _ => field("pick", pick.name.encode_to_vec()),
+    }
+}
+
 /// The form that carries plans out.
 fn form(intent: Intent, parts: &[Part<'_>], inner: &Markup) -> Markup {
     let Some((view, plan)) = parts.first() else {
@@ -266,8 +282,7 @@ fn form(intent: Intent, parts: &[Part<'_>], inner: &Markup) -> Markup {
             @for (view, plan) in parts {
                 @let account = if parts.len() > 1 { format!(".{}", view.node.account) } else { String::new() };
                 @for (entry, pick) in plan.entries.iter().zip(plan.picks()) {
-                    @let bytes = if intent.act == RequestAct::Request { entry.item().encode_to_vec() } else { pick.name.encode_to_vec() };
-                    input type="hidden" name={ (if pick.overrules { "overrule" } else { "pick" }) (account) } value=(hex::encode(bytes));
+                    (entry_field(view, intent, entry, pick, &account))
                 }
                 // The result of a cancellation names every row that was too late.
                 @for late in plan.done.iter().filter(|_| intent.act == RequestAct::Cancel) {
@@ -333,7 +348,7 @@ fn balances(plan: &Plan) -> Markup {
 }
 
 /// The review of one request on its own page, which has shown the payment itself.
-pub(super) fn inline(view: &View, plan: Plan, is_refused: bool) -> Result<Markup, Problem> {
+pub(super) fn inline(view: &View, plan: Plan, shown: &Payment) -> Result<Markup, Problem> {
     let (intent, parts) = (Intent::read("approve", "")?, [(view, plan)]);
     let plan = &parts[0].1;
     Ok(html! {
@@ -341,8 +356,10 @@ pub(super) fn inline(view: &View, plan: Plan, is_refused: bool) -> Result<Markup
         @for it in &plan.skipped { p .notice.bad { "This cannot be approved: " (wording::error(&it.error)) } }
         @for Entry { payment, .. } in &plan.entries {
             (calls::effects(payment))
+            // The review is later than the rest of the page, and its stops are the ones overruled.
+            @if payment.stops != shown.stops { (stops::notice(view, payment)) }
             @let is_offered = answers::may(view, intent.act, payment) && !answers::is_stopped(payment);
-            @if is_offered && is_refused {
+            @if is_offered && answers::is_refused(shown) {
                 p .small { "You cannot approve this payment, for the reason shown above." }
             } @else if is_offered {
                 (form(intent, &parts, &html! { div .decide {
@@ -384,7 +401,7 @@ fn consequence(intent: Intent, parts: &[Part<'_>]) -> Markup {
             p .finding.notice.warn { "Your approval will not count" @if uncounted.len() < all.len() { " for " (count(uncounted.len(), "payment")) } ", because " (why) "." }
         }
         p .small {
-            @if approves && all.iter().any(|it| it.own_answer() == RequestAct::Decline) { strong { "You overrule your company's decline. " } }
+            @if approves { @if let Some((view, _)) = parts.first() { (stops::overruled(view, &all)) } }
             @match intent.act {
                 RequestAct::Approve if sends > 0 => {
                     strong { "Your approval sends " @if all.len() == 1 { "this payment." } @else if sends == all.len() { "the ticked payments." } @else { "up to " (sends) " of these payments." } }
@@ -392,6 +409,7 @@ fn consequence(intent: Intent, parts: &[Part<'_>]) -> Markup {
                 }
                 RequestAct::Approve => "A payment is sent once it has all its approvals.",
                 RequestAct::Decline => "You decline for your whole company, which also takes back your colleagues' approvals. A payment is still sent if enough other trustees approve it.",
+                RequestAct::Withdraw if all.iter().all(|payment| payment.states_facts) => "This also takes back your colleagues' approvals, but not their declines. Your company approves again only if you do, or if a colleague overrules you. It cannot stop a payment that is already under way.",
                 RequestAct::Withdraw => "This also takes back your colleagues' approvals and declines. It cannot stop a payment that is already under way.",
                 RequestAct::Cancel => "A cancelled payment loses its approvals. You can then request the right one under the same reference.",
                 _ if automatic > 0 => strong { "Your policy approves " (count(automatic, "payment")) " automatically, so the money may be sent at once." },

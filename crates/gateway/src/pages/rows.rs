@@ -8,7 +8,7 @@ use quorate_review::{is_open, merged, warnings_of};
 
 use super::review::pick;
 use super::words::{amount, badge, ballot_url, chain_memo, memo, payment_url, status};
-use super::{View, answers, findings, wording};
+use super::{View, answers, findings, stops, wording};
 
 /// How many transfers of a batch its row shows.
 const MOST_MOVEMENTS: usize = 3;
@@ -115,6 +115,7 @@ pub(super) fn row(view: &View, it: &Payment, can_pick: bool, badges: &Markup) ->
                     small { @if it.gas > 0 { "In a batch" } @else { "With a contract call" } }
                 }
                 @if let Some(request) = &it.request { " " small { (memo(&request.memo)) } }
+                (stops::in_row(view, it))
             }
             td .flags { (badges) }
             (origin(view, it))

@@ -10,12 +10,13 @@ use quorate_invoice::Status;
 use quorate_protocol::wire::{
     Payment, PaymentStage, RequestAct, RunId, SearchPaymentsRequest, SearchPaymentsResponse,
 };
+use quorate_review::stops::needs_own_review;
 use quorate_review::{CHUNK, Entry, Plan, Source, is_open, warnings_of};
 
 use super::drafts::Sent;
 use super::review::{self, Intent};
 use super::words::{amount, badge, count, empty, payment_url, run_url, status};
-use super::{Accounts, View, answers, calls, findings, payment, problem, upload};
+use super::{Accounts, View, answers, calls, findings, payment, problem, stops, upload};
 use crate::error::Problem;
 
 /// The most rows of a page that refreshes itself.
@@ -58,13 +59,21 @@ pub(super) async fn rows(view: &View, id: &RunId) -> Result<SearchPaymentsRespon
     }
 }
 
-fn is_declined(payment: &Payment) -> bool {
-    is_open(payment) && payment.own_answer() == RequestAct::Decline
+fn is_left_out(view: &View, payment: &Payment) -> bool {
+    is_open(payment) && needs_own_review(payment, &view.me.name)
 }
 
-/// Whether an act on the whole run covers a row. Only a row's own page can undo a decline.
+/// Whether an act on the whole run covers a row. It never undoes a decline or a colleague's stop.
 fn covers(view: &View, act: RequestAct, payment: &Payment) -> bool {
-    answers::may(view, act, payment) && (act == RequestAct::Cancel || !is_declined(payment))
+    match act {
+        RequestAct::Cancel => answers::may(view, act, payment),
+        // A row that nobody approves now needs the stop too, because a policy or a colleague can
+        // approve it later. Only a row that the person has declined needs none.
+        RequestAct::Withdraw if payment.states_facts => {
+            answers::may(view, RequestAct::Decline, payment)
+        }
+        _ => answers::may(view, act, payment) && !is_left_out(view, payment),
+    }
 }
 
 pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response, Problem> {
@@ -146,7 +155,7 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
         }
         let items = Vec::from_iter(entries.iter().map(Entry::item));
         if !items.is_empty() && view.fresh {
-            match Plan::new(view.node.session(), intent.act, Source::Named(&items)).await {
+            match Plan::new(view.node.session(), intent.act, Source::Run(&items)).await {
                 Ok(plan) => parts.push((view, plan)),
                 Err(error) => failures.push((view, Problem::from(error))),
             }
@@ -165,11 +174,17 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
         .iter()
         .map(|(_, it)| it.entries.len() + it.done.len() + it.skipped.len())
         .sum();
-    let declined = Vec::from_iter(all.iter().filter(|it| is_declined(it.1)));
+    let declined = Vec::from_iter(
+        all.iter()
+            .filter(|(view, payment)| is_left_out(view, payment)),
+    );
+    let has_approvals = all.iter().any(|(view, payment)| {
+        answers::may(view, RequestAct::Withdraw, payment) && !is_left_out(view, payment)
+    });
     let standing = |(view, it): &(&View, &Payment)| match answers::own(view, it) {
         RequestAct::Approve if is_open(it) => Some(answers::approved(view, it)),
         _ => answers::waiting(view, it)
-            .filter(|_| !is_declined(it))
+            .filter(|_| !is_left_out(view, it))
             .map(|it| ("", it)),
     };
     let mut standings = Vec::from_iter(all.iter().filter_map(standing));
@@ -195,15 +210,19 @@ pub(super) async fn page(mut accounts: Accounts, sent: Sent) -> Result<Response,
                 } }
             }
             p .actions {
-                @if offers(RequestAct::Withdraw) > 0 { a .button href={ (url) "&act=withdraw" } { "Take back my approvals…" } }
+                @if has_approvals { a .button href={ (url) "&act=withdraw" } { "Take back my approvals…" } }
                 @if offers(RequestAct::Cancel) > 0 { a .button href={ (view.top(&url)) "&act=cancel" } { "Cancel the run…" } }
             }
             @if !declined.is_empty() {
                 div #declined .finding.notice.bad {
-                    strong { "Declined by your company, and left out (" (declined.len()) ")" }
+                    strong { "Stopped by your company, and left out (" (declined.len()) ")" }
                     @for (view, it) in declined {
                         @let own = it.request.iter().flat_map(|it| &it.declines).find(|it| it.node_id == view.rules.node_id);
-                        p { (link(view, &it.tx_id)) " " (it.declined_by_person) @if let Some(own) = own.filter(|it| !it.reason.is_empty()) { ": " q { bdi { (own.reason) } } } }
+                        @if it.stops.is_empty() {
+                            p { (link(view, &it.tx_id)) " " (it.declined_by_person) @if let Some(own) = own.filter(|it| !it.reason.is_empty()) { ": " q { bdi { (own.reason) } } } }
+                        } @else {
+                            p { (link(view, &it.tx_id)) } (stops::in_row(view, it))
+                        }
                     }
                 }
             }
@@ -254,6 +273,7 @@ pub(super) fn table(view: &View, rows: &[Entry], has_ticks: bool, has_status: bo
     rows.sort_by_key(|(flags, it)| {
         (
             has_status.then(|| it.payment.status.clone()),
+            it.payment.stops.is_empty(),
             flags.is_empty(),
             flags.first().map(|it| it.0),
         )
@@ -281,7 +301,7 @@ pub(super) fn table(view: &View, rows: &[Entry], has_ticks: bool, has_status: bo
                             @for (tone, title) in flags { (badge(tone, title)) " " }
                             @if !it.chain_memo.is_empty() { "Chain memo " code { bdi { (it.chain_memo) } } " " }
                             @if !it.token.is_empty() && it.asset == it.token { "Asset " span .address { (it.token) } }
-                            (calls::list(it)) (calls::effects(it))
+                            (stops::in_row(view, it)) (calls::list(it)) (calls::effects(it))
                         };
                         tbody {
                             tr {

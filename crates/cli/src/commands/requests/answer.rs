@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
-use quorate_protocol::{TxId, command};
+use quorate_protocol::{TxId, command, reasons};
 use quorate_review::{
-    Answered, Held, Pick, Skipped, exact, has_threshold, is_open, is_unconfirmed,
+    Answered, Held, Pick, Skipped, exact, has_threshold, is_open, is_unconfirmed, stops,
 };
-use quorate_wire::v1::{Payment, RequestAct, RequestItem};
+use quorate_wire::v1::{GetCallerRequest, Payment, RequestAct, RequestItem};
 use serde_json::{Value, json};
 
 use super::file::{self, ReadArgs};
@@ -19,13 +19,14 @@ use crate::args::parse_tx_id;
 use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::operator::as_operator;
-use crate::output::{Out, Tone};
+use crate::output::{Out, Tone, message_json};
 use crate::remote::{RemoteArgs, Target};
 
 const APPROVE: &str = "\
 Examples:
   quorate approve inv-17
   quorate approve inv-17 inv-18 inv-19       one review with totals, and one question
+  quorate approve inv-17 --overrule          although a colleague has stopped it
   quorate approve --file march.csv           only what matches your own copy
   quorate approve bip-218 --batch bip-218.json   only if the calls are those of your own copy
 
@@ -33,10 +34,14 @@ The command shows a review and asks you to confirm. Without a terminal it fails 
 you give --yes. A request that gets a new decisive warning while you read is left out, so that you
 can review it again. When enough trustees have approved a request, their nodes vote for it.
 
+An approval by id ends your own decline or withdrawal. A colleague's stays in force, also with
+--yes, unless you give --overrule. Callers who share a TLS certificate count as one.
+
 With --file, your node encodes each row with its own address book, and approves a row only if a
 request has exactly that id and value. Memos are not compared. The command lists the rows that
-differ, that nobody has requested or that you have declined, and then exits with 1. A file with
-hidden rows, doubtful ids or a doubtful number format is refused even with --yes.";
+differ, that nobody has requested, that you have declined or that a colleague has stopped, and then
+exits with 1. A file with hidden rows, doubtful ids or a doubtful number format is refused even
+with --yes.";
 
 const DECLINE: &str = "\
 Examples:
@@ -44,14 +49,20 @@ Examples:
   quorate decline inv-18 inv-19
 
 Nobody is banned for declining, and you can still approve later. A decline is not a veto: the
-request is paid if enough other trustees approve it.";
+request is paid if enough other trustees approve it.
+
+Exit code 3 with `stop_unpublished` in the JSON means that your node obeys, but that the other
+trustees have not heard of it yet.";
 
 const WITHDRAW: &str = "\
 Examples:
   quorate withdraw inv-17
 
 Once enough trustees have approved a request, their nodes vote, and a vote cannot be taken back.
-Run `quorate status ID` afterwards to see whether the request was paid.";
+Run `quorate status ID` afterwards to see whether the request was paid.
+
+Exit code 3 with `stop_unpublished` in the JSON means that your node obeys, but that the other
+trustees have not heard of it yet.";
 
 const CANCEL: &str = "\
 Examples:
@@ -81,6 +92,11 @@ pub(crate) struct ApproveArgs {
     #[arg(long, short)]
     yes: bool,
 
+    /// End the declines and withdrawals of colleagues that the review shows. Never put this flag
+    /// into a script, because nobody reads the review there
+    #[arg(long, conflicts_with = "file")]
+    overrule: bool,
+
     #[command(flatten)]
     which: Which,
 }
@@ -97,7 +113,7 @@ pub(crate) struct DeclineArgs {
     which: Which,
 }
 
-/// Take back this trustee's approval or decline of requests
+/// Take back this trustee's approval of requests, or your own decline
 #[derive(Debug, Args)]
 #[command(after_help = WITHDRAW)]
 pub(crate) struct WithdrawArgs {
@@ -139,6 +155,24 @@ fn digest(text: &str) -> Result<[u8; 32], String> {
         .ok_or_else(|| "give the 64 hexadecimal digits that `quorate status ID` shows".into())
 }
 
+/// Explains that the node does not know an id. Any other failure stays as it is.
+fn explain_unknown(client: &Client, failure: Failure, id: &TxId, act: RequestAct) -> Failure {
+    if failure.exit() != Exit::NotFound {
+        return failure;
+    }
+    let check = "check the id. `quorate inbox` lists the open requests";
+    if act == RequestAct::Approve {
+        let message = format!("nothing was changed, because the node knows no request {id}");
+        return client.if_unknown(failure, &message).hint(check);
+    }
+    let message = format!("nothing was stopped, because the node knows no request {id}");
+    client.if_unknown(failure, &message).hint(format!(
+        "{check}. If the id is right, the node may be cut off from the other trustees, and its \
+         policy may approve the request when it arrives. To prevent that, run {}",
+        command!(on client.account(), "quorate pause")
+    ))
+}
+
 impl Which {
     /// Finds the one request that each id means.
     async fn find(&self, client: &Client, act: RequestAct) -> Outcome<Vec<Payment>> {
@@ -149,14 +183,8 @@ impl Which {
         }
         let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
         for id in &self.ids {
-            let unknown = format!("nothing was changed, because the node knows no request {id}");
             let known = client.get_payment(id.as_str()).await;
-            let known = known.map_err(|it| client.if_unknown(it, &unknown));
-            let explain = |it: Failure| match it.exit() {
-                Exit::NotFound => it.hint("check the id. `quorate inbox` lists the open requests"),
-                _ => it,
-            };
-            let known = known.map_err(explain)?;
+            let known = known.map_err(|failure| explain_unknown(client, failure, id, act))?;
             let payment = self.choose(id, known.payments, act, client.account())?;
             if seen.insert(payment.tx_id.clone()) {
                 found.push(payment);
@@ -232,10 +260,19 @@ async fn send(
 
 fn to_json(report: &Answered, out: Out) -> Value {
     let skipped = |Skipped { tx_id, row, error }: &Skipped| json!({ "tx_id": tx_id, "row": row, "reason": error.reason, "message": error.message });
+    let payments = report.recorded.iter().chain(&report.unpublished);
     json!({
         "answered": report.recorded.len(),
         "skipped": report.skipped.iter().map(skipped).collect::<Value>(),
-        "payments": payments_json(report.recorded.iter().filter(|_| out.is_json())),
+        "payments": payments_json(payments.filter(|_| out.is_json())),
+    })
+}
+
+fn stops_json(payment: &Payment) -> impl Iterator<Item = Value> {
+    payment.stops.iter().map(|stop| {
+        let mut json = message_json("Stop", stop);
+        json["tx_id"] = payment.tx_id.as_str().into();
+        json
     })
 }
 
@@ -249,7 +286,7 @@ pub(super) fn already_paid(decided: usize, unconfirmed: usize) -> String {
     }
 }
 
-/// Prints the summary, and fails if anything was skipped.
+/// Prints the summary, and fails if anything was skipped or is unpublished.
 fn finish(client: &Client, report: &Answered, out: Out, (label, done): (&str, &str)) -> Outcome {
     let paid = match report.paid {
         0 => String::new(),
@@ -259,25 +296,55 @@ fn finish(client: &Client, report: &Answered, out: Out, (label, done): (&str, &s
         0 => String::new(),
         held => format!(", {held} held by your policy"),
     };
+    let unpublished = match report.unpublished.len() {
+        0 => String::new(),
+        unpublished => format!(" ({unpublished} only at this node so far)"),
+    };
     out.line(format!(
-        "{label}{} {done}{held}{paid}",
-        report.recorded.len()
+        "{label}{} {done}{unpublished}{held}{paid}",
+        report.recorded.len() + report.unpublished.len()
     ));
     if let [only] = &report.recorded[..]
         && !only.waits_for.is_empty()
+        && stops::caveat(only).is_none()
     {
         out.line(format!("{}: {}", only.tx_id, only.waits_for));
     }
-    match report.skipped.len() {
-        0 => Ok(()),
-        skipped => {
-            let status = command!(on client.account(), "quorate status ID");
-            let hint = format!("the output says why for each, and {status} shows the details");
-            Err(
-                Failure::failed(format!("{} could not be {done}", count(skipped, "item")))
-                    .hint(hint),
-            )
-        }
+    if !report.skipped.is_empty() {
+        let items = count(report.skipped.len(), "item");
+        let failure = Failure::failed(format!("{items} could not be {done}"));
+        return Err(failure.hint(advice_for(&report.skipped, client.account())));
+    }
+    let Some(first) = report.unpublished.first() else {
+        return Ok(());
+    };
+    let threshold = first
+        .request
+        .as_ref()
+        .map_or(0, |request| request.threshold);
+    let message = format!(
+        "your node obeys, but the other trustees have not heard of it yet, and {threshold} of them \
+         can still pay"
+    );
+    Err(Failure::unpublished_stop(message).hint(format!(
+        "tell the other trustees yourself. You need not repeat the command. {} says what keeps \
+         your node from publishing",
+        command!(on client.account(), "quorate doctor")
+    )))
+}
+
+fn advice_for(skipped: &[Skipped], account: Option<&str>) -> String {
+    let status = command!(on account, "quorate status ID");
+    let advice = format!("the output says why for each, and {status} shows the details");
+    match skipped
+        .iter()
+        .find(|item| item.error.reason == reasons::DECLINED)
+    {
+        None => advice,
+        Some(stopped) => format!(
+            "{advice}. Ask whoever has stopped the payment. Only if it should be paid even so, run {}",
+            command!(on account, "quorate approve {} --overrule", stopped.tx_id)
+        ),
     }
 }
 
@@ -309,11 +376,15 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
             Part::of_items(client, act, &items, out).await?
         }
     };
-    review::confirm(out, &parts, "Approve", args.yes).await?;
+    let verb = match args.overrule {
+        true => "Overrule any stops shown above, and approve",
+        false => "Approve",
+    };
+    review::confirm(out, &parts, verb, args.yes).await?;
     let mut results = Part::results(&parts, remote);
     for mut part in parts {
         let (approved, account) = (
-            approve_part(&mut part, args.yes, out).await,
+            approve_part(&mut part, &args, out).await,
             part.client.account(),
         );
         if let Ok((report, _)) = &approved
@@ -326,20 +397,33 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
     results.end(out)
 }
 
+/// Whether a node before release 0.3.0 has a colleague's decline, which it lets any approval replace.
+async fn has_unguarded_decline(client: &Client, payment: &Payment) -> Outcome<bool> {
+    if payment.states_facts || payment.declined_by_person.is_empty() {
+        return Ok(false);
+    }
+    let node = client.session(&|_, _| ()).client;
+    let caller = client.explained(node.get_caller(GetCallerRequest {}).await)?;
+    Ok(caller.name != payment.declined_by_person)
+}
+
 async fn approve_part(
     Part { client, plan, .. }: &mut Part,
-    yes: bool,
+    args: &ApproveArgs,
     out: Out,
 ) -> Outcome<(Answered, Value)> {
-    // `--yes` accepts every warning, whenever it has arisen.
-    let picks = match yes {
-        true => plan
-            .entries
-            .iter()
-            .map(|it| Pick::from(&it.payment))
-            .collect(),
-        false => plan.picks(),
-    };
+    let mut picks = plan.picks();
+    for (pick, entry) in picks.iter_mut().zip(&plan.entries) {
+        if args.yes {
+            // `--yes` accepts every warning, whenever it has arisen.
+            pick.name.shown = None;
+        }
+        if args.overrule {
+            pick.overrule(&entry.payment);
+        } else if has_unguarded_decline(client, &entry.payment).await? {
+            pick.replaces_decline = false;
+        }
+    }
     let mut report = send(client, (RequestAct::Approve, ""), picks, out).await?;
     report.paid += plan.done.len();
     report.unconfirmed += plan
@@ -354,6 +438,8 @@ async fn approve_part(
         .iter()
         .map(|held| json!({ "tx_id": held.tx_id, "message": held.ruling.message }))
         .collect();
+    let reviewed = plan.entries.iter().map(|entry| &entry.payment);
+    json["reviewed_stops"] = reviewed.flat_map(stops_json).collect();
     json["already_paid"] = report.paid.into();
     Ok((report, json))
 }
@@ -390,10 +476,14 @@ async fn answer(
 ) -> Outcome {
     let client = Client::connect(target)?;
     let payments = which.find(&client, act.0).await?;
-    client.announce(out).await?;
+    // The name of the network is only a heading, and its lack must not prevent a stop.
+    let _ = client.announce(out).await;
     let report = send(&client, act, payments.iter().map(Pick::from).collect(), out).await?;
     show::print_table(out, &report.recorded);
-    out.json_pretty(&to_json(&report, out));
+    show::print_table(out, &report.unpublished);
+    let mut json = to_json(&report, out);
+    json["stop_unpublished"] = (!report.unpublished.is_empty()).into();
+    out.json_pretty(&json);
     finish(&client, &report, out, ("", done))
 }
 

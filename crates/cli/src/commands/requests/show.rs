@@ -1,7 +1,7 @@
 //! Prints requests in human-readable form.
 
 use comfy_table::ColumnConstraint;
-use quorate_review::{is_open, lines_of};
+use quorate_review::{is_open, lines_of, stops};
 use quorate_wire::v1::{Ballot, NameSource, Payment};
 
 use super::review::{notices, print_around};
@@ -10,10 +10,20 @@ use crate::output::{Out, Tone, ago, clock, clock_ms, state_word};
 /// A longer list becomes several tables, because laying out a table takes much memory.
 const TABLE_ROWS: usize = 1_000;
 
-/// Prints one row for each payment. None is left out, because the user may be about to confirm it.
+/// Prints one row for each payment, and then their stops. Nothing is left out, because the user may
+/// be about to confirm it.
 pub(super) fn print_table(out: Out, payments: &[Payment]) {
     for some in payments.chunks(TABLE_ROWS).filter(|_| !out.is_json()) {
         print_rows(out, some);
+    }
+    for payment in payments {
+        let tx_id = &payment.tx_id;
+        for stop in &payment.stops {
+            out.line(out.paint(Tone::Bad, format!("stop: {tx_id}: {}", stops::words(stop))));
+        }
+        if let Some(caveat) = stops::caveat(payment) {
+            out.line(out.paint(Tone::Warn, format!("{tx_id}: {caveat}")));
+        }
     }
 }
 
@@ -150,6 +160,9 @@ pub(crate) fn print_request(out: Out, payment: &Payment, ballots: &[Ballot]) {
             reason => format!("{}: {reason}", decline.node_id),
         };
         fact("declined by", &text);
+    }
+    for stop in &payment.stops {
+        fact("stop", &out.paint(Tone::Bad, stops::words(stop)));
     }
     for (number, id) in (1..).zip(&request.tries) {
         let ballot = ballots.iter().find(|ballot| ballot.tx_id == *id);
