@@ -285,6 +285,8 @@ methods! {
     unban: UnbanRequest -> UnbanResponse;
     /// Puts the next rules up for a vote.
     propose_rules: ProposeRulesRequest -> ProposeRulesResponse;
+    /// Lets one change of the rules through the trustee's pause.
+    let_rules_through: LetRulesThroughRequest -> LetRulesThroughResponse;
     /// Asks to move the replicated log to another store.
     move_log: MoveLogRequest -> MoveLogResponse;
     /// Hands a message to another node.
@@ -309,6 +311,10 @@ methods! {
     pause: PauseRequest -> PauseResponse;
     /// Ends a pause.
     resume: ResumeRequest -> ResumeResponse;
+    /// The requests that wait because the node was restored or has lost its disk.
+    list_held_deposits: ListHeldDepositsRequest -> ListHeldDepositsResponse;
+    /// Lets the watchers approve such deposits again.
+    continue_deposits: ContinueDepositsRequest -> ContinueDepositsResponse;
     /// Returns a link with which a person registers a passkey.
     invite_person: InvitePersonRequest -> InvitePersonResponse;
     /// Returns a link for a further passkey.

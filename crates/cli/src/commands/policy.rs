@@ -1,5 +1,6 @@
 //! `quorate policy` writes, checks, applies, explains and replays a trustee's own policy.
 
+mod deposits;
 mod explain;
 pub(super) mod install;
 mod replay;
@@ -17,6 +18,7 @@ use quorate_protocol::Rules;
 use quorate_wire::v1::{PayeeProposal, PayeeState};
 use serde_json::json;
 
+pub(crate) use self::deposits::remind_of_deposits;
 pub(crate) use self::install::write_starting_files;
 use super::chain::configured;
 use super::requests::count;
@@ -77,6 +79,7 @@ enum Command {
     Explain(Box<explain::ExplainArgs>),
     Replay(replay::ReplayArgs),
     Unpaid(unpaid::UnpaidArgs),
+    Continue(deposits::ContinueArgs),
 }
 
 #[derive(Debug, Args)]
@@ -230,7 +233,7 @@ impl PolicyArgs {
     pub(crate) fn scope(&self) -> Scope {
         match self.command {
             Command::Init { .. } | Command::Check { .. } => Scope::NoAccount,
-            Command::Apply(_) => Scope::OneAccount,
+            Command::Apply(_) | Command::Continue(_) => Scope::OneAccount,
             Command::Explain(_) | Command::Replay(_) | Command::Unpaid(_) => Scope::AllAccounts,
         }
     }
@@ -254,6 +257,7 @@ pub(crate) async fn run(args: PolicyArgs, out: Out) -> Outcome {
                 None => args.load(rules.as_deref(), None, Vec::new())?,
             };
             loaded.warnings.extend(about_rules(&loaded.policy));
+            install::check_decimals(&account, &mut loaded, out).await?;
             let (rules, limits) = (loaded.policy.rules.len(), loaded.policy.limits.len());
             out.json_pretty(&json!({
                 "rules": rules,
@@ -273,6 +277,7 @@ pub(crate) async fn run(args: PolicyArgs, out: Out) -> Outcome {
             Ok(())
         }
         Command::Explain(args) => explain::run(*args, out).await,
+        Command::Continue(args) => deposits::run(args, out).await,
         Command::Replay(args) => replay::run(args, out).await,
         Command::Unpaid(args) => Box::pin(unpaid::run(args, out)).await,
     }

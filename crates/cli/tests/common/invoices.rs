@@ -177,6 +177,8 @@ pub(crate) fn pay_through_faults(
     std::fs::remove_dir_all(all[4].home.path().join("own/data")).expect("the node's data");
     nodes[4] = Some(all[4].start());
     all[4].until("info", "signing_stopped");
+    all[4].until_ready_says("paused");
+    all[4].run("resume");
     check(&all[4], 4, "a lost disk");
     if awaits_quarantine {
         all[4].until_ready();

@@ -1,6 +1,7 @@
 //! Runs the bridge of `examples/bridge` between two chains. Every final deposit must be paid once,
 //! and nothing else.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -11,10 +12,12 @@ use serde_json::{Value, json};
 
 use crate::common::by_hand::{Cluster, PBFT};
 use crate::common::chain::Chain;
+use crate::common::club::Club;
 use crate::common::source::deposit_to;
 pub(super) use crate::common::source::{POLICY, VAULT, id, source};
-use crate::common::test_chain::{ETHER, start_anvil};
-use crate::common::{Dev, Home, run, until, until_status};
+use crate::common::test_chain::{ETHER, Ethereum, start_anvil};
+use crate::common::trustee::{CONFIG, Trustee};
+use crate::common::{Dev, Home, has, run, text, until, until_status};
 use crate::policy::{data_dir, until_policy};
 use crate::requests::until_requests_work;
 
@@ -216,6 +219,108 @@ fn only_final_deposits_are_paid_despite_reorganisations_lying_endpoints_and_kill
             json!([])
         );
     }
+}
+
+/// Waits until `policy continue` lists exactly these deposits.
+#[track_caller]
+fn until_listed(trustee: &Trustee, wanted: &[&str]) {
+    trustee.until_json("policy continue --dry-run", |listed| {
+        let deposits = listed["deposits"].as_array().expect("a list");
+        let ids = BTreeSet::from_iter(deposits.iter().map(|held| text(&held["tx_id"])));
+        ids == wanted.iter().copied().collect()
+    });
+}
+
+#[test]
+#[ignore = "needs anvil"]
+fn a_bridge_continues_after_a_loss_without_its_stopped_deposits() {
+    let source = &source(&[]);
+    let target = start_anvil(Duration::from_millis(500));
+    let mut alice = Trustee::new("alice");
+    let home = alice.home.path().to_owned();
+    let path = |name: &str| home.join(name).display().to_string();
+    alice.set("storage.coordinator", "embedded");
+    alice.set("storage.embedded_dir", &path("store"));
+    let terms = "--threshold 1 --vote-timeout-ms 8000 --clock-skew-ms 2000";
+    let chain = Ethereum::Anvil(&target, target.endpoint());
+    let mut club = Club::set_up(chain, vec![(alice, String::new())], terms);
+    let proxy = Misbehaving::before(source);
+    // Until the last start, every deposit waits for the delay of the large ones.
+    let delayed = POLICY.replace("\"10 ETH\"", "\"0.001 ETH\"");
+    let endpoints = [source.endpoint(), proxy.endpoint()];
+    configure(&home.join("bridge"), endpoints, &delayed);
+    club.trustees[0].set("node.policy", &path("bridge/policy.toml"));
+    let mut club = club.open();
+    let alice = &club.trustees[0];
+    let node = &mut club.nodes[0];
+    let requested = |to, wei| {
+        let tx_id = id(&deposit(source, to, wei));
+        source.mine(3);
+        alice.until(&format!("status {tx_id}"), "large deposits");
+        tx_id
+    };
+    let usual = requested(1, AMOUNT);
+    let large = requested(2, 11 * ETHER);
+    let declined = requested(3, AMOUNT);
+    let cancelled = requested(4, AMOUNT);
+    alice.run(&format!("decline {declined} --reason fraud"));
+    alice.run(&format!("cancel {cancelled} --operator"));
+    let invented = id(&format!("0x{}", "66".repeat(32)));
+    let thief = payee(5);
+    alice.run(&format!(
+        "request {invented} --pay {thief} --amount 0.01ETH --yes"
+    ));
+    until_listed(alice, &[]);
+
+    *node = None;
+    std::fs::remove_dir_all(home.join("own/data")).expect("the node's data");
+    *node = Some(alice.start());
+    alice.until_ready_says("disk has paused this trustee");
+    alice.until_ready_says("quorate policy continue");
+    alice.until("doctor", "quorate policy continue");
+    has(
+        &alice.try_run("resume").expect(0).stderr,
+        &["quorate policy continue"],
+    );
+    let later = requested(6, AMOUNT);
+    *node = None;
+    *node = Some(alice.start());
+    until_listed(alice, &[&usual, &large]);
+    assert!(alice.run("policy explain")["policy"]["paused"].is_null());
+
+    // A backup from within the quarantine is a second loss, which covers the later deposit too.
+    alice.run(&format!("backup --config {CONFIG} saved"));
+    *node = None;
+    std::fs::remove_dir_all(home.join("own/data")).expect("the node's data");
+    alice.run(&format!("restore saved --config {CONFIG}"));
+    alice.write("bridge/policy.toml", POLICY);
+    *node = Some(alice.start());
+    until_listed(alice, &[&usual, &large, &later]);
+    alice.run(&format!(
+        "resume --config {CONFIG} --revocations-checked --policy-checked"
+    ));
+    let unconfirmed = alice.try_run("policy continue");
+    has(&unconfirmed.stderr, &["NOT_CONFIRMED"]);
+    has(
+        &unconfirmed.stdout,
+        &[
+            &format!("{declined}, because somebody at this trustee has declined it"),
+            &format!("{cancelled}, because this trustee has cancelled it"),
+            &format!("{invented}, because"),
+        ],
+    );
+    let is_paid = |to| target.balance(payee(to)) == AMOUNT;
+    deposit(source, 7, AMOUNT);
+    source.mine(3);
+    until("the new deposit", || is_paid(7).then_some(()));
+    assert!(!is_paid(1) && !is_paid(6));
+    alice.run("policy continue --yes");
+    until("the listed deposits", || {
+        (is_paid(1) && is_paid(6)).then_some(())
+    });
+    alice.until(&format!("status {large}"), "The delay ends in");
+    until_listed(alice, &[]);
+    assert_eq!([2, 3, 4, 5].map(|to| target.balance(payee(to))), [0; 4]);
 }
 
 #[test]

@@ -36,9 +36,9 @@ fn unchecked(engine: &Engine) -> Vec<Item> {
         .collect()
 }
 
-/// Whether the journal may have lost a veto. In the replicated log, an ended request shows a withdrawal
-/// only as the lack of an approval.
-fn may_be_vetoed(viewer: &Viewer<'_>, row: &Row, lost_ms: u64) -> bool {
+/// Whether a request repeats one from before a loss that a release before 0.3.0 has found. That release
+/// stored only a time, and did not record ended requests, so the engine cannot tell.
+fn predates_old_loss(viewer: &Viewer<'_>, row: &Row, lost_ms: u64) -> bool {
     let all = viewer.closed(&row.item.tx_id);
     let mut same = all.iter().filter(|it| it.digest == row.payment.digest);
     let last = same.find_map(|it| match answer_of(it, &viewer.node.own) {
@@ -81,7 +81,7 @@ impl Assessor {
 
     /// Repeats some of the screenings that votes wait for, so that a rate limit does not hold up all
     /// votes. Returns the payments that must wait longer. If the endpoints fail, those are only the
-    /// payments of tokens, whose amounts a rule or a callback may have read with the wrong decimals.
+    /// payments of tokens, because a token can report success without paying.
     pub(crate) async fn screen_unchecked(self: &Arc<Self>) -> Result<BTreeSet<TxId>, Gone> {
         let before = self.mailbox.look(|it, _| unchecked(it)).await?;
         self.screen(|engine| unchecked(engine).into_iter().take(TOGETHER).collect())
@@ -105,7 +105,7 @@ impl Assessor {
     }
 
     async fn screen(self: &Arc<Self>, wanted: fn(&Engine) -> Vec<Item>) -> Result<(), Gone> {
-        let look = move |engine: &Engine, _| (wanted(engine), engine.outdated_ms());
+        let look = move |engine: &Engine, _| (wanted(engine), engine.old_loss_ms());
         let (items, lost_ms) = self.mailbox.look(look).await?;
         for items in items.chunks(TOGETHER) {
             let mut viewer = Viewer::lenient(self).0;
@@ -116,17 +116,21 @@ impl Assessor {
             assess(&viewer, &mut rows, Purpose::Automatic, &[])
                 .await
                 .map_err(|_| Gone)?;
+            let stopped = super::stopped::holds(&mut viewer, &rows).await;
             let all = rows.into_iter().map(|row| {
                 let found = match row.stop(Origin::Automatic) {
                     Some(stop) => Screening::Held(compose!(
                         Message::new(&stop.message, &stop.mentions),
                         format!(" ({})", stop.reason)
                     )),
-                    None if lost_ms.is_some_and(|it| may_be_vetoed(&viewer, &row, it)) => {
+                    None if lost_ms.is_some_and(|lost_ms| predates_old_loss(&viewer, &row, lost_ms)) => {
                         Screening::Held(
                             "this trustee may have declined or withdrawn from the same payment before its node was restored or replaced"
                                 .into(),
                         )
+                    }
+                    None if stopped.contains_key(&row.payment.digest) => {
+                        Screening::Held(stopped[&row.payment.digest].as_str().into())
                     }
                     None if row.payment.unchecked => Screening::Unchecked,
                     None => Screening::Passed,

@@ -95,6 +95,7 @@ impl Engine {
             }
             Some(Happened::RequestChanged(changed)) => {
                 if let Some(tx_id) = &tx_id {
+                    self.remember_change(changed, entry);
                     self.request_changed(now, tx_id, changed);
                 }
             }

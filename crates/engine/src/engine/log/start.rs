@@ -6,8 +6,10 @@
 //! | The store ends before this node's copy of the log. | The store was rolled back. | Raise STORE_ROLLBACK and restore the missing segments. |
 //! | The log has a higher generation than the journal. | The journal was lost or restored. | Quarantine: sign no votes or outcomes for the longest vote timeout + 4 × skew, adopt the votes in the log, and withdraw all approvals. |
 //! | The journal's acknowledged generation is higher than the one in use. | The node stopped during a quarantine, or the journal is a backup. | Quarantine, whatever the log shows. |
-//! | The journal is new, and the trustee had other keys before. | The journal was lost with those keys. | Start without waiting, but assume that vetoes and payees were lost. |
+//! | The journal is new, and the trustee had other keys before. | The journal was lost with those keys. | Start without waiting. |
 //! | None of these. | This is a normal restart. | Start without waiting. |
+//!
+//! A lost or restored journal may also lack stops, which `requests/losses.rs` protects.
 
 use std::sync::Arc;
 
@@ -45,6 +47,14 @@ pub(crate) enum Phase {
 impl Engine {
     /// Goes on with the start; called again until the node is in service.
     pub(crate) fn start(&mut self, now: Now) {
+        if self.phase == Phase::Kept {
+            // A backup is recognised at once, so that an operator who resumes early does so only once.
+            let is_old = self.durable.acknowledged > self.durable.generation;
+            if is_old && self.gate.kept.quarantine.is_none() {
+                self.note_loss(now);
+            }
+            self.drop_discarded_mark();
+        }
         match self.phase {
             Phase::Kept | Phase::AskedHead => {
                 self.begin_log();
@@ -104,8 +114,9 @@ impl Engine {
             let lost_ms = lost_ms.min(self.state.time_ms());
             self.votes_from_ms = reached_ms.min(lost_ms.saturating_add(self.quarantine_ms()));
         }
-        if self.durable.generation == 0 && self.had_other_keys() {
-            self.forget_approvals(now);
+        let quarantined_as = self.gate.kept.quarantine;
+        if self.durable.generation == 0 && quarantined_as.is_none() && self.has_rejoined() {
+            self.note_loss(now);
         }
         let in_log = self
             .state
@@ -113,7 +124,11 @@ impl Engine {
             .map_or(0, |member| member.generation);
         let known = in_log.max(self.durable.acknowledged);
         if known > self.durable.generation && self.signing == Signing::Open {
-            self.quarantine(now);
+            let is_restart = quarantined_as.is_some_and(|generation| generation >= in_log);
+            match is_restart {
+                true => self.wait_in_quarantine(now),
+                false => self.quarantine(now),
+            }
         }
         self.generation = known.max(self.durable.generation).saturating_add(1);
         // The journal keeps its old generation while in quarantine: a node that
@@ -131,6 +146,15 @@ impl Engine {
         self.learn_habits();
         self.timers.wake_by(Timer::Members, now.mono_ms);
         self.follow_ballots(now);
+    }
+
+    /// Whether this trustee was a member before its present keys joined the rules.
+    fn has_rejoined(&self) -> bool {
+        let own = &self.config.node_id;
+        let current = self.state.rules();
+        let history = current.history();
+        let mut earlier = history.skip_while(|rules| rules.keeps(current, own));
+        current.is_member(own) && earlier.any(|rules| rules.is_member(own))
     }
 
     /// Begins to follow every ballot that has not ended or that the chain may still undo.
@@ -163,6 +187,7 @@ impl Engine {
         if matches!(self.signing, Signing::Stopped(_)) {
             return;
         }
+        self.store_quarantine();
         let body = BootBody {
             generation: self.generation,
             time_ms: now.wall_ms,
@@ -189,9 +214,30 @@ impl Engine {
         self.longest_lifetime_ms(rules) + 2 * rules.clock_skew_ms() + 1
     }
 
+    /// Handles a journal that has turned out to be lost or out of date.
+    fn quarantine(&mut self, now: Now) {
+        self.note_loss(now);
+        self.wait_in_quarantine(now);
+        // A node that is in service writes no further boot.
+        if self.is_in_service() {
+            self.store_quarantine();
+            self.mark_loss(now);
+        }
+    }
+
+    /// Keeps [`Record::Quarantine`] up to date.
+    fn store_quarantine(&mut self) {
+        let is_quarantined = matches!(self.signing, Signing::Quarantined { .. });
+        let generation = is_quarantined.then_some(self.generation);
+        if self.gate.kept.quarantine != generation {
+            self.gate.kept.quarantine = generation;
+            self.persist(Record::Quarantine(generation));
+        }
+    }
+
     /// Stops signing votes and outcomes until a second choice could no longer count as double
     /// voting.
-    fn quarantine(&mut self, now: Now) {
+    fn wait_in_quarantine(&mut self, now: Now) {
         // With a clock that was ahead it may have dated a vote ahead.
         let own = self.state.member(&self.config.node_id);
         let ahead = own.map_or(0, |own| own.latest_vote_ms.saturating_sub(now.wall_ms));
@@ -200,7 +246,6 @@ impl Engine {
         let (wall_ms, mono_ms) = (now.wall_ms + wait, now.mono_ms + wait);
         self.signing = Signing::Quarantined { wall_ms, mono_ms };
         self.mark_journal_as_old();
-        self.forget_approvals(now);
         self.alert(Alert::Quarantine { until_ms: wall_ms });
         self.timers.wake_at(Timer::Quarantine, mono_ms);
     }
@@ -248,6 +293,8 @@ impl Engine {
         if self.phase == Phase::Booting && ours {
             self.phase = Phase::InService;
             self.timers.unset(Timer::Start);
+            self.mark_loss(now);
+            self.honour_old_loss();
             // What could not be done before it was in service is done now.
             self.touched.extend(self.locals.keys().cloned());
             self.review_requests(now);
@@ -294,6 +341,7 @@ impl Engine {
             generation: self.generation,
             acknowledged: self.durable.acknowledged,
         });
+        self.store_quarantine();
         self.reconsider(now);
     }
 

@@ -80,7 +80,7 @@ impl Engine {
             tx_id: tx_id.user_id(),
             action: self.state.action(tx_id, &value),
             time_ms: view.since_ms,
-            predates_loss: self.predates_loss(view.opened_ms),
+            predates_loss: self.predates_loss(tx_id, Some(nonce), view.opened_ms),
         })
     }
 
@@ -178,7 +178,10 @@ impl Engine {
             && self
                 .state
                 .ballot(release.map_or(tx_id, |it| &it.ballot))
-                .is_some_and(|it| self.predates_loss(it.opened_ms));
+                .is_some_and(|ballot| {
+                    let nonce = ballot.reservation.as_ref().map(|reserved| reserved.nonce);
+                    self.predates_loss(&ballot.tx_id, nonce, ballot.opened_ms)
+                });
         let Some(counted) = &mut self.gate.counted else {
             return;
         };
@@ -224,7 +227,7 @@ impl Engine {
         };
         let (action, nonce) = (self.state.action(tx_id, value), reserved.nonce);
         let is_paid = changed.to() == BallotState::Confirmed;
-        let predates_loss = self.predates_loss(ballot.opened_ms);
+        let predates_loss = self.predates_loss(tx_id, Some(nonce), ballot.opened_ms);
         // A node learns of a loss only when it has caught up.
         let may_predate = predates_loss || !self.is_live();
         if self

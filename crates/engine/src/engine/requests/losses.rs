@@ -1,68 +1,335 @@
 //! Protects the stops that a lost or restored journal may lack.
+//!
+//! The segment that records the node's next start *marks* the loss. The node is not in service
+//! before it has read that segment. Everything that was requested up to the mark then needs a
+//! person, because a stop may never have been published. No clock takes part in this rule.
+//!
+//! | at the mark, the request is | how the node remembers that |
+//! |---|---|
+//! | open | Its consent gets a doubt, which outlasts the request like any veto. |
+//! | ended | [`Record::Ended`] has a lower number of marks than the journal has now. |
 
-use quorate_protocol::request::Requested;
+use quorate_protocol::request::{Request, RequestError};
+use quorate_protocol::statement::{RequestBody, parse, request_digest};
+use quorate_protocol::wire::board_op::Op;
+use quorate_protocol::wire::{
+    BoardEntry, Paused, RequestAct, RequestChange, RequestChanged, RequestState, Stop,
+};
+use quorate_protocol::{TxId, reasons};
 
-use crate::api::{Consents, Now, Record};
+use crate::api::{Consent, Loss, NODE_WITHDRAWAL, Now, Record, Reject};
 use crate::engine::Engine;
 
-/// Why a request from before a loss needs a person.
-pub(super) const LOST: &str = "this trustee may have declined it or withdrawn from it before its node was restored or replaced";
+/// Why a request from before a loss needs a person. Journals store it, so it must not change.
+const LOST: &str = "this trustee may have declined it or withdrawn from it before its node was restored or replaced";
+
+const PAUSE_REASON: &str = "The node's disk was lost or is out of date, and a pause may have been \
+    lost with it. Ask your colleagues whether anybody had paused, before you resume.";
+
+impl Consent {
+    /// Leaves the request to a person. An earlier doubt stays, because no operator may end it.
+    fn doubt_after_loss(&mut self) {
+        let earlier = self.doubt.take();
+        self.leave_to_person(earlier.as_deref().unwrap_or(LOST));
+    }
+
+    /// Takes over an answer of this trustee that the replicated log has and the journal lacks.
+    pub(super) fn recover_answer(&mut self, counter: u64, act: RequestAct, reason: &str) {
+        self.doubt_after_loss();
+        let is_by_node = act == RequestAct::Withdraw && reason == NODE_WITHDRAWAL;
+        if act != RequestAct::Approve && !is_by_node {
+            self.add_stop(Stop {
+                id: counter,
+                caller: String::new(),
+                act: act.into(),
+                reason: reason.to_owned(),
+            });
+        }
+    }
+
+    fn waits_after_loss(&self) -> bool {
+        self.doubt.as_deref() == Some(LOST) && !self.has_person()
+    }
+}
 
 impl Engine {
-    /// The time before which the journal may lack vetoes, if it was ever lost or restored.
+    /// The client that has paused a trustee whose node has lost its disk. No TLS certificate can
+    /// have this name. Journals store the name, so it must not change.
+    pub const LOST_DISK: &str = "the loss of its node's disk";
+
+    /// Sets whether the engine pauses its trustee when it finds that its journal was lost.
+    #[must_use]
+    pub fn pausing_after_loss(mut self, pauses: bool) -> Self {
+        self.gate.pauses_after_loss = pauses;
+        self
+    }
+
+    /// The segment that marks the last loss, once the node has read it.
+    pub fn loss_mark(&self) -> Option<u64> {
+        self.gate.kept.loss.as_ref()?.segment
+    }
+
+    /// What the node's clock showed when it last found its journal lost or out of date.
     pub fn outdated_ms(&self) -> Option<u64> {
+        let found_ms = self.gate.kept.loss.as_ref().map(|loss| loss.found_ms);
+        found_ms.or(self.old_loss_ms())
+    }
+
+    /// The time of a loss that a release before 0.3.0 has found. Such a loss has no mark.
+    pub fn old_loss_ms(&self) -> Option<u64> {
         self.gate.kept.outdated_ms
     }
 
-    /// Whether the journal may have lost what happened at this time.
-    pub(crate) fn predates_loss(&self, time_ms: u64) -> bool {
-        self.outdated_ms().is_some_and(|lost_ms| time_ms < lost_ms)
+    fn predates_old_loss(&self, opened_ms: u64) -> bool {
+        self.old_loss_ms()
+            .is_some_and(|lost_ms| opened_ms < lost_ms)
     }
 
-    /// Whether this trustee had other keys in an earlier epoch.
-    pub(crate) fn had_other_keys(&self) -> bool {
-        let (own, rules) = (&self.config.node_id, self.state.rules());
-        rules.is_member(own)
-            && rules
-                .history()
-                .any(|it| it.is_member(own) && !it.keeps(rules, own))
+    fn awaits_mark(&self) -> bool {
+        self.gate.kept.loss.is_some() && self.loss_mark().is_none()
     }
 
-    /// Marks the requests whose maker or whose decline may have been lost with the journal.
-    pub(super) fn note_losses(&self, requested: &Requested, consents: &mut Consents) {
-        for request in requested
-            .all
-            .iter()
-            .filter(|it| self.predates_loss(it.opened_ms))
+    fn marks(&self) -> u64 {
+        self.gate.kept.loss.as_ref().map_or(0, |loss| loss.marks)
+    }
+
+    fn keep_loss(&mut self, loss: Loss) {
+        self.gate.kept.loss = Some(loss.clone());
+        self.gate.counted = None;
+        self.persist(Record::Loss(loss));
+    }
+
+    /// Whether a ballot was opened before a loss, so that the node may have forgotten its payee.
+    pub(super) fn predates_loss(&self, ballot: &TxId, nonce: Option<u64>, opened_ms: u64) -> bool {
+        let precedes_mark = |loss: &Loss| {
+            let by_id = |other: &String| other.as_str().cmp(ballot.as_str());
+            nonce.is_some_and(|nonce| nonce < loss.next_nonce)
+                || loss.unfinished.binary_search_by(by_id).is_ok()
+        };
+        self.awaits_mark()
+            || self.gate.kept.loss.as_ref().is_some_and(precedes_mark)
+            || self.predates_old_loss(opened_ms)
+    }
+
+    /// Records that the journal was lost or is out of date. A loss that still awaits its mark has
+    /// paused the trustee already, and an operator may have resumed since.
+    pub(crate) fn note_loss(&mut self, now: Now) {
+        if self.gate.pauses_after_loss && !self.awaits_mark() {
+            // An earlier pause keeps its reason, but no longer lets anything through.
+            let pause = self.paused().cloned().unwrap_or_else(|| Paused {
+                client: Self::LOST_DISK.to_owned(),
+                reason: PAUSE_REASON.to_owned(),
+                since_ms: now.wall_ms,
+            });
+            self.set_paused(now, Some(pause));
+        }
+        self.keep_loss(Loss {
+            found_ms: now.wall_ms,
+            marks: self.marks(),
+            ..Loss::default()
+        });
+        self.forget_approvals();
+    }
+
+    /// Drops a mark whose segment was discarded with a fork. The other branch can hold requests from
+    /// before the loss, so this start marks the loss again.
+    pub(crate) fn drop_discarded_mark(&mut self) {
+        if let Some(mut loss) = self.gate.kept.loss.clone()
+            && loss.segment > Some(self.position())
         {
-            let is_kept =
-                |it: &Consent| it.digest == request.digest && it.expires_ms == request.expires_ms;
-            let is_lost = !consents.each.iter().any(is_kept);
-            if is_lost && request.by == self.config.node_id {
-                let consent = consents.of(request.digest, request.expires_ms);
-                (consent.maker, consent.lacks_maker) = (None, true);
-            }
-            // The log has dropped the answers of the earlier keys.
-            if self.had_other_keys() {
-                let consent = consents.of(request.digest, request.expires_ms);
-                if !consent.is_vetoed() && !consent.has_person() {
-                    consent.leave_to_person(
-                        "this trustee may have declined it before its keys were replaced",
-                    );
+            loss.segment = None;
+            self.keep_loss(loss);
+        }
+    }
+
+    /// Marks a loss that awaits its mark with the segment that was read last.
+    pub(crate) fn mark_loss(&mut self, now: Now) {
+        if !self.awaits_mark() {
+            return;
+        }
+        self.forget_approvals();
+        self.doubt_open_requests(|_, _, _| true);
+        let ballots = self.state.unfinished();
+        let mut unfinished = Vec::from_iter(ballots.map(|ballot| ballot.tx_id.to_string()));
+        unfinished.sort_unstable();
+        // The mark is stored last, so that a crash repeats all of this.
+        self.keep_loss(Loss {
+            segment: Some(self.position()),
+            found_ms: self.outdated_ms().unwrap_or(now.wall_ms),
+            marks: self.marks() + 1,
+            next_nonce: self.state.reserved_nonces().end,
+            unfinished,
+        });
+        self.review_requests(now);
+    }
+
+    /// Applies the rule to the open requests from before [`Engine::old_loss_ms`]. That release has
+    /// dropped all approvals, so those that exist were given afterwards, and stay.
+    pub(crate) fn honour_old_loss(&mut self) {
+        self.doubt_open_requests(|engine, tx_id, request| {
+            engine.predates_old_loss(request.opened_ms)
+                && !engine.approves(tx_id, request)
+                && engine.consent(tx_id, request).approvers.is_empty()
+        });
+    }
+
+    /// Drops all approvals, because the journal may lack a later withdrawal.
+    fn forget_approvals(&mut self) {
+        for tx_id in Vec::from_iter(self.approvals.approved.keys().cloned()) {
+            self.keep_approval(&tx_id, None);
+        }
+        self.drop_approvers();
+    }
+
+    fn doubt_open_requests(&mut self, selects: impl Fn(&Self, &TxId, &Request) -> bool) {
+        let open = self.state.requests();
+        let open = Vec::from_iter(open.map(|(tx_id, all)| (tx_id.clone(), all.clone())));
+        for (tx_id, requested) in open {
+            for request in &requested.all {
+                if selects(self, &tx_id, request) {
+                    self.doubt_request(&tx_id, request);
                 }
             }
         }
     }
 
-    /// Drops all approvals, because the journal may lack a later withdrawal.
-    pub(crate) fn forget_approvals(&mut self, now: Now) {
-        for tx_id in self.approvals.approved.keys().cloned().collect::<Vec<_>>() {
-            self.keep_approval(&tx_id, None);
+    fn doubt_request(&mut self, tx_id: &TxId, request: &Request) {
+        let kept = self.gate.kept.consents.get(tx_id);
+        let knows_maker = kept.is_some_and(|consents| {
+            consents.makers().any(|(digest, expires_ms, _)| {
+                digest == request.digest && expires_ms == request.expires_ms
+            })
+        });
+        let mut consents = self.consents(tx_id);
+        let consent = consents.of(request.digest, request.expires_ms);
+        consent.doubt_after_loss();
+        if request.by == self.config.node_id && !knows_maker {
+            consent.maker = None;
+            consent.lacks_maker = true;
         }
-        self.gate.kept.outdated_ms = Some(now.wall_ms);
-        self.persist(Record::Outdated(now.wall_ms));
-        self.gate.counted = None;
-        self.drop_approvers();
-        self.review_requests(now);
+        self.keep_consents(tx_id, Some(consents));
+    }
+
+    /// Leaves a request to a person if it repeats one that had ended before the mark.
+    pub(super) fn doubt_repetition(&mut self, tx_id: &TxId, request: &Request) {
+        let marks = self.marks();
+        if marks == 0 {
+            return;
+        }
+        let marks_at_end = self.marks_at_end(&request.digest);
+        if marks_at_end.is_some_and(|earlier| earlier < marks) {
+            let mut consents = self.consents(tx_id);
+            let consent = consents.of(request.digest, request.expires_ms);
+            consent.doubt_after_loss();
+            self.keep_consents(tx_id, Some(consents));
+            self.keep_end(request.digest.to_vec(), marks);
+        }
+    }
+
+    /// Stores what the log's state is going to forget about a request. A node reads the whole log
+    /// before it knows of a loss, so it does this whether or not there is one.
+    pub(crate) fn remember_change(&mut self, changed: &RequestChanged, entry: &BoardEntry) {
+        // The journal has all that follows from its own segments.
+        if !self.has_replayed() {
+            return;
+        }
+        if changed.change() == RequestChange::Closed {
+            self.remember_end(changed);
+        } else if changed.node_id == self.config.node_id.as_str()
+            && !self.is_in_service()
+            && let Some(Op::Request(signed)) = entry.op.as_ref().and_then(|op| op.op.as_ref())
+            && let Ok((_, said)) = parse::<RequestBody>(&signed.statement)
+        {
+            self.recover_stop(&said);
+        }
+    }
+
+    fn remember_end(&mut self, changed: &RequestChanged) {
+        let Some(ended) = &changed.request else {
+            return;
+        };
+        // An earlier end stays, because a request can come and go before the node looks at it.
+        if ended.state() == RequestState::Confirmed || self.marks_at_end(&ended.digest).is_some() {
+            return;
+        }
+        let is_in_marking_segment = self.loss_mark() == Some(self.position());
+        let marks = self.marks() - u64::from(is_in_marking_segment);
+        self.keep_end(ended.digest.clone(), marks);
+    }
+
+    /// Follows an answer of this trustee that the journal lacks. The stop goes to the stored vetoes,
+    /// where it outlasts its request and the trustee's keys.
+    fn recover_stop(&mut self, said: &RequestBody) {
+        let kept = self.gate.kept.consents.get(&said.tx_id);
+        if !said.is_answer() || kept.is_some_and(|consents| consents.counter >= said.counter) {
+            return;
+        }
+        let digest = request_digest(self.state.rules().cluster_id(), &said.tx_id, &said.value);
+        if said.act == RequestAct::Approve {
+            self.forget_recovered_stop(&digest);
+            return;
+        }
+        let mut recovered = Consent {
+            digest: digest.to_vec(),
+            ..Consent::default()
+        };
+        recovered.recover_answer(said.counter, said.act, &said.memo);
+        if recovered.is_stopped() {
+            self.store_veto(&said.tx_id, recovered);
+        }
+    }
+
+    /// The undecided requests from before a loss that no person has approved since.
+    pub fn held_after_loss(&self) -> impl Iterator<Item = (&TxId, &Request)> {
+        let all = self.gate.kept.consents.iter();
+        all.flat_map(move |(tx_id, consents)| {
+            consents.each.iter().filter_map(move |consent| {
+                if !consent.waits_after_loss() || self.state.is_used(tx_id) {
+                    return None;
+                }
+                let request = self.state.requested(tx_id)?.of_digest(&consent.digest)?;
+                Some((tx_id, request))
+            })
+        })
+    }
+
+    /// Says who has stopped a request, as far as the journal and the replicated log show.
+    pub fn known_stop(&self, tx_id: &TxId, request: &Request) -> Option<String> {
+        if let Some(kept) = self.consent(tx_id, request).stops.last() {
+            return Some(super::stops::stop_words(&kept.stop));
+        }
+        if request.answer_of(&self.config.node_id) == RequestAct::Decline {
+            return Some("this trustee has declined it".to_owned());
+        }
+        let requested = self.state.requested(tx_id)?;
+        let is_declined = self.state.request_state(requested, request) == RequestState::Declined;
+        is_declined.then(|| "the other trustees have declined it".to_owned())
+    }
+
+    /// Ends the doubt that a loss has cast on a request. The policy then judges it as usual.
+    pub(crate) fn continue_after_loss(
+        &mut self,
+        now: Now,
+        tx_id: &TxId,
+        digest: &[u8],
+    ) -> Result<(), Reject> {
+        self.check_live()?;
+        self.recall_vetoes(tx_id);
+        let requested = self.state.requested(tx_id).cloned().unwrap_or_default();
+        let Some(request) = requested.of_digest(digest) else {
+            return Err(RequestError::Unknown(tx_id.clone()).into());
+        };
+        if let Some(why) = self.known_stop(tx_id, request) {
+            return Err(Reject::Policy {
+                reason: reasons::DECLINED,
+                why,
+            });
+        }
+        let mut consents = self.consents(tx_id);
+        let consent = consents.of(request.digest, request.expires_ms);
+        consent.doubt.take_if(|doubt| doubt == LOST);
+        self.keep_consents(tx_id, Some(consents));
+        self.revisit(now, tx_id);
+        Ok(())
     }
 }

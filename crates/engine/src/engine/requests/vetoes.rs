@@ -11,11 +11,14 @@ use quorate_protocol::TxId;
 use crate::api::{Consent, Record, Veto};
 use crate::engine::Engine;
 
-/// Reads [`Record::Veto`] from the journal.
+/// Reads [`Record::Veto`] and [`Record::Ended`] from the journal.
 pub trait StoredVetoes: Send + Sync {
     /// The veto for a digest, according to all records up to the last [`Engine::finish`]. If the
     /// journal cannot be read, the answer must be a veto.
     fn find(&self, digest: &[u8]) -> Option<Veto>;
+
+    /// The same for [`Record::Ended`]. If the journal cannot be read, the answer must be 0.
+    fn marks_at_end(&self, digest: &[u8]) -> Option<u64>;
 }
 
 impl Engine {
@@ -44,6 +47,7 @@ impl Engine {
     pub(crate) fn forget_stored_vetoes(&mut self) {
         if self.gate.vetoes.is_some() {
             self.gate.kept.vetoes.clear();
+            self.gate.kept.ended.clear();
         }
     }
 
@@ -51,6 +55,29 @@ impl Engine {
         match self.gate.kept.vetoes.get(digest) {
             Some(recent) => recent.clone(),
             None => self.gate.vetoes.as_ref()?.find(digest),
+        }
+    }
+
+    pub(super) fn keep_end(&mut self, digest: Vec<u8>, marks: u64) {
+        self.gate.kept.ended.insert(digest.clone(), marks);
+        self.persist(Record::Ended { digest, marks });
+    }
+
+    pub(super) fn marks_at_end(&self, digest: &[u8]) -> Option<u64> {
+        match self.gate.kept.ended.get(digest) {
+            Some(recent) => Some(*recent),
+            None => self.gate.vetoes.as_ref()?.marks_at_end(digest),
+        }
+    }
+
+    /// Ends a stop that was recovered from the replicated log, because the log goes on to show that
+    /// the trustee has approved. The doubt that came with the stop stays.
+    pub(super) fn forget_recovered_stop(&mut self, digest: &[u8]) {
+        if let Some(mut veto) = self.stored_veto(digest)
+            && veto.doubt.is_some()
+        {
+            veto.stops.retain(|stop| !stop.caller.is_empty());
+            self.keep_veto(digest.to_vec(), Some(veto));
         }
     }
 
@@ -85,6 +112,7 @@ impl Engine {
             return;
         };
         for request in &requested.all {
+            self.doubt_repetition(tx_id, request);
             let mut consents = self.consents(tx_id);
             let consent = consents.of(request.digest, request.expires_ms);
             if let Some(veto) = self.stored_veto(&request.digest) {

@@ -7,7 +7,7 @@ use quorate_engine::Engine;
 use quorate_protocol::request::{MAX_LIFETIME_MS, RequestError};
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::{self, RequestState};
-use quorate_protocol::{TxId, Value};
+use quorate_protocol::{TxId, Value, command};
 
 use super::requests::{CHECKS, block_in, was_decided};
 use super::{Failure, Running, Source};
@@ -95,6 +95,40 @@ impl Running {
                 .collect()
         });
         self.keep(undecided.await?).await
+    }
+
+    /// Reports the verified deposits that wait because of a loss of the journal, and returns the
+    /// requests that must still be verified before an operator can let them continue.
+    pub(super) async fn unverified_after_loss(&self) -> Result<Vec<Waiting>, Failure> {
+        let desk = &self.desk;
+        let prefix = self.ids.prefix.clone();
+        let held = desk.mailbox.look(move |engine, _| {
+            let own = engine.held_after_loss().filter(|(tx_id, request)| {
+                tx_id.as_str().starts_with(&prefix) && engine.known_stop(tx_id, request).is_none()
+            });
+            Vec::from_iter(own.map(|(tx_id, request)| (tx_id.clone(), request.clone())))
+        });
+        let mut unverified = held.await?;
+        let held_count = unverified.len();
+        if held_count > 0 {
+            let duties = desk.journal.run(|journal| journal.duties()).await?;
+            unverified.retain(|(tx_id, request)| {
+                let value = wire::Choice::from(&request.value);
+                duties.get(tx_id).is_none_or(|duty| duty.value != value)
+            });
+        }
+        let mut warning = None;
+        if unverified.len() < held_count {
+            let advice = desk.mailbox.look(|engine, _| {
+                format!(
+                    "deposits from before this node was restored or replaced wait until an operator runs {}",
+                    command!(on engine.account_name(), "quorate policy continue")
+                )
+            });
+            warning = Some(advice.await?);
+        }
+        desk.oversight.hold_deposits(&self.name, warning);
+        Ok(unverified)
     }
 
     /// Raises an alert for each request that repeats an ended one. A trustee could otherwise restart

@@ -69,10 +69,11 @@ impl Running {
         source: &Source,
         later: &mut Later,
     ) -> Result<(), Failure> {
-        let waiting = self
+        let mut waiting = self
             .desk
             .awaited(&self.name, self.ids.prefix.clone())
             .await?;
+        waiting.extend(self.unverified_after_loss().await?);
         let (mut misses, mut checked) = (BTreeMap::<_, usize>::new(), BTreeMap::new());
         let mut result = Ok(());
         for (tx_id, request) in later.due(waiting) {
