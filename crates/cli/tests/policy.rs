@@ -284,7 +284,23 @@ fn a_broken_or_missing_file_and_a_pause_survive_kill_9() {
         format!("a stolen laptop{}", "é".repeat(120))
     );
     assert_eq!(refusal("b", "1"), "PAUSED");
-    doctor_says("has paused this trustee");
+    let doctor_sees_pause = || {
+        let report = home.run(&["doctor", "--json"]).stdout;
+        report.contains("has paused this trustee")
+    };
+    assert!(doctor_sees_pause());
+    home.run(&["resume", "--all"]).expect(0);
+    assert!(!doctor_sees_pause());
+    let node = dev.node(1);
+    let config = node["config"].as_str().expect("a path");
+    let marked = home.run(&["pause", "--config", config, "--offline"]);
+    assert!(
+        marked
+            .expect(0)
+            .stdout
+            .contains("is running, and is paused")
+    );
+    assert!(doctor_sees_pause());
     home.run(&["resume", "--all"]).expect(0);
     assert_eq!(refusal("b", "1"), "POLICY_UNUSABLE");
     install(home, &dev, rule);

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use quorate_protocol::wire::GetAddressBookRequest;
+use futures_util::future::{join, join_all};
+use quorate_protocol::wire::{GetAddressBookRequest, GetPolicyRequest};
 
 use crate::client::Client;
 
@@ -34,8 +34,12 @@ pub async fn missed_accounts(clients: Vec<Client>) -> Option<Vec<String>> {
 /// The node names its own account first. It asks no chain, because no balances are wanted.
 async fn account_names(client: Client) -> Option<Vec<String>> {
     let client = client.within(PATIENCE.min(client.timeout()));
-    let book = client
-        .get_address_book(GetAddressBookRequest::default())
-        .await;
-    book.ok().map(|it| it.account_names)
+    let book = client.get_address_book(GetAddressBookRequest::default());
+    let policy = client.get_policy(GetPolicyRequest::default());
+    // Only the book has the names before release 0.3.0, and only the policy if the book is broken.
+    match join(book, policy).await {
+        (Ok(book), _) => Some(book.account_names),
+        (_, Ok(policy)) if !policy.account_names.is_empty() => Some(policy.account_names),
+        _ => None,
+    }
 }

@@ -1,6 +1,7 @@
 //! Lets a command cover all of a trustee's accounts.
 
 mod reading;
+mod stopping;
 
 use clap::Args;
 use quorate_client::missed_accounts;
@@ -9,6 +10,7 @@ use serde_json::{Value, json};
 pub use self::reading::{
     in_sections, own_dir, own_file, proof_file, read_each, read_each_as_operator,
 };
+pub use self::stopping::{Reach, stop_on_each};
 use crate::client::{Client, open};
 use crate::failure::{Failure, Outcome};
 use crate::output::Out;

@@ -11,6 +11,7 @@ use quorate_crypto::file;
 use quorate_node::Config;
 use quorate_node::config::{Explained, Origin, SettingLocation};
 use quorate_node::offline::backup::{DATABASES, UNCONFIRMED};
+use quorate_node::record::pause_marks::SPARE;
 use quorate_tls::pki::{self, ISSUED_EXTENSION, ISSUED_GAP};
 
 use super::{MANIFEST, Manifest, Place, age, danger, key_digests, name_of};
@@ -262,7 +263,7 @@ impl Search {
             // These describe one process or one machine, or are copied in another way.
             let is_passing = ["lock", "pbft", UNCONFIRMED, MANIFEST, LAST_BACKUP].contains(&name)
                 || DATABASES.contains(&name)
-                || ["tmp", "db-wal", "db-shm", "db-journal"].contains(&extension)
+                || ["tmp", SPARE, "db-wal", "db-shm", "db-journal"].contains(&extension)
                 || path == self.manifest.data_dir;
             let Some(facts) = entry.metadata().ok().filter(|_| !is_passing) else {
                 continue;

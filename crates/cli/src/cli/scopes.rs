@@ -80,7 +80,7 @@ mod tests {
         let scope = |line: &str| Cli::parse_from(format!("q {line}").split(' ')).scope();
         for (all, one) in [
             ("give-up a --dry-run", "give-up a"),
-            ("addresses --proposed", "addresses --stop a"),
+            ("addresses --stop a", "addresses --import a"),
             ("resume --all-accounts", "resume"),
             ("list", "list --page-token a"),
             ("inbox", "inbox --page-token a"),

@@ -1,5 +1,7 @@
 //! `quorate pause` is a trustee's emergency stop, and `quorate resume` ends it.
 
+mod offline;
+
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,11 +13,12 @@ use quorate_console::configs;
 use quorate_engine::Engine;
 use quorate_node::Config;
 use quorate_node::offline::backup::UNCONFIRMED;
-use quorate_wire::v1::{BallotState, PauseRequest, ResumeRequest, RulesDocument};
+use quorate_protocol::command;
+use quorate_wire::v1::{BallotState, PauseRequest, PauseResponse, ResumeRequest, RulesDocument};
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::accounts::{missed_by, warn_of_missed};
+use crate::accounts::{stop_on_each, warn_of_missed};
 use crate::client::{Client, current};
 use crate::failure::{Failure, Outcome};
 use crate::operator::OperatorArgs;
@@ -31,12 +34,18 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const PAUSE: &str = "\
 Examples:
   quorate pause --reason \"Ann's laptop was stolen\"
+On the node's machine, even if the node is down:
+  quorate pause --config /etc/quorate/config.toml --offline
 
 The node withdraws its trustee's approvals. It then signs no approval, no vote for a value and no
 decision until an operator runs `quorate resume`, even after a restart. Any approver may pause. If the
-trustee runs several accounts, all are paused, unless --account names one. The command warns if
+trustee runs several accounts, all are paused, unless --account names one. The command fails if
 a node knows an account that it has not reached. With --json, `missed_accounts` lists such accounts,
 or is null if they are unknown or you have named one account.
+
+With --config or --offline, the command calls no node and needs no TLS certificate. It marks each
+data directory, as root or as the node's user. A node that is down then starts paused, and a
+running node pauses within a second.
 
 The cluster stops only when N - t + 1 trustees have paused. A payment that already has t chain keys'
 signatures can still be sent by anybody.";
@@ -62,6 +71,19 @@ pub(crate) struct PauseArgs {
     /// The reason to show to your colleagues. The node shortens it to one line of 256 bytes
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
+
+    /// Pause the trustee of this configuration file through its data directories
+    #[arg(long, value_name = "FILE", conflicts_with = "cluster_id")]
+    config: Option<PathBuf>,
+
+    /// Pause the nodes on this machine, even if they are down. --config implies it
+    #[arg(long, conflicts_with = "cluster_id")]
+    offline: bool,
+
+    /// Pause all of the trustee's accounts, which is the default. With --endpoint, a missed account
+    /// is only a warning unless you give this flag
+    #[arg(long, conflicts_with_all = ["account", "cluster_id"])]
+    all_accounts: bool,
 
     #[command(flatten)]
     remote: RemoteArgs,
@@ -98,71 +120,66 @@ impl ResumeArgs {
 }
 
 pub(crate) async fn pause(args: PauseArgs, out: Out) -> Outcome {
+    if args.offline || args.config.is_some() {
+        return offline::pause(&args, out).await;
+    }
     let request = PauseRequest {
         reason: args.reason.unwrap_or_default(),
     };
-    let mut trustees = args.remote.named()?;
-    let targets = args.remote.on_every_account(trustees.clone())?;
-    let connect_and_pause = async |target: &Target| -> Outcome<_> {
-        let client = Client::connect(target)?;
-        Ok((client.pause(request.clone()).await?, client))
+    let stop = async |client: &Client| -> Outcome<_> {
+        let answer = client.pause(request.clone()).await?;
+        // The pause has succeeded even if the rules cannot be read.
+        let needed = match timeout(PATIENCE, pauses_needed(client)).await {
+            Ok(Ok(needed)) => needed,
+            _ => "enough trustees are paused".to_owned(),
+        };
+        let text = format!("is paused. The cluster stops paying only when {needed}");
+        Ok(Confirmed { answer, text })
     };
-    let paused = each(targets, connect_and_pause).await.answers.into_iter();
-    let (answers, clients): (Vec<_>, Vec<_>) = paused
-        .map(|(name, result)| match result {
-            Ok((answer, client)) => ((name, Ok(answer)), Some(client)),
-            Err(failure) => ((name, Err(failure)), None),
-        })
-        .unzip();
-    let round = Round { answers };
-    let nodes = round.json("PauseResponse");
-    let mut missed = Vec::new();
-    let mut is_known = round.good().next().is_some() && !args.remote.names_an_account();
-    if !is_known {
-        trustees.clear();
+    let reach = stop_on_each(&args.remote, args.remote.named()?, stop).await?;
+    let complete = reach.check_complete();
+    if reach.missed.is_none() && !args.remote.names_an_account() {
+        out.note("warning: the nodes have not named their accounts. Any account that is not listed below may still pay");
     }
-    // The pause has succeeded even if the rules cannot be read.
-    let needs = clients.iter().map(|it| async move {
-        timeout(PATIENCE, pauses_needed(it.as_ref()?))
-            .await
-            .ok()?
-            .ok()
-    });
-    let answers = round.answers.into_iter().zip(join_all(needs).await);
-    let answers = Vec::from_iter(answers.map(|((name, it), needed)| (name, it.map(|_| needed))));
-    let shown = Round { answers }.shown(out, |needed| {
-        let needed = needed.as_deref().unwrap_or("enough trustees are paused");
-        format!("is paused. The cluster stops paying only when {needed}")
-    });
+    let shown = show(reach.round, reach.missed, out);
     if shown.is_err() {
-        out.note(
-            "warning: a node that has not confirmed the pause may still pay, also after a restart",
-        );
+        out.note(format!(
+            "warning: a node that has not confirmed the pause may still pay, also after a restart. \
+             To pause it even if it is down, run {} on its machine",
+            command!("quorate pause --config FILE --offline")
+        ));
     }
-    // This only warns, because a script that pauses one account after the other must not stop.
-    for (names, trustee) in join_all(trustees.iter().map(missed_by))
-        .await
-        .into_iter()
-        .zip(&trustees)
-    {
-        let name = &trustee.name;
-        is_known &= names.is_some();
-        missed.extend(names.clone().unwrap_or_default());
-        match names.map(|it| it.join(", ")) {
-            Some(names) if names.is_empty() => {}
-            Some(names) => out.note(format!(
-                "warning: other accounts may still pay, because {name} does not reach {names}. Call \
-                 your operator now, or repeat the command with a context that has all accounts"
-            )),
-            None => out.note(format!(
-                "warning: {name} has not named its accounts. Any account that is not listed above may still pay"
-            )),
-        }
+    // An address is that of one account. A script that pauses one address after the other must go on.
+    let is_one_address = args.remote.endpoint.is_some() && args.remote.nodes.is_empty();
+    if shown.is_ok() && (args.all_accounts || !is_one_address) {
+        return complete;
     }
-    missed.sort();
-    missed.dedup();
-    out.json_pretty(&json!({ "nodes": nodes, "missed_accounts": is_known.then_some(missed) }));
+    if let Err(missed) = complete {
+        out.note(format!("warning: {missed}"));
+    }
     shown
+}
+
+/// One node's pause, and the words for it.
+struct Confirmed {
+    answer: PauseResponse,
+    text: String,
+}
+
+fn show(round: Round<Confirmed>, missed: Option<Vec<String>>, out: Out) -> Outcome {
+    let mut answers = Vec::new();
+    for (name, result) in &round.answers {
+        let answer = result.as_ref().map(|confirmed| confirmed.answer.clone());
+        if let Ok(answer) = &answer
+            && !answer.warning.is_empty()
+        {
+            out.note(format!("warning: {name}: {}", answer.warning));
+        }
+        answers.push((name.clone(), answer.map_err(Failure::clone)));
+    }
+    let nodes = Round { answers }.json("PauseResponse");
+    out.json_pretty(&json!({ "nodes": nodes, "missed_accounts": missed }));
+    round.shown(out, |confirmed| confirmed.text.clone())
 }
 
 /// Says how many trustees must pause this account, also under new rules that are already decided.
@@ -253,6 +270,7 @@ pub(crate) async fn resume(mut args: ResumeArgs, out: Out) -> Outcome {
         let client = Client::connect(target)?;
         let before = timeout(PATIENCE, client.get_policy(Default::default())).await;
         let answer = client.resume(ResumeRequest {}).await?;
+        super::policy::remind_of_deposits(&client, out).await;
         let ended = before.ok().and_then(|it| it.ok()?.paused);
         if let Some(it) = ended.filter(|it| it.client != Engine::RESTORER) {
             let (name, since) = (&target.name, clock(it.since_ms));

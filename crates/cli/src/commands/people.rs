@@ -9,6 +9,7 @@ use quorate_wire::v1::{
 };
 
 use super::requests::count;
+use crate::accounts::stop_on_each;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::as_operator;
@@ -114,6 +115,18 @@ fn connect(remote: &RemoteArgs) -> Outcome<Client> {
     }
 }
 
+/// Gives a stop to the nodes of all accounts, because the first may be down. They share the people,
+/// so one answer is enough. If several answer, the first to act has seen the most sessions.
+async fn stop_person<A>(
+    remote: &RemoteArgs,
+    stop: impl AsyncFn(&Client) -> Outcome<A>,
+    person: fn(&A) -> &Option<Person>,
+) -> Outcome<A> {
+    let trustee = as_operator(remote.trustee()?)?;
+    let reach = stop_on_each(remote, vec![trustee], stop).await?;
+    reach.any(|answer| person(answer).as_ref().map_or(0, |person| person.sessions))
+}
+
 pub(crate) async fn run(args: PeopleArgs, out: Out) -> Outcome {
     match args.command {
         Command::Invite {
@@ -138,7 +151,8 @@ pub(crate) async fn run(args: PeopleArgs, out: Out) -> Outcome {
         Command::RemovePasskey { who, code } => {
             let Who { name, remote } = who;
             let request = RemovePasskeyRequest { name, code };
-            let done = connect(&remote)?.remove_passkey(request).await?;
+            let stop = async |client: &Client| client.remove_passkey(request.clone()).await;
+            let done = stop_person(&remote, stop, |done| &done.person).await?;
             tell_other_accounts(&remote, out).await?;
             out.json_pretty(&message_json("RemovePasskeyResponse", &done));
             out.line(format!(
@@ -167,9 +181,9 @@ pub(crate) async fn run(args: PeopleArgs, out: Out) -> Outcome {
             list(&all.people, out);
         }
         Command::SignOut(Who { name, remote }) => {
-            let done = connect(&remote)?
-                .end_sessions(EndSessionsRequest { name })
-                .await?;
+            let request = EndSessionsRequest { name };
+            let stop = async |client: &Client| client.end_sessions(request.clone()).await;
+            let done = stop_person(&remote, stop, |done| &done.person).await?;
             out.json_pretty(&message_json("EndSessionsResponse", &done));
             let Person { name, sessions, .. } = done.person.unwrap_or_default();
             out.line(format!(
@@ -249,9 +263,9 @@ async fn tell_other_accounts(remote: &RemoteArgs, out: Out) -> Outcome {
 }
 
 async fn remove(Who { name, remote }: Who, out: Out) -> Outcome {
-    let done = connect(&remote)?
-        .remove_person(RemovePersonRequest { name })
-        .await?;
+    let request = RemovePersonRequest { name };
+    let stop = async |client: &Client| client.remove_person(request.clone()).await;
+    let done = stop_person(&remote, stop, |done| &done.person).await?;
     tell_other_accounts(&remote, out).await?;
     out.json_pretty(&message_json("RemovePersonResponse", &done));
     let Person { name, sessions, .. } = done.person.unwrap_or_default();

@@ -181,7 +181,6 @@ fn no_account_is_guessed(home: &Home, dev: &Dev) {
         "watch --from 2",
         "give-up a",
         "resume",
-        "addresses --stop x",
         "request x --pay acme --amount 1BTC",
         "vote x --value 1",
     ] {
@@ -216,6 +215,7 @@ fn no_account_is_guessed(home: &Home, dev: &Dev) {
         &says(home, 0, &format!("pause {}", at(&first))),
         &["does not reach bitcoin, cosmos, solana"],
     );
+    says(home, 1, &format!("pause --all-accounts {}", at(&first)));
     run(home, "resume --account anvil");
     let endpoint = text(&added["nodes"][0]["endpoint"]);
     home.run(&[
@@ -566,10 +566,13 @@ fn a_pause_on_the_pages_covers_all_accounts(home: &Home, ui: &Ui) {
     // The context `own` has two of the accounts, under other names.
     let missed = ["may still pay", "does not reach bitcoin, solana"];
     has(
-        &says(home, 0, "pause --node own --reason outdated-context"),
+        &says(home, 1, "pause --node own --reason outdated-context"),
         &missed,
     );
-    let paused = run(home, "pause --node own");
+    let paused = home
+        .run(&["pause", "--node", "own", "--json"])
+        .expect(1)
+        .json();
     assert_eq!(paused["missed_accounts"], json!(["bitcoin", "solana"]));
     let paused = run(home, "pause --node own --account atom");
     assert_eq!(paused["missed_accounts"], Value::Null);
@@ -622,6 +625,7 @@ fn one_trustee_pays_on_four_chains() {
     another_spelling_is_found_on_another_account(home);
     a_stopped_account_is_named_and_stops_no_other(home, ui);
     a_pause_on_the_pages_covers_all_accounts(home, ui);
+    super::stopping::a_stop_reaches_every_account(home, dev);
     every_account_starts_with_its_own_policy(home);
     reading::a_policy_is_read_on_its_own_account(home);
 }

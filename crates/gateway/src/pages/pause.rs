@@ -118,7 +118,7 @@ pub(super) async fn carry_out(frame: &Frame, form: &Pairs) -> Result<Response, P
     };
     let (is_checked, missed) = (missed.is_some(), missed.unwrap_or_default().join(", "));
     match &results[..] {
-        [Ok(_)] if is_checked && missed.is_empty() => {
+        [Ok(answer)] if answer.warning.is_empty() && is_checked && missed.is_empty() => {
             return Ok(Redirect::to("./policy").into_response());
         }
         [Err(problem), ..] if problem.reason == reasons::WRONG_ROLE => return Err(problem.clone()),
@@ -128,7 +128,7 @@ pub(super) async fn carry_out(frame: &Frame, form: &Pairs) -> Result<Response, P
     let main = html! {
         @for (node, result) in caller.nodes.iter().zip(&results) {
             @match result {
-                Ok(_) => p .notice.good { "The account " (node.account) " is paused." },
+                Ok(answer) => p .notice.good { "The account " (node.account) " is paused. " (answer.warning) },
                 Err(problem) => div .notice.bad role="alert" {
                     "The account " (node.account) " has not confirmed the pause, and may still pay." (technical(&html! { (problem.message) }))
                 },
@@ -141,7 +141,7 @@ pub(super) async fn carry_out(frame: &Frame, form: &Pairs) -> Result<Response, P
             p .notice.warn { "Quorate could not check whether your company has other accounts. If it has, call your operator now to pause them." }
         }
         @if failure.is_some() {
-            p { "Call your operator now. An account that is unreachable is not paused when it comes back." }
+            p { "Call your operator now. An account that is unreachable is not paused when it comes back, unless your operator pauses it on its server." }
             form method="post" { input type="hidden" name="reason" value=(reason); button { "Try again" } }
         }
         p { "Tell the other trustees, because a pause stops only your own company." }

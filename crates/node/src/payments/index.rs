@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::facts::{Facts, UnderId, Viewer};
 use super::item::Item;
 use super::{Assessor, sums};
+use crate::record::journal::JournalError;
 use crate::record::replica::search::{Indexed, Progress};
 use crate::shared::status::{ApiError, unavailable};
 
@@ -144,6 +145,15 @@ impl Assessor {
             loop {
                 head = self.feed.head();
                 let (began, done) = (Instant::now(), self.index_some(head).await);
+                // People must still find a run to stop it. A search says that it is out of date.
+                if let Err(error) = &done
+                    && error
+                        .downcast_ref()
+                        .is_some_and(JournalError::is_want_of_room)
+                    && matches!(*self.index.progress.borrow(), Some(Ok(_)))
+                {
+                    break;
+                }
                 let done = done.map_err(|error| error.to_string()).transpose();
                 self.index.progress.send_replace(done.clone());
                 match done {

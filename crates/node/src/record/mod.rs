@@ -9,6 +9,7 @@ pub(crate) mod feed;
 pub mod first_start;
 pub mod journal;
 pub(crate) mod own_copy;
+pub mod pause_marks;
 pub(crate) mod projector;
 pub(crate) mod put_back;
 pub(crate) mod replica;

@@ -47,7 +47,7 @@ use crate::shared::beats::Loop;
 use crate::shared::clock::Clock;
 use crate::shared::faults::Faults;
 use crate::shared::keys::Keys;
-use crate::shared::mailbox::{Mailbox, Message, Pulse, Received};
+use crate::shared::mailbox::{Aim, Mailbox, Message, Pulse, Received};
 use crate::shared::pace::Pace;
 use crate::shared::prewarm::Prewarmer;
 use crate::shared::queue::Queue;
@@ -108,6 +108,12 @@ pub enum Stopped {
     Failed(String),
 }
 
+/// Whoever waits for the engine's verdict on an act.
+struct Operator {
+    aim: Aim,
+    answer: oneshot::Sender<Result<Accepted, Reject>>,
+}
+
 pub(crate) struct Driver {
     engine: Engine,
     journal: SharedJournal,
@@ -119,13 +125,17 @@ pub(crate) struct Driver {
     inbox: mpsc::Receiver<Message>,
     streams: HashMap<StreamId, Queue>,
     clients: HashMap<CallId, oneshot::Sender<Result<Answer, Reject>>>,
-    operators: HashMap<CallId, oneshot::Sender<Result<Accepted, Reject>>>,
+    operators: HashMap<CallId, Operator>,
+    /// Whether the mark of an unsaved stop is set. The next commit clears it.
+    has_unsaved_stop: bool,
     /// Events that resulted from effects. They are handled before any new message.
     own: VecDeque<(Event, Span)>,
     /// Messages that arrived while the journal could not be written.
     held: VecDeque<Message>,
     fed: Vec<oneshot::Sender<Pulse>>,
     questions: Questions,
+    /// Ends the deliveries that the chain's client has not answered yet.
+    recall: quorate_chain::Recall,
     unsigned: Vec<signing::Unsigned>,
     /// The number of entries plus segments at which the next snapshot is due.
     snapshot_due: Option<u64>,
@@ -160,10 +170,12 @@ impl Driver {
             streams: HashMap::new(),
             clients: HashMap::new(),
             operators: HashMap::new(),
+            has_unsaved_stop: false,
             own: VecDeque::new(),
             held: VecDeque::new(),
             fed: Vec::new(),
             questions: Questions::default(),
+            recall: quorate_chain::Recall::default(),
             unsigned: Vec::new(),
             snapshot_due: None,
             commit_time: SLOW_COMMIT,
@@ -177,6 +189,7 @@ impl Driver {
     /// Runs until it is told to stop or a fatal error occurs.
     pub(crate) async fn run(mut self) -> Stopped {
         let mut batch = Vec::with_capacity(MOST_IN_A_BATCH);
+        self.obey_marks();
         loop {
             self.ports.faults.pass(Loop::Driver).await;
             self.take_snapshot().await;
@@ -344,7 +357,8 @@ impl Driver {
                 let _ = answer.send(Err(restored::refusal(self.engine.account_name())));
             }
             Message::Operate(request, act, answer) => {
-                self.operators.insert(request, answer);
+                let aim = Aim::of(&act);
+                self.operators.insert(request, Operator { aim, answer });
                 let act = *act;
                 self.handle(
                     now,
@@ -465,13 +479,21 @@ impl Driver {
         }
     }
 
-    fn end(&self, stopped: Stopped) -> Stopped {
+    fn end(&mut self, stopped: Stopped) -> Stopped {
         match &stopped {
             Stopped::Failed(why) => {
                 // Manual: A part that the node cannot run without has failed, usually the journal.
                 // The node stops.
                 tracing::error!(%why, "node.failed: the node has stopped signing and is \
                      shutting down");
+                if self
+                    .operators
+                    .values()
+                    .any(|operator| operator.aim != Aim::Other)
+                {
+                    // Even if this fails too, the caller learns that its stop is not confirmed.
+                    let _ = self.mark_unsaved_stop();
+                }
             }
             // Manual: A test injected a crash.
             Stopped::Crash => tracing::warn!("node.crash: a fault was injected"),

@@ -21,6 +21,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::config::Config;
 use crate::record::journal::Journal;
+use crate::record::pause_marks;
 use crate::record::replica::Replica;
 use crate::run::driver::Stopped;
 use crate::run::keys::tolerate_outage;
@@ -75,7 +76,8 @@ impl Node {
         let runtime_failed = |e: &dyn std::fmt::Display| StartError::Runtime(e.to_string());
         let genesis = rules.first().clone();
         let opened = tokio::task::spawn_blocking(move || {
-            let journal = Journal::open(&dir, &own, &cluster_id)?;
+            let mut journal = Journal::open(&dir, &own, &cluster_id)?;
+            pause_marks::prepare(&dir, &mut journal)?;
             let durable = (
                 journal.durable()?,
                 journal.addresses()?,

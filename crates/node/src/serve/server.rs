@@ -44,6 +44,8 @@ pub(crate) async fn serve(
     readiness: watch::Receiver<Readiness>,
     stopping: CancellationToken,
 ) {
+    // The engine signs until the last stage of a shutdown, so stops must reach it for as long.
+    let ending = api.ending.clone();
     let pbft = operators.streams.service();
     let operators = OperatorServiceServer::new(operators).max_decoding_message_size(MAX_REQUEST);
     let requests =
@@ -51,7 +53,7 @@ pub(crate) async fn serve(
     let (reporter, health) = tonic_health::server::health_reporter();
     // Report NOT_SERVING until the first health check has run.
     report(&reporter, &Readiness::default()).await;
-    tokio::spawn(keep_reporting(reporter, readiness, stopping.clone()));
+    tokio::spawn(keep_reporting(reporter, readiness, stopping));
 
     let reflection = || {
         tonic_reflection::server::Builder::configure()
@@ -87,14 +89,14 @@ pub(crate) async fn serve(
         .add_service(health)
         .add_optional_service(v1.ok())
         .add_optional_service(v1alpha.ok());
-    let incoming = listener.incoming(stopping.clone()).map_ok(|connection| {
+    let incoming = listener.incoming(ending.clone()).map_ok(|connection| {
         // Open ballots wait for peers, so their connections are always read at once.
         let is_peer = connection.peer().identity.role == Role::Node;
         let pace = Some(pace.clone()).filter(|_| !is_peer);
         Paced::new(connection, pace.unwrap_or_default())
     });
     let served = server
-        .serve_with_incoming_shutdown(incoming, stopping.cancelled_owned())
+        .serve_with_incoming_shutdown(incoming, ending.cancelled_owned())
         .await;
     if let Err(error) = served {
         // Manual: The gRPC server stopped with an error.

@@ -22,10 +22,12 @@ pub(crate) fn why(account: Option<&str>) -> String {
     )
 }
 
-/// Whether the act would end the pause of an unconfirmed restore.
+/// Whether the act would end or loosen the pause of an unconfirmed restore.
 pub(crate) fn forbids(data_dir: &Path, act: &OperatorAct) -> bool {
-    matches!(act, OperatorAct::Pause(None))
-        && data_dir.join(UNCONFIRMED).try_exists().unwrap_or(true)
+    matches!(
+        act,
+        OperatorAct::Pause(None) | OperatorAct::LetThrough { .. }
+    ) && data_dir.join(UNCONFIRMED).try_exists().unwrap_or(true)
 }
 
 pub(crate) fn refusal(account: Option<&str>) -> Reject {

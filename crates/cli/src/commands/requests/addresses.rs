@@ -6,7 +6,7 @@ mod import;
 use clap::Args;
 use quorate_wire::v1::{GetAddressBookResponse, PayeeProposal, StopPayeeRequest};
 
-use crate::accounts::AccountsArgs;
+use crate::accounts::{AccountsArgs, stop_on_each};
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::operator::as_operator;
@@ -42,8 +42,8 @@ pub(crate) struct AddressesArgs {
     #[arg(long, conflicts_with = "import")]
     proposed: bool,
 
-    /// Stop the proposed payee with this id. An operator can also remove an added payee
-    #[arg(long, value_name = "ID", conflicts_with_all = ["import", "proposed", "all_accounts"])]
+    /// Stop the proposed payee with this id, on whichever account has it. An operator can also remove an added payee
+    #[arg(long, value_name = "ID", conflicts_with_all = ["import", "proposed"])]
     stop: Option<String>,
 
     /// The reason to show to your colleagues: one line of at most 256 bytes
@@ -56,7 +56,7 @@ pub(crate) struct AddressesArgs {
 
 impl AddressesArgs {
     pub(crate) fn scope(&self) -> Scope {
-        Scope::all_unless(self.stop.is_some() || self.import.import.is_some())
+        Scope::all_unless(self.import.import.is_some())
     }
 }
 
@@ -66,9 +66,15 @@ pub(crate) async fn run(args: AddressesArgs, out: Out) -> Outcome {
     }
     if let Some(id) = args.stop {
         let reason = args.reason.unwrap_or_default();
-        let target = args.nodes.remote.target()?;
-        let client = Client::connect(&as_operator(target.clone()).unwrap_or(target))?;
-        let answer = client.stop_payee(StopPayeeRequest { id, reason }).await?;
+        let request = StopPayeeRequest { id, reason };
+        let remote = &args.nodes.remote;
+        let trustee = remote.trustee()?;
+        let trustee = as_operator(trustee.clone()).unwrap_or(trustee);
+        // The id is random, so only one account has it.
+        let stop = async |client: &Client| client.stop_payee(request.clone()).await;
+        let answer = stop_on_each(remote, vec![trustee], stop)
+            .await?
+            .any(|_| ())?;
         print_proposals(out, answer.proposal.as_slice());
         out.json_pretty(&message_json("StopPayeeResponse", &answer));
         return Ok(());

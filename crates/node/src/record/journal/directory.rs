@@ -3,7 +3,7 @@
 use std::fs::{File, OpenOptions, TryLockError};
 use std::path::Path;
 
-use super::JournalError;
+use super::{Journal, JournalError};
 
 /// The lock on a data directory. The operating system removes it when the process dies.
 pub(super) struct Lock(File);
@@ -13,6 +13,24 @@ impl Drop for Lock {
         // Closing the file is not enough: a child that another thread is starting has a
         // copy of it until it runs its own program.
         let _ = self.0.unlock();
+    }
+}
+
+impl Journal {
+    /// Whether a process has the journal in `data_dir` open. This creates no file.
+    ///
+    /// # Errors
+    /// The directory's lock cannot be checked.
+    pub fn is_in_use(data_dir: &Path) -> std::io::Result<bool> {
+        let file = match File::open(data_dir.join("lock")) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
+            opened => opened?,
+        };
+        match file.try_lock_shared() {
+            Ok(()) => file.unlock().map(|()| false),
+            Err(TryLockError::WouldBlock) => Ok(true),
+            Err(TryLockError::Error(error)) => Err(error),
+        }
     }
 }
 

@@ -36,7 +36,7 @@ impl Driver {
                 other => rest.push((other, span)),
             }
         }
-        self.commit(records).await?;
+        self.commit(records, &mut rest).await?;
         if crashed {
             return Err(Stopped::Crash);
         }
@@ -90,6 +90,7 @@ impl Driver {
                 self.putting_back.begin(store, self.journal.clone(), held);
             }
             Effect::Leave { after } => return self.leave(after),
+            Effect::RecallSends => self.recall_sends(),
             Effect::ReadHead { ticket } => self.questions.head.push(ticket),
             Effect::Chain { ticket, ask } => {
                 self.traces.asks_chain(ticket, &ask, self.engine.state());
@@ -120,7 +121,7 @@ impl Driver {
             Effect::Operated { request, result } => {
                 if let Some(operator) = self.operators.remove(&request) {
                     // The operator may have disconnected, which does not affect the act.
-                    let _ = operator.send(result);
+                    let _ = operator.answer.send(result);
                 }
             }
             Effect::Message { from, data } => {

@@ -17,7 +17,24 @@ pub(super) struct Questions {
     pub(super) chain: Vec<(Ticket, ChainAsk)>,
 }
 
+fn recalled() -> ChainAnswer {
+    ChainAnswer::Unavailable("the delivery was taken back".into())
+}
+
 impl Driver {
+    /// Takes back every delivery: those of this iteration, those on their way to the chain's client,
+    /// and those that the client holds. In this order, none can slip from one place to the next.
+    pub(super) fn recall_sends(&mut self) {
+        let asks = &mut self.questions.chain;
+        for (ticket, _) in asks.extract_if(.., |(_, ask)| matches!(ask, ChainAsk::Deliver(_))) {
+            self.traces.chain_answered(ticket, &recalled());
+        }
+        self.recall.end_leases();
+        if let Some(monitor) = self.ports.chain.parts().monitor {
+            monitor.recall_sends();
+        }
+    }
+
     /// Sends all collected requests.
     pub(super) fn ask_questions(&mut self) -> Result<(), Stopped> {
         let Questions {
@@ -67,15 +84,24 @@ impl Driver {
             _ => None,
         });
         let needed = reserved.max().and_then(|at| self.ports.feed.mark(at));
-        self.ask_all(async move {
+        let delivers = asks.iter().any(|ask| matches!(ask, ChainAsk::Deliver(_)));
+        let lease = delivers.then(|| self.recall.lease());
+        let answering = async move {
             let audited = match needed {
                 Some(mark) => audit.reaches(mark).await,
                 None => Ok(()),
             };
-            let answers = match audited {
+            match audited {
                 Ok(()) => asked::answered(chain.as_ref(), asks).await,
                 Err(why) => vec![ChainAnswer::Unavailable(why); asks.len()],
+            }
+        };
+        self.ask_all(async move {
+            let answers = match lease {
+                Some(lease) => lease.run(answering).await,
+                None => Some(answering.await),
             };
+            let answers = answers.unwrap_or_else(|| vec![recalled(); tickets.len()]);
             let answers = tickets.into_iter().zip(answers);
             answers
                 .map(|(ticket, answer)| Event::Chain { ticket, answer })

@@ -11,6 +11,7 @@ use quorate_protocol::wire::{
 use quorate_telemetry::LogHandle;
 
 use super::Operators;
+use crate::monitoring::alerts::Name;
 use crate::monitoring::payments::trouble;
 use crate::serve::service::in_time;
 use crate::shared::clock;
@@ -29,6 +30,13 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
         // These two explain `signing_stopped`, so they must be from the same moment.
         facts.quarantined = retirement.is_none() && engine.is_quarantined(now);
         facts.left_rules = retirement.is_some() || engine.has_left_rules();
+        // An operator who has just paused or resumed must not see the last health check's pause.
+        facts.paused_by_restore = engine.is_paused_by_restore();
+        let pause = engine.pause_refusal().map(|refusal| NotReadyCause {
+            cause: Name::Paused.word().to_owned(),
+            detail: refusal.to_string(),
+            advice: String::new(),
+        });
         let ballots = engine.state().census().into_iter();
         let older = engine.state().holding_back(PROTOCOL_VERSION);
         let seen = InfoResponse {
@@ -39,6 +47,7 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
                 .or(engine.signing_stopped(now))
                 .unwrap_or_default(),
             facts: Some(facts),
+            warnings: Vec::from_iter(pause),
             board_revision: engine.state().revision(),
             protocol: engine.state().protocol(),
             holding_back: older.map(ToString::to_string).collect(),
@@ -61,6 +70,7 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
     let warnings = readiness
         .warnings
         .iter()
+        .filter(|(word, _)| *word != Name::Paused.word())
         .map(|(word, detail)| NotReadyCause {
             cause: (*word).to_owned(),
             detail: detail.clone(),
@@ -102,7 +112,7 @@ pub(super) async fn info(node: &Operators) -> Result<InfoResponse, ApiError> {
             streams: count(load.streams),
             audit_lag: seen.board_revision.saturating_sub(audit_revision),
         }),
-        warnings: warnings.collect(),
+        warnings: seen.warnings.iter().cloned().chain(warnings).collect(),
         lacks_revocation_list: !node.tls.has_revocation_list(),
         alerts: node.alerts.firing(),
         chain_status: node.chain.report().map(|report| status(node, report)),

@@ -2,6 +2,7 @@
 //! identifies the caller, checks the caller's rate and role, and opens a tracing span.
 
 use std::future::Future;
+use std::num::NonZeroU32;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -29,6 +30,27 @@ use crate::shared::status::{ApiError, refine, unavailable};
 
 /// After this many calls, the rate limiter forgets identities that have been idle for long.
 const FORGET_EVERY: u32 = 4096;
+
+/// The stops, and the reads that commands and pages make before them. Each has a small reserve beyond
+/// the caller's rate limit, so that a runaway program cannot lock out whoever shares its certificate.
+const STOP_METHODS: &[&str] = &[
+    "Pause",
+    "AnswerRequests",
+    "CancelRequests",
+    "GiveUp",
+    "ResolveRelated",
+    "StopPayee",
+    "RemovePerson",
+    "RemovePasskey",
+    "EndSessions",
+    "GetPayment",
+    "GetPolicy",
+    "GetRules",
+    "GetCaller",
+];
+
+/// The calls per second in each such reserve.
+const RESERVE: NonZeroU32 = NonZeroU32::MIN.saturating_add(19);
 
 /// Who may call what.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,6 +175,7 @@ pub(crate) struct Rules {
     cluster: Cluster,
     admission: Arc<Admission>,
     limiter: DefaultKeyedRateLimiter<Identity>,
+    reserves: DefaultKeyedRateLimiter<(Identity, &'static str)>,
     calls: AtomicU32,
     meter: Arc<Meter>,
     clock: Clock,
@@ -176,6 +199,7 @@ impl Rules {
             cluster,
             admission,
             limiter: RateLimiter::keyed(quota),
+            reserves: RateLimiter::keyed(Quota::per_second(RESERVE)),
             calls: AtomicU32::new(0),
             meter,
             clock,
@@ -244,7 +268,7 @@ impl Rules {
     fn admit_identity(&self, path: &str, caller: &Identity) -> Result<(), ApiError> {
         // Limit the rate first, and for nodes too, because each refusal writes a line of log
         // output.
-        self.limit(caller)?;
+        self.limit_method(caller, method(path))?;
         let forbidden = self.judge(allowed(path), caller);
         if forbidden.is_err() {
             self.meter.calls_forbidden.inc();
@@ -293,10 +317,19 @@ impl Rules {
 
     /// Counts one call, or one vote on a stream, against the caller's rate limit.
     pub(super) fn limit(&self, caller: &Identity) -> Result<(), ApiError> {
+        self.limit_method(caller, "other")
+    }
+
+    fn limit_method(&self, caller: &Identity, method: &'static str) -> Result<(), ApiError> {
         if self.calls.fetch_add(1, Ordering::Relaxed) % FORGET_EVERY == FORGET_EVERY - 1 {
             self.limiter.retain_recent();
+            self.reserves.retain_recent();
         }
-        self.limiter.check_key(caller).map_err(|not_until| {
+        let mut counted = self.limiter.check_key(caller);
+        if counted.is_err() && STOP_METHODS.contains(&method) {
+            counted = self.reserves.check_key(&(caller.clone(), method));
+        }
+        counted.map_err(|not_until| {
             self.meter.rate_limited.of(["calls"]).inc();
             let retry = not_until.wait_time_from(DefaultClock::default().now());
             // The wait may already be over by now, and zero would mean "retry immediately".
@@ -434,6 +467,8 @@ const METHODS: &[&str] = &[
     "ExplainPolicy",
     "Pause",
     "Resume",
+    "ListHeldDeposits",
+    "ContinueDeposits",
     "Check",
     "Info",
     "Peers",
@@ -444,6 +479,7 @@ const METHODS: &[&str] = &[
     "GiveUp",
     "ResolveRelated",
     "ProposeRules",
+    "LetRulesThrough",
     "Send",
     "SetLogLevel",
     "Drain",

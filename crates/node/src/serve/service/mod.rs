@@ -1,8 +1,10 @@
 //! The gRPC services that clients call: [`votes`], [`requests`], [`policy`] and [`people`]. They share
 //! one [`Api`], and every call first passes the [`gate`].
 
+mod deposits;
 mod gate;
 mod patience;
+mod pause;
 mod payees;
 mod people;
 mod policy;

@@ -1,6 +1,5 @@
 //! The methods of `PeopleService` with which people add payees.
 
-use quorate_protocol::statement::check_memo;
 use quorate_protocol::wire::{
     CreatePayeeChallengeRequest, CreatePayeeChallengeResponse, ListPayeeProposalsRequest,
     ListPayeeProposalsResponse, PayeeProposal, SignPayeeRequest, SignPayeeResponse,
@@ -13,7 +12,8 @@ use super::sessions::signed_in;
 use super::{Api, name_of};
 use crate::people::challenges::{Action, SignedPayee, Subject};
 use crate::policy::payees::Payees;
-use crate::shared::status::{ApiError, invalid};
+use crate::record::pause_marks::as_reason;
+use crate::shared::status::ApiError;
 
 fn proposal(SignedPayee { id, name, address }: SignedPayee) -> PayeeProposal {
     PayeeProposal {
@@ -83,10 +83,17 @@ pub(super) async fn stop(
         peer.ok_or(ApiError::NoIdentity)?.identity.role,
     );
     let StopPayeeRequest { id, reason } = request.into_inner();
-    check_memo(&reason).map_err(|why| invalid("reason", why))?;
+    let reason = as_reason(&reason);
+    let stop = format!("the stop of the payee {}", as_reason(&id));
     let stopped = api
         .payees
         .with(move |it| it.stop(caller, id.trim(), &reason));
-    let proposal = Some(stopped.await?);
+    let proposal = Some(match stopped.await {
+        failed @ Err(ApiError::NotPossible {
+            reason: "JOURNAL_FAILED",
+            ..
+        }) => api.pause_unless_stored(&stop, failed).await?,
+        stopped => stopped?,
+    });
     Ok(StopPayeeResponse { proposal })
 }

@@ -207,7 +207,9 @@ impl PeopleService for Api {
         let why = format!("{name} has no passkey with that code. See `quorate people list`");
         let found = self.with_code(&name, &request.get_ref().code)?;
         let (passkey, key) = found.ok_or_else(|| not_possible("WRONG_CODE", why))?;
-        if !self.people.store.remove_passkey(&passkey)? {
+        let removed = self.people.store.remove_passkey(&passkey);
+        let stop = format!("the removal of a passkey of {name}");
+        if !self.pause_unless_stored(&stop, removed).await? {
             let why = format!(
                 "nothing was removed, because {name} has no other active passkey. Run {} instead",
                 command!("quorate people remove {}", name)
@@ -259,7 +261,9 @@ impl PeopleService for Api {
         request: Request<RemovePersonRequest>,
     ) -> Answer<RemovePersonResponse> {
         let person = self.person(&request.get_ref().name)?;
-        self.people.store.remove(&person.name)?;
+        let removed = self.people.store.remove(&person.name);
+        let stop = format!("the removal of {}", person.name);
+        self.pause_unless_stored(&stop, removed).await?;
         self.people.catch_up().await?;
         // Manual: An operator has removed a person, whose pending approvals no longer count.
         tracing::warn!(

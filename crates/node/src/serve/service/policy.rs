@@ -1,24 +1,24 @@
 //! Implements `PolicyService`, which shows the trustee's policy and pauses the trustee.
 
+use quorate_engine::Engine;
 use quorate_engine::policy::Usage;
-use quorate_engine::{Engine, OperatorAct};
 use quorate_grpc::v1::policy_service_server::PolicyService;
 use quorate_invoice::amount;
-use quorate_protocol::statement::{MAX_MEMO_LEN, check_memo};
 use quorate_protocol::wire::{
-    DescribePolicyRequest, DescribePolicyResponse, ExplainPolicyRequest, ExplainPolicyResponse,
-    GetPolicyRequest, GetPolicyResponse, LimitUse, PauseRequest, PauseResponse, Paused, PolicyMode,
-    ResumeRequest, ResumeResponse,
+    ContinueDepositsRequest, ContinueDepositsResponse, DescribePolicyRequest,
+    DescribePolicyResponse, ExplainPolicyRequest, ExplainPolicyResponse, GetPolicyRequest,
+    GetPolicyResponse, LimitUse, ListHeldDepositsRequest, ListHeldDepositsResponse, PauseRequest,
+    PauseResponse, Paused, PolicyMode, ResumeRequest, ResumeResponse,
 };
 use tonic::{Request, Response, Status};
 
-use crate::monitoring::notify::{Kind, Notice};
 use crate::payments::book::Book;
 use crate::payments::facts::Viewer;
 use crate::payments::item::read_item;
 use crate::payments::limits::{overcount, unit_of};
 use crate::policy::permit;
-use crate::serve::service::{Api, in_time, name_of};
+use crate::record::pause_marks::as_reason;
+use crate::serve::service::{Api, name_of};
 use crate::shared::status::{ApiError, invalid};
 
 fn limit_use(usage: &Usage, book: &Book, now_ms: u64) -> LimitUse {
@@ -45,12 +45,6 @@ impl Api {
     async fn paused(&self) -> Result<Option<Paused>, ApiError> {
         self.look(|engine| engine.paused().cloned()).await
     }
-
-    async fn set_paused(&self, paused: Option<Paused>) -> Result<(), ApiError> {
-        let acts = vec![OperatorAct::Pause(paused)];
-        let results = in_time(self.mailbox.operate(&self.next_request, acts)).await??;
-        Ok(results.into_iter().try_for_each(|it| it.map(drop))?)
-    }
 }
 
 #[tonic::async_trait]
@@ -61,6 +55,8 @@ impl PolicyService for Api {
     ) -> Result<Response<GetPolicyResponse>, Status> {
         let (book, now_ms) = (self.book.current_or_empty(), self.clock.wall_ms());
         let mut view = self.oversight.view();
+        view.account_names =
+            Vec::from_iter(self.claims.iter().flat_map(|claims| claims.accounts()));
         let look = move |engine: &Engine| {
             view.set_mode(match engine.policy() {
                 Some(policy) if policy.only_reports => PolicyMode::Report,
@@ -81,6 +77,22 @@ impl PolicyService for Api {
             view
         };
         Ok(Response::new(self.look(look).await?))
+    }
+
+    async fn list_held_deposits(
+        &self,
+        _: Request<ListHeldDepositsRequest>,
+    ) -> Result<Response<ListHeldDepositsResponse>, Status> {
+        Ok(Response::new(self.list_held().await?))
+    }
+
+    async fn continue_deposits(
+        &self,
+        request: Request<ContinueDepositsRequest>,
+    ) -> Result<Response<ContinueDepositsResponse>, Status> {
+        let client = name_of(request.extensions().get());
+        let digests = request.into_inner().digests;
+        Ok(Response::new(self.continue_held(&client, digests).await?))
     }
 
     async fn describe_policy(
@@ -125,6 +137,11 @@ impl PolicyService for Api {
                         answer.direct_vote = Some(policy.view(policy.rule_direct(case)));
                         payment.policy = Some(policy.view(policy.rule(case)));
                     }
+                    if let Some(held) = engine.held_ruling(case.action) {
+                        answer.skipped.clear();
+                        answer.direct_vote = Some(held.clone());
+                        payment.policy = Some(held);
+                    }
                     payment.signals = case
                         .all_signals()
                         .into_iter()
@@ -144,28 +161,15 @@ impl PolicyService for Api {
         &self,
         request: Request<PauseRequest>,
     ) -> Result<Response<PauseResponse>, Status> {
-        let (client, reason) = (
-            name_of(request.extensions().get()),
-            request.into_inner().reason,
-        );
-        // A badly written reason must not delay an emergency stop.
-        let reason = reason[..reason.floor_char_boundary(MAX_MEMO_LEN)]
-            .replace(|it: char| check_memo(&it.to_string()).is_err(), " ");
-        // Manual: A client paused this trustee. The event gives the client and its reason.
-        tracing::warn!(client, reason, "policy.paused");
-        self.people.challenges.cancel_all();
-        let text = format!("{client} has paused {}. {reason}", self.own);
-        self.set_paused(Some(Paused {
-            client,
-            reason,
+        let paused = Paused {
+            client: name_of(request.extensions().get()),
+            reason: as_reason(&request.get_ref().reason),
             since_ms: self.clock.wall_ms(),
-        }))
-        .await?;
-        self.oversight
-            .notices
-            .add(|| Notice::new(Kind::Paused, Default::default(), text));
+        };
+        self.begin_pause(paused).await?;
         Ok(Response::new(PauseResponse {
             paused: self.paused().await?,
+            warning: self.pause_warning(),
         }))
     }
 

@@ -109,6 +109,7 @@ async fn each_role_may_call_what_the_role_before_it_may_and_no_other_nodes_peopl
         ),
         ("Request", "SearchPayments ListRuns", Reader),
         ("Policy", "GetPolicy DescribePolicy", Reader),
+        ("Policy", "ListHeldDeposits ContinueDeposits", Operator),
         (
             "Request",
             "CreateRequests ExtendRun CancelRequests",
@@ -197,5 +198,20 @@ async fn nobody_may_call_without_limit_and_be_it_in_vain() {
             code(rules.admit_identity(&path, &caller)),
             ResourceExhausted
         );
+    }
+}
+
+#[tokio::test]
+async fn a_flood_of_other_calls_locks_no_stop_out() {
+    let rules = rules(1);
+    let operator = person(PersonRole::Operator, "node1");
+    let is_admitted = |method: &str| {
+        let path = format!("/quorate.v1.OperatorService/{method}");
+        rules.admit_identity(&path, &operator).is_ok()
+    };
+    for method in STOP_METHODS {
+        assert!((0..10).any(|_| !is_admitted("Submit")));
+        assert!(is_admitted(method), "{method}");
+        assert!((0..1000).any(|_| !is_admitted(method)), "{method}");
     }
 }

@@ -109,6 +109,7 @@ fn is_exception(payment: &Payment) -> bool {
     findings.any(|it| rank(&it.reason) != Rank::Routine)
         || (payment.policy.iter()).any(|it| it.enforced && it.result == "refuse")
         || payment.due_vote.is_some()
+        || !payment.stops.is_empty()
 }
 
 /// Assesses rows, and remembers the results.

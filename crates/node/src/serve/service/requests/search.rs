@@ -165,7 +165,11 @@ pub(super) async fn search(
         "" => None,
         token => Some(read_token(token).ok_or_else(bad_token)?),
     };
-    let mut viewer = Viewer::new(&api.assessor)?;
+    // People stop a run from the list of its rows, so a broken address book must not hide them.
+    let (mut viewer, broken) = match wanted.run {
+        Some(_) => Viewer::lenient(&api.assessor),
+        None => (Viewer::new(&api.assessor)?, None),
+    };
     let revision = api.look(|engine| engine.state().revision()).await?;
     viewer.catch_up().await?;
     let (progress, book) = (api.indexed(revision).await?, viewer.book.clone());
@@ -202,5 +206,6 @@ pub(super) async fn search(
         .into_iter()
         .chain(api.payments.doubt());
     page.caveats.splice(..0, caveats.map(str::to_owned));
+    page.caveats.extend(broken.map(|warning| warning.message));
     Ok(page)
 }
