@@ -1,4 +1,5 @@
-//! A dishonest trustee proposes a handover to a wrong account, and its own node skips the check.
+//! Tests handovers that are given up, because a dishonest trustee has proposed a wrong account or
+//! because their transactions reach no block.
 
 use quorate_console::client::Client;
 use quorate_console::contexts::Contexts;
@@ -193,4 +194,70 @@ fn no_honest_node_hands_over_to_a_multisig_with_other_keys() {
 #[ignore = "needs Cosmos"]
 fn no_honest_node_hands_over_to_a_wrong_sequence() {
     refuse_a_wrong_account(Devnet::Cosmos, "the rules start at sequence 7");
+}
+
+#[test]
+#[ignore = "needs Solana"]
+fn a_handover_with_tokens_is_cancelled_without_a_restart() {
+    let node = start(Devnet::Solana);
+    let chain = node.chain;
+    let club = Club::found(chain, &["alice", "bob"], "-t 2");
+    let alice = &club.trustees[0];
+    let old = club.account();
+    let ask = |method, params| chain.ask(method, params).expect("an answer");
+    let mint = ask("test_createMint", json!([{}]));
+    ask("test_mintTo", json!([mint, old, 700]));
+    let units_of = |owner: &str| {
+        let account = ask("test_mintTo", json!([mint, owner, 0]));
+        ask("getTokenAccountBalance", json!([account]))["value"]["amount"].take()
+    };
+    let book = format!("tokens.USD = {{ address = {mint}, decimals = 6 }}");
+    for trustee in &club.trustees {
+        trustee.write("own/data/address-book.toml", &book);
+    }
+    let propose = || {
+        let proposed = alice.run(&format!(
+            "rules propose --threshold 1 --yes --config {CONFIG}"
+        ));
+        text(&proposed["tx_id"]).to_owned()
+    };
+    let decide = |id: &str| {
+        for trustee in &club.trustees {
+            trustee.until("rules diff", id);
+            trustee.run(&format!("rules vote {id} --yes --config {CONFIG}"));
+        }
+    };
+
+    // The handover is signed, but the endpoints lose it. Then the issuer freezes the tokens.
+    let id = propose();
+    for endpoint in &club.endpoints {
+        endpoint.set_swallowing(true);
+        endpoint.take_sent();
+    }
+    decide(&id);
+    until("the signed handover", || {
+        club.endpoints
+            .iter()
+            .find_map(|endpoint| endpoint.take_sent().pop())
+    });
+    ask("test_freeze", json!([mint, old]));
+    for endpoint in &club.endpoints {
+        endpoint.set_swallowing(false);
+    }
+    for trustee in &club.trustees {
+        trustee.run(&format!("give-up {id}"));
+    }
+    club.until_state(&id, "FAILED");
+
+    // The old account pays again, and a second handover moves what is left.
+    ask("test_thaw", json!([mint, old]));
+    let payee = chain.payee(1);
+    club.order("rent", &format!("rent --pay {payee} --amount 0.0002USD"));
+    club.until_state("rent", "CONFIRMED");
+    decide(&propose());
+    until("the new account", || (club.account() != old).then_some(()));
+    assert_eq!(
+        [payee, old, club.account()].map(|owner| units_of(&owner)),
+        ["200", "0", "500"]
+    );
 }

@@ -3,19 +3,20 @@
 //! The payment marker lets only one attempt succeed, so no decision here depends on whether an
 //! earlier attempt has landed or still can. The waits only save fees and signatures.
 
+mod proposing;
+mod tokens;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message as _;
 use quorate_protocol::NodeId;
-use quorate_protocol::attempt::{
-    Attempt, AttemptId, Cause, Ceilings, Draft, Item, Plan, Task, Work,
-};
+use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Item, Plan, Task, Work};
 use quorate_protocol::multisig::{SimulationKey, Wait};
 use quorate_protocol::sends::{Sends, Sent};
 use quorate_protocol::wire::{SolanaAttempt, SolanaToken};
 
+use self::tokens::HandoverFloor;
 use crate::address::Pubkey;
-use crate::payments::sol;
 use crate::settlement::{PAYMENT_UNITS, SIGNATURE_FEE, units_of};
 use crate::stored::Marker;
 
@@ -28,15 +29,6 @@ const EXPIRY_MS: u64 = 120_000;
 
 /// An attempt that an endpoint has held for this long without a result may be too cheap.
 const MISSED_MS: u64 = 20_000;
-
-/// A member's wait before its next attempt grows by three fifths, from the first of these up to the
-/// second. Its quota of attempts then lasts until the wait is as long as the log demands anyway.
-const FIRST_REST_MS: u64 = 4_000;
-const LONGEST_REST_MS: u64 = 3_600_000;
-
-/// While the endpoints take no transactions, the wait doubles from this. It matters only if their
-/// answer to an expired transaction is not recognised as a rejection.
-const OUTAGE_MS: u64 = 60_000;
 
 /// How often a complete attempt is sent.
 const RESEND_MS: u64 = 2_000;
@@ -79,14 +71,6 @@ pub struct View {
     pub landed: BTreeMap<u64, Marker>,
     /// What each nonce needs, or why it cannot be done.
     pub prospects: BTreeMap<SimulationKey, Result<Prospect, Wait>>,
-}
-
-/// The tokens when this node first considered a handover, which must move at least these. If it had
-/// to move the current balances, anybody could block it with a stream of small deposits.
-#[derive(Clone, Debug)]
-struct HandoverFloor {
-    nonce: u64,
-    tokens: Vec<SolanaToken>,
 }
 
 /// A member as the signer of cancellations or of other attempts. They are kept apart, because a
@@ -135,19 +119,6 @@ fn unsigned(attempt: &Attempt) -> Vec<NodeId> {
         .collect()
 }
 
-/// Whether every token of `less` is in `more`, with the same facts and at least its amount.
-fn covers(more: &[SolanaToken], less: &[SolanaToken]) -> bool {
-    less.iter().all(|token| {
-        more.iter().any(|other| {
-            other.amount >= token.amount
-                && SolanaToken {
-                    amount: token.amount,
-                    ..other.clone()
-                } == *token
-        })
-    })
-}
-
 impl Planner {
     /// Records whether an endpoint has taken an attempt. See also [`Self::rejected`].
     pub fn sent(&mut self, id: AttemptId, answer: Sent, at: u64) {
@@ -194,6 +165,7 @@ impl Planner {
         self.seen = work.attempts.iter().map(seen).collect();
         self.sends.retain(|id| self.seen.contains_key(id));
         self.rejected.retain(|id| self.seen.contains_key(id));
+        self.sends.follow_pause(work);
         self.refusal = None;
         self.silent.retain(|_, at| now_ms < *at + SILENT_MS);
         // Markers prevent a second payment only while the right multisig controls them.
@@ -293,8 +265,8 @@ impl Planner {
         }
         let obstacle = match prospect {
             Some(Err(wait)) => Some(wait.clone()),
-            _ if work.pause.is_some() && item.task != Task::Cancel => {
-                // A pause cannot stop a signed transaction, so it is not named while one may land.
+            _ if work.holds(next.nonce) => {
+                // A pause cannot stop a transaction that was sent, so it is not named while one may land.
                 let may_land = rivals
                     .iter()
                     .any(|rival| rival.is_complete() && self.age(rival, next.now_ms) < EXPIRY_MS);
@@ -314,23 +286,8 @@ impl Planner {
 
     /// Adds the rivals to sign. Their fees do not matter, because each proposer pays its own.
     fn sign(&mut self, next: &Conditions<'_>, current: Option<&Prospect>, plan: &mut Plan) {
-        let Conditions {
-            own,
-            nonce,
-            item,
-            now_ms,
-            ..
-        } = *next;
-        if let Some(prospect) = current
-            && item.task == Task::HandOver
-            && self.floor.as_ref().is_none_or(|floor| floor.nonce != nonce)
-        {
-            self.floor = Some(HandoverFloor {
-                nonce,
-                tokens: prospect.tokens.clone(),
-            });
-        }
-        let floor = self.floor.as_ref().filter(|floor| floor.nonce == nonce);
+        let Conditions { own, now_ms, .. } = *next;
+        let bounds = current.map(|prospect| self.token_bounds(next, &prospect.tokens));
         for rival in next.rivals.iter().filter(|rival| !rival.is_complete()) {
             let proposed = parameters(rival);
             let age = self.age(rival, now_ms);
@@ -347,11 +304,9 @@ impl Planner {
                     *last = since.max(*last);
                 }
             }
-            // More than this node has simulated could fail, and less would leave money behind.
-            let is_right = current.is_some_and(|prospect| {
-                let least = floor.map_or(&prospect.tokens, |floor| &floor.tokens);
-                covers(&prospect.tokens, &proposed.tokens) && covers(&proposed.tokens, least)
-            });
+            let is_right = bounds
+                .as_ref()
+                .is_some_and(|bounds| bounds.allow(&proposed.tokens));
             if is_right && age < LANDING_MS && unsigned.contains(own) {
                 plan.sign.push(rival.built.id);
             }
@@ -429,119 +384,6 @@ impl Planner {
             .filter(|rival| self.sends.held_for(&rival.built.id) >= MISSED_MS);
         held.map(|rival| parameters(rival).priority_fee)
     }
-
-    /// The priority fee to offer. It is bounded, because an endpoint may lose what it has accepted.
-    fn priority(&self, next: &Conditions<'_>) -> u64 {
-        let usual = next.usual();
-        let doubled = self.missed(next).max().unwrap_or(0).saturating_mul(2);
-        doubled.min(usual.saturating_mul(5) / 2).max(usual)
-    }
-
-    /// Whether it is time for a further own attempt.
-    fn is_due(&self, next: &Conditions<'_>, sent: Option<&Attempt>) -> bool {
-        let mut proposers = BTreeSet::new();
-        // Each member holds the others off only once, because a liar may never send.
-        let is_held_off = next.rivals.iter().any(|rival| {
-            let is_first_of_member = proposers.insert(&rival.by);
-            (is_first_of_member || rival.by == *next.own) && self.is_live(next, rival)
-        });
-        // Once sending works again, the attempts that were never sent prolong no wait.
-        let tries = next
-            .own_rivals()
-            .filter(|rival| !self.is_unsent(rival))
-            .count();
-        let rest_ms = match sent.is_some_and(|attempt| self.is_unsent(attempt)) {
-            true => OUTAGE_MS << (next.own_rivals().count() - tries).min(10),
-            false => (1..tries).fold(FIRST_REST_MS, |ms, _| LONGEST_REST_MS.min(ms * 8 / 5)),
-        };
-        let latest = next.own_rivals().next_back();
-        !is_held_off && latest.is_none_or(|attempt| self.age(attempt, next.now_ms) >= rest_ms)
-    }
-
-    /// Adds a proposal if one is due. Returns the obstacle if the ceiling or the wallet is one.
-    fn propose(
-        &self,
-        next: &Conditions<'_>,
-        prospect: &Prospect,
-        sent: Option<&Attempt>,
-        plan: &mut Plan,
-        spare: &mut u64,
-    ) -> Option<Wait> {
-        let wallet = next.wallet()?.address;
-        let FeeLimit { max_fee, setting } = next.ceiling();
-        // Only the priority fee can give way to a ceiling or to the wallet's balance.
-        let fixed = fee_at(0, next.work.rules.threshold()).saturating_add(prospect.rent);
-        let most = max_fee.min(*spare);
-        let needed = fixed.saturating_add(next.usual());
-        let offer = most
-            .checked_sub(fixed)
-            .map(|room| room.min(self.priority(next)));
-        // A fee far below the usual one gets one try, so that the quota is left for a lower price.
-        let offer = offer.filter(|fee| sent.is_none() || !next.is_outbid(*fee));
-        if let Some(priority_fee) = offer
-            && self.is_due(next, sent)
-        {
-            *spare -= fixed + priority_fee;
-            let parameters = SolanaAttempt {
-                payer: wallet.0.into(),
-                signers: self.signers(next),
-                blockhash: next.view.blockhash.0.into(),
-                priority_fee,
-                rent: prospect.rent,
-                cancels: next.item.task == Task::Cancel,
-                tokens: prospect.tokens.clone(),
-            };
-            plan.propose.push(Draft {
-                nonces: next.nonce..next.nonce + 1,
-                parameters: parameters.encode_to_vec(),
-            });
-        }
-        let is_blocked =
-            offer.is_none() && !next.rivals.iter().any(|rival| self.is_live(next, rival));
-        let has_missed = self.missed(next).next().is_some();
-        // A lowered fee may still land, so the limit is named only once it has held the payment up.
-        let is_obstacle = needed > most && (is_blocked || has_missed);
-        if !is_obstacle {
-            return None;
-        }
-        let fee = sol(needed);
-        if needed > max_fee {
-            let why = format!(
-                "its fee and its rent of {fee} would exceed {setting}: wait, or raise that setting"
-            );
-            return Some(Wait::new(Cause::Fee, why));
-        }
-        let why = format!(
-            "this node's gas wallet {wallet} cannot pay {fee} for its fee and its rent: send it SOL"
-        );
-        Some(Wait::new(Cause::Signatures, why))
-    }
-
-    /// The t members that are most likely to sign.
-    fn signers(&self, next: &Conditions<'_>) -> Vec<String> {
-        let Conditions {
-            work, own, item, ..
-        } = *next;
-        let silent = |member: &NodeId| {
-            self.silent.get(&Signer {
-                member: member.clone(),
-                cancels: item.task == Task::Cancel,
-            })
-        };
-        let mut all = Vec::from_iter(work.rules.members().map(|member| &member.node_id));
-        // Every named member must sign, so those that are absent or were silent lately come last.
-        all.sort_by_key(|member| (work.absent.contains(member), silent(member), *member != own));
-        all.truncate(work.rules.threshold());
-        all.sort();
-        all.into_iter().map(NodeId::to_string).collect()
-    }
-}
-
-/// The highest fee that this node's ceilings allow.
-struct FeeLimit {
-    max_fee: u64,
-    /// The setting that it follows from, for a message.
-    setting: &'static str,
 }
 
 /// One waiting nonce.
@@ -563,25 +405,6 @@ impl<'a> Conditions<'a> {
     /// The priority fee at the current price.
     fn usual(&self) -> u64 {
         priority_at(self.view.price, units_of(self.item.task))
-    }
-
-    /// Cancellations and handovers are exempt from the daily ceiling, so that payments cannot use up
-    /// what is needed to stop them or to remove a member.
-    fn ceiling(&self) -> FeeLimit {
-        // Only the dearest rival of a nonce counts, so a new attempt does not add to this fee.
-        let counted = self.work.daily_fees.by_slot.get(&(self.nonce, None));
-        let others = self.spent - counted.copied().unwrap_or(0);
-        let left = self.ceilings.max_daily_fees.saturating_sub(others);
-        match self.item.task == Task::Pay && left < self.ceilings.max_fee {
-            true => FeeLimit {
-                max_fee: left,
-                setting: "what is left of chain.max_daily_fees for 24 h",
-            },
-            false => FeeLimit {
-                max_fee: self.ceilings.max_fee,
-                setting: "chain.max_fee",
-            },
-        }
     }
 
     /// Whether a priority fee is less than half of the usual one, and so is unlikely to land.

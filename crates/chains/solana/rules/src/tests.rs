@@ -59,12 +59,13 @@ fn add(
         .unwrap()
         .build(&draft, work)?;
     let own = built.id;
+    let cancels = work.items[&0].task == Task::Cancel;
     work.attempts.push(Arc::new(Attempt {
         draft,
         built,
         by: id(0),
         rules: work.rules.clone(),
-        cancelled: Default::default(),
+        cancelled: cancels.then_some(0).into_iter().collect(),
         is_handover: false,
         segment: 0,
         time_ms: 0,
@@ -358,6 +359,54 @@ fn a_handover_with_other_amounts_and_a_failing_payment_are_not_signed() {
         Err(Wait::new(Cause::Failure, String::new())),
     );
     assert!(!signs(100, &view));
+}
+
+/// Whether member 1 signs an attempt of member 0.
+fn is_signed(planner: &mut Planner, work: &Work, view: &View, parameters: &SolanaAttempt) -> bool {
+    let mut work = work.clone();
+    let attempt = add(&mut work, parameters, 1).unwrap();
+    planner.plan(&work, view, &id(1), CEILINGS, 0).sign == [attempt]
+}
+
+#[test]
+fn a_cancellation_needs_neither_the_tokens_nor_the_simulation_of_its_handover() {
+    let (mut work, tokens) = handover(&rules_on(1, 4, 3).unwrap(), 2);
+    let mut view = view(tokens);
+    let mut planner = Planner::default();
+    assert!(is_signed(&mut planner, &work, &view, &first(&work, &view)));
+
+    work.items.get_mut(&0).unwrap().task = Task::Cancel;
+    let frozen = Wait::new(Cause::Failure, "the issuer has frozen the tokens");
+    view.prospects = [
+        (SimulationKey::new(0, Task::HandOver), Err(frozen)),
+        (SimulationKey::new(0, Task::Cancel), Ok(Prospect::default())),
+    ]
+    .into();
+    let cancellation = first(&work, &view);
+    assert!(cancellation.cancels && cancellation.tokens.is_empty());
+    assert!(is_signed(&mut planner, &work, &view, &cancellation));
+}
+
+#[test]
+fn a_handover_moves_its_first_balance_or_all_that_is_left() {
+    let (work, tokens) = handover(&rules_on(1, 4, 3).unwrap(), 1);
+    let holding = |amount| {
+        let token = SolanaToken {
+            amount,
+            ..tokens[0].clone()
+        };
+        view(Vec::from_iter((amount > 0).then_some(token)))
+    };
+    let mut planner = Planner::default();
+    let mut signs = |held, moved| {
+        let parameters = first(&work, &holding(moved));
+        is_signed(&mut planner, &work, &holding(held), &parameters)
+    };
+    assert!(signs(100, 100));
+    assert!(signs(60, 60) && !signs(60, 59) && !signs(60, 100));
+    assert!(signs(0, 0));
+    // A low reading does not lower the floor for good, and a deposit does not raise it.
+    assert!(signs(150, 100) && !signs(150, 99) && !signs(150, 0));
 }
 
 proptest! {
