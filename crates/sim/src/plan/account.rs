@@ -11,6 +11,9 @@
 //! at 700 account minimum 400
 //! at 800 account empty for 30000
 //! at 900 account unverified for 10000
+//! at 910 account tokens 9000000            # a vote for 5000000 to 5999999 pays tokens
+//! at 920 account seize to 4000
+//! at 930 account give-up handover
 //! ```
 //!
 //! Among the other steps, `stranger` uses the anchor or the next sequence, and `fee 2` triples the
@@ -60,6 +63,18 @@ pub enum AccountAct {
         /// The number of coins.
         times: u8,
     },
+    /// On Solana, somebody sends tokens to the account. Every handover of the plan names the token.
+    Tokens {
+        /// The amount.
+        units: u32,
+    },
+    /// On Solana, the token's issuer takes tokens out of the account.
+    Seize {
+        /// What it leaves.
+        left: u64,
+    },
+    /// All operators give up the next handover that has an attempt, and propose the change again.
+    GiveUpHandover,
     /// A node gets another fee estimate, and other ceilings.
     Terms {
         /// Which node.
@@ -133,6 +148,9 @@ impl AccountAct {
             Self::GiveUp { tx, related } => {
                 format!("give-up {} related {}", tx.id(), related.name())
             }
+            Self::Tokens { units } => format!("tokens {units}"),
+            Self::Seize { left } => format!("seize to {left}"),
+            Self::GiveUpHandover => "give-up handover".into(),
             Self::Drain { left } => format!("drain to {left}"),
             Self::Minimum { percent } => format!("minimum {percent}"),
             Self::Empty { for_ms } => format!("empty for {for_ms}"),

@@ -6,13 +6,17 @@ use quorate_protocol::Value;
 use quorate_protocol::attempt::Ceilings;
 
 use super::{Draw, Family, LEAST};
+use crate::calls::IN_TOKENS;
 use crate::liars::LiarKind;
-use crate::plan::account::{self, AccountAct, FUNDS};
+use crate::plan::account::{self, AccountAct, FUNDS, Related};
 use crate::plan::{Act, BLOCK_MS, ChainKind, Handed, Plan, TimedAct, Way};
 use crate::tx::Tx;
 
 /// The later payments have this number and the next ones.
 pub(super) const FIRST: u32 = 30;
+
+/// The payments in tokens come after so many of the later ones.
+const BEFORE_TOKENS: u32 = 8;
 
 /// The time within which the additional steps occur.
 const SPAN_MS: u64 = 16_000;
@@ -58,6 +62,46 @@ pub(super) fn base(seed: u64) -> Family {
         4..7 => Family::Rules,
         7..10 => Family::Liars,
         _ => super::general_family(seed),
+    }
+}
+
+/// Most plans on Solana get tokens. The first deposit is not always enough for both payments.
+fn add_tokens(plan: &mut Plan) {
+    let mut rng = dice(plan.seed.rotate_left(16));
+    if plan.chain != ChainKind::Solana || rng.u32(0..4) == 0 {
+        return;
+    }
+    let mut add = |at_ms, act| plan.steps.push(TimedAct { at_ms, act });
+    let deposit = |units| Act::Account(AccountAct::Tokens { units });
+    add(0, deposit(rng.u32(6_000_000..30_000_000)));
+    for number in BEFORE_TOKENS..BEFORE_TOKENS + 2 {
+        let at_ms = rng.u64(0..SPAN_MS);
+        for vote in pay(plan.shape.nodes, number, rng.u64(IN_TOKENS)) {
+            add(at_ms, vote);
+        }
+        let mishap = match rng.u32(0..4) {
+            0 => Act::Account(AccountAct::Seize {
+                left: 4_000 * rng.u64(0..3),
+            }),
+            1 => Act::Account(AccountAct::GiveUp {
+                tx: Tx(FIRST + number),
+                related: Related::None,
+            }),
+            _ => deposit(rng.u32(1..1_000)),
+        };
+        add(rng.u64(0..SPAN_MS), mishap);
+    }
+}
+
+/// Half of the plans with a change of the rules give a handover up.
+fn give_up_handover(plan: &mut Plan) {
+    let has_change = plan
+        .steps
+        .iter()
+        .any(|step| matches!(step.act, Act::Rules { .. }));
+    if has_change && dice(plan.seed.rotate_left(32)).bool() {
+        let act = Act::Account(AccountAct::GiveUpHandover);
+        plan.steps.push(TimedAct { at_ms: 0, act });
     }
 }
 
@@ -119,6 +163,8 @@ impl Draw {
             });
             plan.steps.push(TimedAct { at_ms: 0, act });
         }
+        add_tokens(plan);
+        give_up_handover(plan);
         plan.steps.sort_by_key(|step| step.at_ms);
         plan.calm_ms = plan.calm_ms.max(SPAN_MS + 2_500);
     }

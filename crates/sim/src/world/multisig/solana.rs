@@ -1,6 +1,7 @@
-//! Solana with SOL only. The model reads each message without the product's code. A transaction expires
-//! with its blockhash, and fails if its payment marker is frozen. An endpoint accepts any priority fee,
-//! but only the next block can take what was sent. The gas wallets never run out.
+//! Solana with SOL and one token. The model reads each message without the product's code. A
+//! transaction expires with its blockhash, and fails if its payment marker is frozen. An endpoint
+//! accepts any priority fee, but only the next block can take what was sent. The gas wallets never
+//! run out.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +9,18 @@ use fastrand::Rng;
 use prost::Message as _;
 use quorate_engine::Sighting;
 use quorate_protocol::Rules;
-use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Draft, Plan, Task};
+use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Draft, Item, Plan, Task};
 use quorate_protocol::multisig::{Order, SimulationKey, Wait};
 use quorate_protocol::sends::Sent;
-use quorate_protocol::wire::{ChainOutcome, Reservation, SolanaAttempt};
+use quorate_protocol::wire::{ChainOutcome, Reservation, SolanaAttempt, SolanaToken};
 use quorate_solana_rules::{
     Account, FeePayer, Marker, Planner, Prospect, Pubkey, TOKEN, View, fee_at,
 };
 
-use super::model::{Asker, Candidate, Candidates, Content, Market, Model, seen, spoiled_fees};
-use crate::calls;
+use super::model::{
+    Asker, Candidate, Candidates, Content, Market, Model, Tokens, seen, spoiled_fees,
+};
+use crate::calls::{self, Cost, MINT};
 use crate::plan::account::FUNDS;
 
 /// For how many blocks a blockhash is valid, and after how many a block is final.
@@ -32,6 +35,19 @@ const RENT: u64 = 2_000;
 /// The amount of a transfer that takes everything.
 const ALL: u64 = u64::MAX;
 
+const DECIMALS: u8 = 6;
+
+/// A transfer between two token accounts.
+struct TokenTransfer {
+    source: Pubkey,
+    target: Pubkey,
+    /// The owner for whom the message opens the target.
+    payee: Pubkey,
+    mint: Pubkey,
+    amount: u64,
+    decimals: u8,
+}
+
 /// What a message asks for.
 #[derive(Default)]
 struct Message {
@@ -44,6 +60,7 @@ struct Message {
     minted: u64,
     freezes: bool,
     transfers: Vec<(Pubkey, u64)>,
+    token_transfers: Vec<TokenTransfer>,
     /// The next authority of the marker mint.
     successor: Option<Pubkey>,
 }
@@ -64,10 +81,13 @@ fn decode(attempt: &Attempt) -> Option<Message> {
         units: number(&take(8)?[..4]),
         ..Message::default()
     };
+    let mut last_owner = None;
     for [program, accounts, length @ ..] in take(4 * usize::from(head[40]))?.as_chunks::<4>().0 {
         match (take((*accounts).into())?, take(number(length) as usize)?) {
+            // This opens an associated token account.
+            ([_, _, owner, _, _, _], [1]) if key(program)? != TOKEN => last_owner = key(owner),
             _ if key(program)? != TOKEN => {}
-            // These are MintTo, FreezeAccount, UnwrapLamports and SetAuthority.
+            // These are MintTo, FreezeAccount, UnwrapLamports, TransferChecked and SetAuthority.
             ([_, marker, by, ..], [7, amount @ ..]) => {
                 (it.marker, it.multisig, it.minted) = (key(marker)?, key(by)?, number(amount))
             }
@@ -75,6 +95,16 @@ fn decode(attempt: &Attempt) -> Option<Message> {
             ([_, to, ..], [45, amount @ ..]) => it
                 .transfers
                 .push((key(to)?, amount.strip_prefix(&[1]).map_or(ALL, number))),
+            ([source, mint, target, ..], [12, amount @ .., decimals]) => {
+                it.token_transfers.push(TokenTransfer {
+                    source: key(source)?,
+                    target: key(target)?,
+                    payee: last_owner?,
+                    mint: key(mint)?,
+                    amount: number(amount),
+                    decimals: *decimals,
+                });
+            }
             (_, [6, _, 1, next @ ..]) => it.successor = Pubkey::read(next),
             _ => {}
         }
@@ -92,10 +122,35 @@ fn blockhash(height: u64) -> Pubkey {
     hash
 }
 
+/// What a simulation finds, if the account can pay at most `funds`.
+fn simulate(item: &Item, funds: Cost) -> Result<Prospect, Wait> {
+    let cost = match Order::read(&item.payload) {
+        _ if item.task == Task::Cancel => Cost::default(),
+        Some(Order::Pay { value, .. }) => calls::cost(&value),
+        Some(Order::HandOver { assets, .. }) if assets.contains(&MINT.to_string()) => funds,
+        _ => Cost::default(),
+    };
+    if cost.native > funds.native || cost.tokens > funds.tokens {
+        return Err(Wait::new(Cause::Funds, "the account has too little"));
+    }
+    let token = (cost.tokens > 0).then(|| SolanaToken {
+        mint: MINT.0.into(),
+        is_token_2022: false,
+        decimals: DECIMALS.into(),
+        amount: cost.tokens,
+    });
+    Ok(Prospect {
+        tokens: Vec::from_iter(token),
+        rent: RENT,
+    })
+}
+
 #[derive(Default)]
 pub(super) struct Solana {
     height: u64,
     balances: BTreeMap<Pubkey, u64>,
+    /// The token accounts, by their owners.
+    tokens: BTreeMap<Pubkey, Tokens>,
     /// The multisig that can set markers.
     authority: Pubkey,
     /// The frozen markers, each with its height.
@@ -138,6 +193,23 @@ impl Solana {
             *has = has.checked_sub(amount)?;
             *balances.entry(to).or_default() += amount;
         }
+        let mut tokens = self.tokens.clone();
+        for transfer in it.token_transfers {
+            let is_valid = transfer.mint == MINT
+                && transfer.decimals == DECIMALS
+                && transfer.source == it.multisig.token_account(MINT, TOKEN)
+                && transfer.target == transfer.payee.token_account(MINT, TOKEN);
+            if !is_valid {
+                return None;
+            }
+            let source = tokens.get_mut(&it.multisig)?;
+            source.held = source.held.checked_sub(transfer.amount)?;
+            tokens
+                .entry(transfer.payee)
+                .or_default()
+                .receive(transfer.amount);
+        }
+        self.tokens = tokens;
         let marker = it
             .minted
             .checked_sub(1)
@@ -164,11 +236,18 @@ impl Model for Solana {
 
     fn read(&self, attempt: &Attempt) -> Option<Content> {
         let it = decode(attempt)?;
+        let in_tokens = it.token_transfers.iter().map(|transfer| {
+            (
+                [transfer.payee.0, transfer.mint.0].concat(),
+                transfer.amount,
+            )
+        });
         Some(Content {
             outputs: it
                 .transfers
                 .iter()
-                .map(|(to, amount)| (to.0.into(), *amount))
+                .map(|(to, amount)| (to.0.to_vec(), *amount))
+                .chain(in_tokens)
                 .collect(),
             fee: it.priority_fee,
             size: it.units,
@@ -229,6 +308,17 @@ impl Model for Solana {
         self.balances.get(&address_of(rules)).copied().unwrap_or(0)
     }
 
+    fn tokens(&self, rules: &Rules) -> Tokens {
+        self.tokens
+            .get(&address_of(rules))
+            .copied()
+            .unwrap_or_default()
+    }
+
+    fn tokens_mut(&mut self, rules: &Rules) -> Option<&mut Tokens> {
+        Some(self.tokens.entry(address_of(rules)).or_default())
+    }
+
     fn recover(&mut self, rules: &Rules, left: u64) -> Option<()> {
         self.balances
             .insert(address_of(rules), left.min(self.balance(rules)))
@@ -237,7 +327,13 @@ impl Model for Solana {
 
     fn plan(&mut self, asker: &Asker<'_>) -> Plan {
         let (work, wallet) = (asker.work, Pubkey([200 + asker.place as u8; 32]));
-        let balance = asker.lie.map_or(self.balance(&work.rules), |_| 0);
+        let funds = match asker.lie {
+            Some(_) => Cost::default(),
+            None => Cost {
+                native: self.balance(&work.rules),
+                tokens: self.tokens(&work.rules).held,
+            },
+        };
         let mut view = View {
             blockhash: blockhash(asker.height),
             price: asker.price,
@@ -253,20 +349,8 @@ impl Model for Solana {
                 self.marker(&item.rules, &item.payload, asker.height)
                     .map(|it| (nonce, it.1)),
             );
-            let prospect = match Order::read(&item.payload) {
-                Some(Order::Pay { value, .. })
-                    if item.task == Task::Pay
-                        && calls::output(&value).is_some_and(|it| it.1 > balance) =>
-                {
-                    Err(Wait::new(Cause::Funds, "the account has too little"))
-                }
-                _ => Ok(Prospect {
-                    tokens: Vec::new(),
-                    rent: RENT,
-                }),
-            };
             view.prospects
-                .insert(SimulationKey::new(nonce, item.task), prospect);
+                .insert(SimulationKey::new(nonce, item.task), simulate(item, funds));
         }
         self.planners.entry(asker.place).or_default().plan(
             work,
@@ -326,6 +410,15 @@ impl Model for Solana {
         }
         if rng.u32(0..8) == 0 {
             it.blockhash = blockhash(u32::MAX.into()).0.into();
+        }
+        if let Some(token) = it.tokens.first_mut() {
+            match rng.u32(0..8) {
+                0 => token.amount /= 2,
+                1 => token.amount += 1,
+                2 => token.decimals += 1,
+                3 => it.tokens.clear(),
+                _ => {}
+            }
         }
         let draft = |priority_fee| Draft {
             nonces: nonces.clone(),

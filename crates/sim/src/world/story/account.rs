@@ -51,6 +51,9 @@ pub(super) fn act(world: &World, act: AccountAct) -> String {
             tx.id(),
             related.name()
         ),
+        AccountAct::Tokens { units } => format!("the account is sent {units} tokens"),
+        AccountAct::Seize { left } => format!("the issuer takes all but {left} tokens away"),
+        AccountAct::GiveUpHandover => "the operators will give the next handover up".into(),
         AccountAct::Drain { left } => format!("the owners take all but {left} units out"),
         AccountAct::Minimum { percent } => format!("mempools demand {percent}% of the usual price"),
         AccountAct::Empty { for_ms } => format!("blocks are empty for {} s", seconds(for_ms)),

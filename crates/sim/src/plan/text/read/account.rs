@@ -9,7 +9,8 @@ impl Reader {
     pub(super) fn account(&self, words: &mut Words<'_>) -> Result<AccountAct, Problem> {
         let named =
             |words: &mut Words<'_>, name| words.word(name).and_then(|()| words.parse("a number"));
-        let right = "deposit, terms, pause, root, give-up, drain, minimum, empty or unverified";
+        let right = "deposit, tokens, seize, terms, pause, root, give-up, drain, minimum, empty \
+                     or unverified";
         Ok(match words.next(right)? {
             "deposit" => AccountAct::Deposit {
                 units: words.parse("at most 4294967295 units")?,
@@ -32,6 +33,13 @@ impl Reader {
             "root" => AccountAct::Root {
                 is_mistyped: words.takes("mistyped"),
             },
+            "tokens" => AccountAct::Tokens {
+                units: words.parse("at most 4294967295 units")?,
+            },
+            "seize" => AccountAct::Seize {
+                left: named(words, "to")?,
+            },
+            "give-up" if words.takes("handover") => AccountAct::GiveUpHandover,
             "give-up" => AccountAct::GiveUp {
                 tx: words.tx()?,
                 related: words
