@@ -59,6 +59,7 @@ fn main() {
             Event::Mandate(Mandate {
                 policy: Ok(policy.cloned().map(Arc::new)),
                 known,
+                ..Mandate::default()
             }),
         );
         let votes = [(); VOTES].map(|()| {

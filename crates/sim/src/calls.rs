@@ -10,8 +10,15 @@ use quorate_ethereum_rules::{Amount, Batch, Call, ChainAddress, keccak};
 use quorate_protocol::multisig::read_value;
 use quorate_protocol::wire::{Attachment, BitcoinPayment, ChainKind, CosmosPayment, SolanaPayment};
 use quorate_protocol::{Choice, Rules, TxId, Value};
+use quorate_solana_rules::Pubkey;
 
 use crate::tx::Tx;
+
+/// The one token on Solana.
+pub(crate) const MINT: Pubkey = Pubkey([77; 32]);
+
+/// On Solana, a vote for one of these numbers pays so many units of the token.
+pub(crate) const IN_TOKENS: std::ops::Range<u64> = 5_000_000..6_000_000;
 
 /// Whom a ballot pays.
 pub(crate) fn payee(tx_id: &TxId) -> ChainAddress {
@@ -137,7 +144,11 @@ fn as_payment(rules: &Rules, tx_id: &TxId, choice: Choice) -> Choice {
         .encode_to_vec(),
         None if chain.kind() == ChainKind::Solana => SolanaPayment {
             payee: [payee, &[0; 12]].concat(),
-            mint: Vec::new(),
+            mint: if IN_TOKENS.contains(&amount) {
+                MINT.0.into()
+            } else {
+                Vec::new()
+            },
             amount,
             chain_id,
         }
@@ -152,15 +163,42 @@ fn as_payment(rules: &Rules, tx_id: &TxId, choice: Choice) -> Choice {
     quorate_testkit::data(&bytes).into()
 }
 
-/// An address as a transaction names it, and the amount that it gets.
+/// An address as a transaction names it, and the amount that it gets. A token account is written as
+/// its owner followed by its mint, so that outputs in different assets are never equal.
 pub(crate) type Output = (Vec<u8>, u64);
+
+/// The owner of an output's address, if the output is in the token.
+pub(crate) fn token_owner(address: &[u8]) -> Option<&[u8]> {
+    address.strip_suffix(&MINT.0)
+}
+
+/// What a payment takes from the account.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Cost {
+    pub(crate) native: u64,
+    pub(crate) tokens: u64,
+}
+
+/// The cost of a value on Bitcoin, Cosmos or Solana, without fees.
+pub(crate) fn cost(value: &Value) -> Cost {
+    match output(value) {
+        Some((address, tokens)) if token_owner(&address).is_some() => Cost { native: 0, tokens },
+        Some((_, native)) => Cost { native, tokens: 0 },
+        None => Cost::default(),
+    }
+}
 
 /// What a payment on Bitcoin, Cosmos or Solana asks for, and the name of its unit.
 fn payment(value: &Value) -> Option<(Output, &'static str)> {
     if let Some(it) = read_value::<BitcoinPayment>(value).filter(|it| it.network == "regtest") {
         Some(((it.script, it.satoshis), "sat"))
     } else if let Some(it) = read_value::<SolanaPayment>(value).filter(|it| it.amount > 0) {
-        Some(((it.payee, it.amount), "lamports"))
+        let unit = if it.mint.is_empty() {
+            "lamports"
+        } else {
+            "tokens"
+        };
+        Some((([it.payee, it.mint].concat(), it.amount), unit))
     } else {
         let it: CosmosPayment = read_value(value)?;
         Some(((it.payee.into(), it.amount.parse().ok()?), "uatom"))

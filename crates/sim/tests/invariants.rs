@@ -103,14 +103,26 @@ fn names_of(sort: Sort) -> Vec<String> {
     named.iter().map(|name| format!("{of}::{name}")).collect()
 }
 
+/// An invariant's source code, with the modules to which it passes happenings on.
+fn source_of(name: &str) -> String {
+    let read = |module: &str| {
+        let path = format!("{}/src/invariants/{module}.rs", env!("CARGO_MANIFEST_DIR"));
+        std::fs::read_to_string(path).expect("a file named after the module")
+    };
+    match name {
+        "obeyed" => read(name) + &read("obeyed/trustee"),
+        "paused" | "signed" => read(name) + &read("passes"),
+        _ => read(name),
+    }
+}
+
 #[test]
 fn invariants_are_shown_what_they_judge() {
     let mut seen = BTreeSet::new();
     for invariant in all() {
         let name = invariant.name();
         assert!(seen.insert(name), "two invariants are called {name}");
-        let path = format!("{}/src/invariants/{name}.rs", env!("CARGO_MANIFEST_DIR"));
-        let source = std::fs::read_to_string(path).expect("a file named after the invariant");
+        let source = source_of(name);
         assert!(source.contains(&format!("{name:?}")), "{name}");
         for sort in Sort::ALL {
             // As code names them: followed by their fields.

@@ -8,6 +8,7 @@ use quorate_protocol::wire::{DissentPolicy, SilencePolicy};
 use quorate_protocol::{Choice, Value};
 use quorate_sim::liars::LiarKind;
 use quorate_sim::plan::account::AccountAct;
+use quorate_sim::plan::staff::{StaffAct, StaffRule};
 use quorate_sim::plan::{Act, Disk, Forgery, Handed, Noise, Plan, TimedAct, Way, draw};
 use quorate_sim::tx::Tx;
 use quorate_testkit::Cluster;
@@ -70,10 +71,11 @@ fn number(act: &Act) -> usize {
         Act::Request { .. } => 35,
         Act::Limit { .. } => 36,
         Act::Account(_) => 37,
+        Act::Staff { .. } => 38,
     }
 }
 
-const ACTS: usize = 38;
+const ACTS: usize = 39;
 
 fn examples() -> Vec<(&'static str, Act)> {
     let vote = |choice, handed| Act::Vote {
@@ -230,6 +232,13 @@ fn examples() -> Vec<(&'static str, Act)> {
         (
             "account pause node2 for 200",
             Act::Account(AccountAct::Pause { node: 1, for_ms }),
+        ),
+        (
+            "staff node2 rule approve",
+            Act::Staff {
+                node: 1,
+                act: StaffAct::Rule(StaffRule::Approve),
+            },
         ),
         ("poor for 200", Act::Poor { for_ms }),
         (

@@ -66,7 +66,7 @@ fn plans(count: usize) -> Fallible<Vec<(String, Plan)>> {
             && !plan
                 .steps
                 .iter()
-                .any(|it| matches!(it.act, Act::Account(_)))
+                .any(|it| matches!(it.act, Act::Account(_) | Act::Staff { .. }))
     };
     let families = Family::ALL
         .iter()

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::hunt::Runner;
 use crate::plan::account::AccountAct;
+use crate::plan::staff::StaffAct;
 use crate::plan::{Act, ChainKind, Disk, Handed, Noise, Plan, TimedAct};
 use crate::tx::Tx;
 
@@ -243,6 +244,10 @@ fn ballot_of(step: &TimedAct) -> Option<Tx> {
         | Act::Revert { tx }
         | Act::GiveUp { tx }
         | Act::Collect { tx } => Some(tx),
+        Act::Staff {
+            act: StaffAct::Call(call),
+            ..
+        } => Some(call.tx),
         _ => None,
     }
 }
@@ -278,6 +283,7 @@ fn about_others(act: &Act, moved: &impl Fn(usize) -> Option<usize>) -> Option<Ac
         Act::Vote { node, .. }
         | Act::Request { node, .. }
         | Act::Limit { node, .. }
+        | Act::Staff { node, .. }
         | Act::Crash { node, .. }
         | Act::Backup { node }
         | Act::Pause { node, .. }

@@ -148,6 +148,7 @@ fn restarts(act: &Act, plan: &Plan) -> u64 {
 fn kind(act: &Act) -> &'static str {
     match act {
         Act::Vote { .. } => "vote asked for",
+        Act::Staff { .. } => "call of the staff",
         Act::Limit { .. } => "rolling limit",
         Act::Request { .. } => "request or answer",
         Act::Crash { disk, .. } => match disk {
@@ -184,12 +185,12 @@ fn kind(act: &Act) -> &'static str {
             Way::Refuses => "endpoint refuses sends",
         },
         Act::Account(act) => match act {
-            AccountAct::Deposit { .. } => "deposit",
+            AccountAct::Deposit { .. } | AccountAct::Tokens { .. } => "deposit",
             AccountAct::Terms { .. } => "other fee settings",
             AccountAct::Pause { .. } => "trustee paused",
             AccountAct::Root { .. } => "new root",
-            AccountAct::GiveUp { .. } => "given up",
-            AccountAct::Drain { .. } => "no money",
+            AccountAct::GiveUp { .. } | AccountAct::GiveUpHandover => "given up",
+            AccountAct::Drain { .. } | AccountAct::Seize { .. } => "no money",
             AccountAct::Minimum { .. } => "fee too low",
             AccountAct::Empty { .. } => "empty blocks",
             AccountAct::Unverified { .. } => "new account unverified",

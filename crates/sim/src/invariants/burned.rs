@@ -94,5 +94,7 @@ fn agree(world: &World, ballot: &Ballot) -> bool {
             return false;
         }
     }
-    !has_paused && first.is_some_and(|value| limited_amount(value).is_none())
+    !has_paused
+        && !world.staff_payments().contains(&ballot.tx_id)
+        && first.is_some_and(|value| limited_amount(value).is_none())
 }

@@ -7,9 +7,11 @@
 
 use quorate_engine::Now;
 use quorate_protocol::state::WITH_CURRENT_OBSERVERS;
-use quorate_protocol::statement::{AbortBody, Body, KeyRole, ObservationBody};
+use quorate_protocol::statement::{
+    AbortBody, Body, KeyRole, ObservationBody, RequestBody, VoteBody,
+};
 use quorate_protocol::wire::{self, BoardEntry, ConcludeOp, SignedStatement};
-use quorate_protocol::{NodeId, Rules, Verifier};
+use quorate_protocol::{Domain, NodeId, Rules, TxId, Verifier};
 use quorate_testkit::FakeVerifier;
 
 use crate::world::World;
@@ -18,6 +20,7 @@ use parsed::parse;
 
 mod ledger;
 pub mod parsed;
+mod passes;
 mod reported;
 
 /// The store keeps one log and shows it as it is.
@@ -105,6 +108,31 @@ fn verified_under<'a, B: Body + Clone + 'static>(
     }
 }
 
+/// The id that a statement supports, if the statement is an approval or a vote for a value.
+fn supported_id(domain: Domain, statement: &[u8]) -> Option<TxId> {
+    match domain {
+        Domain::Vote => {
+            let (_, vote) = parse::<VoteBody>(statement).ok()?;
+            vote.choice.value().is_some().then_some(vote.tx_id)
+        }
+        Domain::Request => {
+            let (_, said) = parse::<RequestBody>(statement).ok()?;
+            (said.act == wire::RequestAct::Approve).then_some(said.tx_id)
+        }
+        _ => None,
+    }
+}
+
+/// Whether the replicated log will tell a machine that it has lost its disk (assumption `store`).
+fn can_notice_loss(world: &World, place: usize) -> bool {
+    let own = world.store().views()[0]
+        .state()
+        .member(world.node_id(place));
+    honest_store(world)
+        && !world.plan().has_lying_store()
+        && own.is_some_and(|member| member.generation > 0)
+}
+
 /// The two clocks of a machine.
 fn clocks(world: &World, place: usize) -> Now {
     Now {
@@ -153,6 +181,8 @@ invariants! {
     rounds Rounds,
     paid Paid,
     approved Approved,
+    obeyed Obeyed,
+    paused Paused,
     unhurried Unhurried,
     single Single,
     limited Limited,

@@ -3,16 +3,17 @@
 //!
 //! A paused node signs only cancellations, and payments that its operator has chosen during this pause
 //! and that a complete rival already pays. The chain demands t signatures, so after N − t + 1 honest
-//! nodes have paused, only the payments that one of them has already signed can be made.
+//! nodes have paused, only the payments that one of them has already signed can be made. The exception
+//! is a change of rules that the operator lets through, with the payments that the operator names for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::{ChainAsk, Effect, Event, OperatorAct, Record};
-use quorate_protocol::TxId;
+use quorate_engine::{ChainAsk, Effect, Record};
 use quorate_protocol::attempt::Attempt;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::BallotState;
 
+use super::passes::Passes;
 use crate::calls;
 use crate::world::World;
 use crate::world::happening::{Happening, Invariant, Sort};
@@ -23,8 +24,7 @@ use crate::world::multisig::Multisig;
 pub(super) struct Signed {
     /// The members that have ever stored each segment.
     holders: BTreeMap<Vec<u8>, BTreeSet<usize>>,
-    /// The payments that each machine's operator lets be paid.
-    chosen: BTreeMap<usize, Vec<TxId>>,
+    passes: Passes,
 }
 
 impl Invariant for Signed {
@@ -42,30 +42,7 @@ impl Invariant for Signed {
     }
 
     fn sees(&mut self, world: &World, what: &Happening<'_>) -> Result<(), String> {
-        match what {
-            Happening::Died { place, .. }
-            | Happening::Event {
-                place,
-                event:
-                    Event::Operate {
-                        act: OperatorAct::Pause(_),
-                        ..
-                    },
-            } => drop(self.chosen.remove(place)),
-            Happening::Event {
-                place,
-                event:
-                    Event::Operate {
-                        act: OperatorAct::ResolveRelated { let_pay, .. },
-                        ..
-                    },
-            } => self
-                .chosen
-                .entry(*place)
-                .or_default()
-                .extend(let_pay.clone()),
-            _ => {}
-        }
+        self.passes.follow(what);
         let (Happening::Effect { place, effect }, Some(_)) = (what, world.multisig()) else {
             return Ok(());
         };
@@ -111,12 +88,20 @@ impl Signed {
         {
             return Err("fewer than t members have stored it");
         }
-        let paid = carried_out(world.multisig().ok_or("there is no chain")?, state, attempt)?;
+        let mut paid = carried_out(world.multisig().ok_or("there is no chain")?, state, attempt)?;
+        let is_let_through = |nonce: u64| {
+            state
+                .reserved_for(nonce)
+                .is_some_and(|id| self.passes.is_let_through(place, state, id))
+        };
+        paid.retain(|nonce| !is_let_through(*nonce));
+        // An attempt without nonces merges coins for the next nonce.
+        let is_barred_merge =
+            attempt.draft.nonces.is_empty() && !is_let_through(attempt.draft.nonces.start);
         let is_chosen = |nonce: &u64| {
-            self.chosen
-                .get(&place)
-                .zip(state.reserved_for(*nonce))
-                .is_some_and(|(all, it)| all.contains(it))
+            state
+                .reserved_for(*nonce)
+                .is_some_and(|id| self.passes.is_chosen(place, id))
         };
         let is_payable = |nonce: &u64| {
             state
@@ -126,9 +111,7 @@ impl Signed {
         };
         match () {
             () if journal.policy.paused.is_none() => Ok(()),
-            () if attempt.draft.nonces.is_empty() || !paid.iter().all(is_chosen) => {
-                Err("its trustee has paused")
-            }
+            () if is_barred_merge || !paid.iter().all(is_chosen) => Err("its trustee has paused"),
             () if !paid.iter().all(is_payable) => {
                 Err("it is paused, and no complete rival pays the same")
             }
@@ -161,6 +144,14 @@ fn carried_out(
             true => {
                 let next = &state.changing().ok_or("no change is decided")?.rules;
                 outputs.push((own.chain.address(next), found.first().map_or(0, |it| it.1)));
+                if next
+                    .chain()
+                    .handover_assets
+                    .contains(&calls::MINT.to_string())
+                {
+                    let token_account = [own.chain.address(next), calls::MINT.0.into()].concat();
+                    outputs.extend(found.get(1).map(|(_, amount)| (token_account, *amount)));
+                }
             }
             false => outputs.extend(ballot.value.as_ref().and_then(calls::output)),
         }

@@ -2,9 +2,11 @@
 //! account of decided rules. On Cosmos and Solana, every honest signer of a handover has verified that
 //! account since the decision. On Bitcoin the address itself proves the keys.
 //!
+//! Under the assumption `endpoints`, a handover leaves only the tokens that arrive after its decision.
+//!
 //! This needs the assumption `owners`. `once` checks that no payment is made twice.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::{Effect, Event, Verification};
 use quorate_ethereum_rules::Call;
@@ -24,6 +26,8 @@ pub(super) struct Spent {
     /// The payments and the new accounts that any branch has decided.
     payments: BTreeSet<Output>,
     accounts: BTreeSet<Vec<u8>>,
+    /// For the payload of each handover with tokens, what the old account had received at its decision.
+    received: BTreeMap<Vec<u8>, u64>,
     /// Who has verified which account.
     verified: BTreeSet<(NodeId, Vec<u8>)>,
 }
@@ -69,6 +73,9 @@ impl Invariant for Spent {
             Happening::Mined(mined)
                 if mined.succeeded && !(mined.foreign && world.safe().is_some()) =>
             {
+                if let Some(left @ 1..) = self.tokens_left(world, mined) {
+                    return Err(format!("the handover leaves {left} tokens behind"));
+                }
                 let mut others = mined
                     .outputs
                     .iter()
@@ -102,12 +109,17 @@ impl Spent {
             Value::try_from(reserved.value.as_ref()?).ok()?,
         );
         if tx_id.is_rules() {
-            self.accounts.insert(
-                world
-                    .multisig()?
-                    .chain
-                    .address(&state?.proposal(&tx_id)?.rules),
-            );
+            let chain = &world.multisig()?.chain;
+            let next = &state?.proposal(&tx_id)?.rules;
+            self.accounts.insert(chain.address(next));
+            if next
+                .chain()
+                .handover_assets
+                .contains(&calls::MINT.to_string())
+            {
+                let received = chain.tokens(next.previous()?).received;
+                self.received.entry(next.handover()?).or_insert(received);
+            }
         } else if world.safe().is_none() {
             self.payments.insert(calls::output(&value)?);
         } else if let Ok(call) = Call::read(&value) {
@@ -124,7 +136,21 @@ impl Spent {
         Some(())
     }
 
+    /// What a handover has left of the tokens that it had to move.
+    fn tokens_left(&self, world: &World, mined: &Mined) -> Option<u64> {
+        let at_decision = self.received.get(&mined.payload)?;
+        let own = world.multisig()?;
+        let tokens = own
+            .chain
+            .tokens(&own.candidates.get(&*mined.tx_hash)?.attempt.rules);
+        let late = tokens.received - at_decision;
+        world
+            .sees_clearly()
+            .then_some(tokens.held.saturating_sub(late))
+    }
+
     fn is_successor(&self, world: &World, mined: &Mined, address: &[u8]) -> bool {
+        let address = calls::token_owner(address).unwrap_or(address);
         let signed = world
             .multisig()
             .and_then(|it| it.candidates.get(&*mined.tx_hash));

@@ -19,6 +19,7 @@ mod pbft;
 mod requests;
 mod rules;
 mod safe;
+mod stops;
 
 /// A family of schedules with similar faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -196,6 +197,7 @@ pub fn of_family(seed: u64, family: Family) -> Plan {
     requests::choose(&mut plan);
     limits::choose(&mut plan);
     requests::make_batches(&mut plan);
+    stops::choose(&mut plan);
     plan
 }
 

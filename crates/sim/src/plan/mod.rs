@@ -15,6 +15,7 @@ use crate::tx::Tx;
 
 pub mod account;
 pub mod draw;
+pub mod staff;
 pub mod text;
 
 /// Milliseconds between two blocks.
@@ -272,6 +273,13 @@ pub enum Act {
         /// The length of the window.
         window_ms: u64,
     },
+    /// The staff of member `node` acts.
+    Staff {
+        /// Whose staff.
+        node: usize,
+        /// What it does.
+        act: staff::StaffAct,
+    },
     /// The process of a node dies before it has carried out the `effects`-th effect
     /// from now on (0: at once), and is started again `down_ms` later.
     Crash {
@@ -512,6 +520,7 @@ impl Act {
             Self::Vote { .. }
                 | Self::Request { .. }
                 | Self::Limit { .. }
+                | Self::Staff { .. }
                 | Self::Rules { .. }
                 | Self::Backup { .. }
                 | Self::Collect { .. }

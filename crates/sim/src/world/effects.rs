@@ -1,6 +1,7 @@
 //! Carries out the engines' effects on the simulated keys, journal, log and chain.
 
 use quorate_engine::{Alert, ChainAnswer, Effect, Event};
+use quorate_protocol::Domain;
 
 use super::World;
 
@@ -25,6 +26,9 @@ impl World {
                 statement,
                 approves,
             } => {
+                if domain == Domain::Vote {
+                    self.signer_gets_vote(place, &statement);
+                }
                 let member = self.places[place].member;
                 let result = if self.faults.keys_away(member, self.now) {
                     Err("the key is unavailable".into())
@@ -49,6 +53,7 @@ impl World {
             Effect::PutBack { .. } if self.has_pbft() => {}
             Effect::PutBack { held } => self.log_put_back(place, held),
             Effect::Leave { after } => self.log_leave(place, after),
+            Effect::RecallSends => self.recall_sends(place),
             Effect::ReadHead { ticket } => self.ask_head(place, ticket, lag),
             Effect::Chain { ticket, ask } => {
                 let (answer, wait) = match self.ask_chain(place, ask) {

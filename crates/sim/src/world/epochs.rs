@@ -16,7 +16,9 @@ use quorate_testkit::{Cluster, FakeVerifier, ops};
 
 use super::net::REDIAL_MS;
 use super::{Due, World};
-use crate::plan::{Act, Disk, Handed};
+use crate::calls::MINT;
+use crate::plan::account::AccountAct;
+use crate::plan::{Act, ChainKind, Disk, Handed};
 use crate::tx::Tx;
 
 /// How often the trustees look how far their change has come.
@@ -30,12 +32,23 @@ pub(super) struct Epochs {
     pub(super) start: Option<String>,
     /// The rules that the trustees want now. They are kept, because deriving an account is slow.
     next: Option<Arc<Rules>>,
+    /// The salt of the next account on Solana.
+    salt: u64,
     looking: bool,
     /// Before this time nobody proposes, or votes on the same try, again.
     patient_until: u64,
     voted: Option<Tx>,
     /// When the latest epoch began, unless that is the first.
     began_ms: Option<u64>,
+}
+
+impl Epochs {
+    /// A cancelled handover has frozen its marker. As with the real command, the next proposal
+    /// therefore names another account.
+    pub(super) fn change_salt(&mut self) {
+        self.salt += 1;
+        self.next = None;
+    }
 }
 
 impl World {
@@ -152,11 +165,33 @@ impl World {
         )
     }
 
+    /// Completes a handover on Solana, and leaves any other change as it is.
+    fn with_salt_and_token(&self, next: Rules) -> Option<Rules> {
+        let mut assets = next.chain().handover_assets.clone();
+        if self.plan.chain != ChainKind::Solana || next.handover().is_none() {
+            return Some(next);
+        }
+        let mut steps = self.plan.steps.iter();
+        if steps.any(|step| matches!(step.act, Act::Account(AccountAct::Tokens { .. }))) {
+            assets.push(MINT.to_string());
+            assets.sort();
+        }
+        let start = format!("{}/{}", next.epoch(), self.epochs.salt);
+        let rules = self.cluster.rules();
+        let document = rules.amended_from(
+            next.records(),
+            next.threshold(),
+            next.settings(),
+            (&start, &assets),
+        );
+        rules.proposed(&document, &FakeVerifier).ok()
+    }
+
     fn wanted_rules(&mut self, view: usize) -> Option<Arc<Rules>> {
         if self.epochs.next.is_none() {
             let document = self.wanted_document(view)?;
             let next = self.cluster.rules().proposed(&document, &FakeVerifier);
-            self.epochs.next = next.ok().map(Arc::new);
+            self.epochs.next = self.with_salt_and_token(next.ok()?).map(Arc::new);
         }
         self.epochs.next.clone()
     }

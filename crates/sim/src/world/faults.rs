@@ -156,10 +156,16 @@ impl World {
                 most,
                 window_ms,
             } => self.set_limit(*node, *most, *window_ms),
+            Act::Staff { node, act } => self.staff_act(*node, *act),
             Act::Rules { .. } => self.want_rules(act),
             Act::Backup { node } => {
                 let place = &mut self.places[*node];
                 place.backup = place.journal.clone();
+                // Nothing can protect the stops that a plain copy of the disk lacks.
+                if self.staff.is_present {
+                    place.backup.durable.generation = 0;
+                    place.backup.policy.quarantine = None;
+                }
             }
             Act::Pause { node, for_ms } => {
                 if self.places[*node].engine.is_some() {

@@ -130,6 +130,19 @@ impl ByHand {
         *engine = engine.take().map(|it| Box::new(it.checking_funds()));
     }
 
+    /// Until its next start, a node pauses when it finds that its journal was lost.
+    pub fn pause_on_finding_a_loss(&mut self, i: usize) {
+        let running = &mut self.world.places[i].engine;
+        *running = running
+            .take()
+            .map(|engine| Box::new(engine.pausing_after_loss(true)));
+    }
+
+    /// The journal of a node that is down.
+    pub fn journal_mut(&mut self, i: usize) -> &mut super::place::Journal {
+        &mut self.world.places[i].journal
+    }
+
     /// A process starts, without streams.
     pub fn start(&mut self, i: usize) {
         self.hand().down.remove(&i);

@@ -1,5 +1,7 @@
 //! The events that a world reports to its invariants, and the trait that invariants implement.
 
+use std::collections::BTreeSet;
+
 use quorate_engine::{Answer, Effect, Event, Reject};
 use quorate_pbft::{Notice, Record};
 use quorate_protocol::Rules;
@@ -136,6 +138,11 @@ pub trait Invariant: Send {
     /// Checks the final state, after all faults have ended and the world is idle or out of time.
     fn ends(&mut self, _world: &World) -> Result<(), String> {
         Ok(())
+    }
+
+    /// The situations that it has checked, for the tally.
+    fn reached(&self) -> BTreeSet<&'static str> {
+        BTreeSet::new()
     }
 }
 

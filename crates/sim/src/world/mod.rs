@@ -2,7 +2,7 @@
 //! clients, liars, and a queue of timed events. Simulated time advances only here.
 //!
 //! `process` starts and kills nodes, `effects` carries out the engines' effects, `faults` injects
-//! faults, and `net` carries frames. `clients`, `people` and `liars` drive the actors.
+//! faults, and `net` carries frames. `clients`, `people`, `staff` and `liars` drive the actors.
 //! `place`, `store` and `chain` model the machines and services, and all requests to the
 //! store go through `log`. `look` gives read-only access, and `hand` lets a test control the world
 //! without a plan. In some plans, `pbft` takes the place of the store.
@@ -11,6 +11,7 @@ mod blocks;
 mod branches;
 pub mod chain;
 mod clients;
+mod clocks;
 mod effects;
 mod epochs;
 mod faults;
@@ -31,6 +32,7 @@ mod process;
 mod progress;
 mod queue;
 pub mod safe;
+pub(crate) mod staff;
 pub mod store;
 pub mod story;
 
@@ -92,7 +94,7 @@ pub struct Outcome {
     pub took_ms: u64,
     /// A digest of all that happened: equal plans have equal ones.
     pub fingerprint: u64,
-    /// The situations around fees and cancellations that it has reached.
+    /// The situations around fees, cancellations and stops that it has reached.
     pub reached: BTreeSet<&'static str>,
 }
 
@@ -104,6 +106,7 @@ pub struct World {
     focus: Focus,
     has_unheld_change: bool,
     people: people::People,
+    staff: staff::Staff,
     now: u64,
     pub(super) places: Vec<Machine>,
     pub(super) store: Store,
@@ -188,6 +191,7 @@ impl World {
             focus: Focus::Latest,
             has_unheld_change: false,
             people: people::People::default(),
+            staff: staff::Staff::of(&plan),
             plan,
             cluster,
         }
@@ -224,6 +228,7 @@ impl World {
             }
         }
         self.next_block();
+        self.staff_round();
         self.schedule(plan.calm_ms, Due::Calm);
     }
 
@@ -291,6 +296,7 @@ impl World {
             if let Err(detail) = invariant.ends(self) {
                 self.fail(invariant.name(), detail);
             }
+            self.reached.extend(invariant.reached());
         }
         self.invariants = invariants;
     }
@@ -314,6 +320,8 @@ impl World {
         }
         match due {
             Due::Rules => self.pursue_rules(),
+            Due::StaffRound => self.staff_round(),
+            Due::StaffCalls => self.make_waiting_calls(),
             Due::People => self.pursue_intentions(),
             Due::Epoch if self.is_handover_unread() => self.schedule(REST_MS, Due::Epoch),
             Due::Epoch => self.begin_epoch(),

@@ -225,7 +225,27 @@ impl World {
         let is_cheaper =
             |other: &Candidate| other.content.price() * 11 / 10 < own.market.demanded();
         let has_stalled = rivals().any(|it| self.now > it.signed_ms + STALLED_MS);
+        let moves_tokens = it
+            .content
+            .outputs
+            .iter()
+            .any(|(address, _)| calls::token_owner(address).is_some());
+        let cancels_handover = it.attempt.cancelled.iter().any(|nonce| {
+            let tx_id = self.store.views[0].state().reserved_for(*nonce);
+            tx_id.is_some_and(|tx_id| tx_id.is_rules())
+        });
+        let has_tokens = own.chain.tokens(&it.attempt.rules).held > 0;
         let situations = [
+            ("tokens are paid", moves_tokens && !it.attempt.is_handover),
+            (
+                "tokens are handed over",
+                moves_tokens && it.attempt.is_handover,
+            ),
+            ("a handover is cancelled", cancels_handover),
+            (
+                "a handover with tokens is cancelled",
+                cancels_handover && has_tokens,
+            ),
             (
                 "a cancellation is executed during a pause",
                 is_halted && !it.attempt.cancelled.is_empty(),

@@ -30,6 +30,8 @@ pub(super) struct Operators {
     pauses: BTreeMap<usize, u64>,
     /// The payments that they want to cancel, each with their choice.
     unwanted: BTreeMap<TxId, Related>,
+    /// Whether they will give up the next handover.
+    regret_handover: bool,
     /// Whether they have begun to remove the last obstacles.
     are_helping: bool,
 }
@@ -47,20 +49,37 @@ fn amount_of(ballot: &Ballot) -> u64 {
     ballot
         .value
         .as_ref()
-        .and_then(calls::output)
-        .map_or(0, |it| it.1)
+        .map_or(0, |value| calls::cost(value).native)
+}
+
+fn tokens_of(ballot: &Ballot) -> u64 {
+    ballot
+        .value
+        .as_ref()
+        .map_or(0, |value| calls::cost(value).tokens)
 }
 
 impl World {
     pub(super) fn account_act(&mut self, act: AccountAct) {
         let (rules, has_owners) = (self.cluster.rules(), self.has_owners());
         match (act, &mut self.multisig) {
-            (AccountAct::Pause { node, for_ms }, _) if has_owners => {
+            (AccountAct::Pause { node, for_ms }, _) if has_owners || self.staff.is_present => {
                 self.operators.pauses.insert(node, self.now + for_ms);
                 self.follow_pauses();
             }
             (AccountAct::GiveUp { tx, related }, _) => {
                 self.operators.unwanted.insert(tx.id(), related);
+            }
+            (AccountAct::GiveUpHandover, _) => self.operators.regret_handover = true,
+            (AccountAct::Tokens { units }, Some(own)) => {
+                if let Some(tokens) = own.chain.tokens_mut(rules) {
+                    tokens.receive(units.into());
+                }
+            }
+            (AccountAct::Seize { left }, Some(own)) => {
+                if let Some(tokens) = own.chain.tokens_mut(rules) {
+                    tokens.held = tokens.held.min(left);
+                }
             }
             (AccountAct::Deposit { units, times }, Some(it)) => {
                 it.chain.deposit(rules, units.into(), times)
@@ -90,7 +109,7 @@ impl World {
 
     fn has_operators(&self) -> bool {
         self.multisig.is_some()
-            || self.safe.is_some()
+            || (self.safe.is_some() || self.staff.is_present)
                 && self
                     .plan
                     .steps
@@ -110,6 +129,7 @@ impl World {
             }
             self.follow_pauses();
             self.look_after_account();
+            self.give_up_handover();
             for place in 0..self.places.len() {
                 self.verify_destinations(place);
                 for (tx_id, related) in self.operators.unwanted.clone() {
@@ -118,6 +138,21 @@ impl World {
             }
         }
         self.schedule(BLOCK_MS, Due::Block);
+    }
+
+    /// The operators wait for an attempt, so that the planners have already worked on the handover.
+    fn give_up_handover(&mut self) -> Option<()> {
+        let state = self.store.views[self.largest_view()].state();
+        let tx_id = &state.changing()?.tx_id;
+        let nonce = state.ballot(tx_id)?.reservation.as_ref()?.nonce;
+        if self.operators.regret_handover
+            && state.attempts().iter().any(|attempt| attempt.pays(nonce))
+        {
+            self.operators.regret_handover = false;
+            self.operators.unwanted.insert(tx_id.clone(), Related::None);
+            self.epochs.change_salt();
+        }
+        Some(())
     }
 
     fn hold_out(&mut self) {
@@ -150,6 +185,7 @@ impl World {
     /// The first ballot that the cluster must pay or cancel although the operators do not help.
     pub(crate) fn owed(&self) -> Option<&Ballot> {
         if !self.has_operators()
+            || !self.has_owners()
             || !self.is_live()
             || !self.sees_clearly()
             || self.operators.are_helping
@@ -166,6 +202,11 @@ impl World {
         // These are the payments that only the operators' choice lets through.
         let mut ahead = Vec::new();
         for (&nonce, &ballot) in &queue {
+            // Even on Solana, a handover waits for all earlier payments. Its cancellation does not.
+            let is_handover = ballot.tx_id.is_rules() && !ballot.given_up;
+            if !is_ordered && is_handover && queue.range(..nonce).next().is_some() {
+                continue;
+            }
             let able = self.able_to_sign(ballot, &ahead);
             let unpaused = Vec::from_iter(able.iter().copied().filter(|it| !self.is_paused(*it)));
             let suffice = |all: &[usize]| {
@@ -176,7 +217,10 @@ impl World {
                 return Some(ballot);
             }
             let is_resolved = match self.multisig() {
-                None => ballot.certificate.is_some(),
+                None => {
+                    ballot.certificate.is_some()
+                        && queue.range(nonce..).any(|(_, later)| is_chosen(later))
+                }
                 Some(own) => {
                     queue.range(nonce..).any(|it| is_chosen(it.1))
                         && state.attempts().iter().any(|it| {
@@ -229,7 +273,8 @@ impl World {
         // On Cosmos, the sequences after a lost one can still be cancelled.
         let is_intact =
             !own.chain.is_lost(rules) || self.plan.chain == ChainKind::Cosmos && ballot.given_up;
-        let is_possible = is_intact && needed <= own.chain.at_hand(rules);
+        let has_tokens = ballot.given_up || tokens_of(ballot) <= own.chain.tokens(rules).held;
+        let is_possible = is_intact && has_tokens && needed <= own.chain.at_hand(rules);
         free.filter(|it| {
             let ceilings = own.trustees[*it].ceilings;
             is_possible && fee <= ceilings.max_fee && daily <= ceilings.max_daily_fees
@@ -268,6 +313,32 @@ impl World {
             }));
             self.request(place, |request| Event::Operate { request, act });
         }
+    }
+
+    /// An operator ends the pause that a lost disk has caused, unless the plan decides about pauses there.
+    pub(super) fn resume_after_loss(&mut self, place: usize) {
+        if self.is_paused(place) && !self.operators.pauses.contains_key(&place) {
+            let act = OperatorAct::Pause(None);
+            self.request(place, |request| Event::Operate { request, act });
+        }
+    }
+
+    /// The operator of a paused node lets a proposed change through, with all payments before it.
+    pub(super) fn let_change_through(&mut self, place: usize) -> Option<()> {
+        let engine = self.places[place].engine()?;
+        engine.paused()?;
+        let proposals = engine.state().proposals().map(|(_, proposal)| proposal);
+        let latest = proposals.max_by_key(|proposal| proposal.tx_id.rules_change())?;
+        let before = engine.payments_before_change();
+        let open = before
+            .iter()
+            .filter(|payment| payment.choice() != RelatedChoice::GiveUp);
+        let act = OperatorAct::LetThrough {
+            digest: latest.rules.digest(),
+            let_pay: open.flat_map(|payment| TxId::new(&payment.tx_id)).collect(),
+        };
+        self.request(place, |request| Event::Operate { request, act });
+        Some(())
     }
 
     /// An honest operator gives a payment up, unless the node shows that and the choice already.
@@ -327,6 +398,10 @@ impl World {
             let needed = RESERVE + wanted().map(|it| amount_of(it)).sum::<u64>();
             if own.chain.balance(rules) < needed {
                 own.chain.deposit(rules, needed, 1);
+            }
+            if let Some(tokens) = own.chain.tokens_mut(rules) {
+                let needed: u64 = wanted().map(|ballot| tokens_of(ballot)).sum();
+                tokens.receive(needed.saturating_sub(tokens.held));
             }
         }
         // Assumption `progress`: no new attempt can spend the anchor of an earlier root, so the owners

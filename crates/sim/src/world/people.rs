@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::policy::{Limit, Policy, Rule, Scope, Verdict};
-use quorate_engine::{Event, Mandate, OperatorAct};
+use quorate_engine::{Caller, Event, Mandate, OperatorAct};
 use quorate_protocol::statement::{RequestBody, parse};
 use quorate_protocol::wire::board_op::Op;
 use quorate_protocol::wire::{
@@ -154,6 +154,7 @@ impl World {
         };
         let known = state.requested(&said.tx_id);
         let mut said = said.clone();
+        let mut caller = Caller::from("trustee");
         match (known.and_then(|it| it.of_value(&said.value)), said.act) {
             (Some(_), RequestAct::Request) => return true,
             (None, RequestAct::Request) if said.expires_ms > self.true_wall() => {}
@@ -175,6 +176,10 @@ impl World {
                     return true;
                 }
                 said.expires_ms = request.expires_ms;
+                // After a lost disk, the node takes this person's earlier stop for a colleague's.
+                if let Some(engine) = place.engine() {
+                    caller.overrules = engine.stop_ids(&said.tx_id, request);
+                }
             }
         }
         if is_liar {
@@ -191,7 +196,7 @@ impl World {
             }
             self.write_request(*member, signed, said.attachment.as_deref());
         } else {
-            let act = OperatorAct::Request(said, "".into());
+            let act = OperatorAct::Request(said, caller);
             self.request(*member, |request| Event::Operate { request, act });
         }
         false

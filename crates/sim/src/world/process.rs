@@ -79,6 +79,10 @@ impl World {
         if matches!(self.plan.chain, ChainKind::Cosmos | ChainKind::Solana) {
             engine = engine.verifying_destinations();
         }
+        if self.staff.is_present {
+            engine = engine.comparing_clocks().pausing_after_loss(true);
+            self.staff.clocks.remove(&index);
+        }
         if let Some(address) = place.advertises.clone() {
             engine = engine.advertising(address);
         }

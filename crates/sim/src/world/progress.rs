@@ -22,7 +22,7 @@ impl World {
         let asking = self.clients.iter().any(|client| {
             !client.is_done() && !self.is_liar_member(client.node) && self.may_answer(client)
         });
-        if asking || self.wants_rules() || self.has_requests_under_way() {
+        if asking || self.awaits_staff() || self.wants_rules() || self.has_requests_under_way() {
             return false;
         }
         // What was undone is noticed in the end.

@@ -52,6 +52,10 @@ pub(super) enum Due {
     Rules,
     /// People look whether their requests and answers have arrived.
     People,
+    /// Nodes read their peers' clocks, and the staff's waiting callers try again.
+    StaffRound,
+    /// The turn of a waiting caller has come.
+    StaffCalls,
     /// An epoch has begun.
     Epoch,
     /// A chain with attempts gets its next block, and the operators look at the account.

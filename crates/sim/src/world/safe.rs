@@ -262,6 +262,13 @@ impl SafeChain {
 }
 
 impl World {
+    /// Empties a node's deliverer. On the other chains, the model sends at once and keeps nothing.
+    pub(super) fn recall_sends(&mut self, place: usize) {
+        if let Some(safe) = &mut self.safe {
+            safe.deliverers.remove(&place);
+        }
+    }
+
     /// The chain goes on to this moment.
     pub(super) fn safe_advance(&mut self) {
         let anybody = if self.calm {

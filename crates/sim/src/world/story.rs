@@ -231,7 +231,9 @@ impl Story {
             }
             _ => false,
         });
-        if asked {
+        let is_by_staff = quorate_protocol::TxId::new(tx)
+            .is_ok_and(|id| world.staff_payments().contains(&id.user_id()));
+        if asked || is_by_staff {
             return false;
         }
         if self.unasked.len() < MOST_UNASKED {

@@ -17,6 +17,7 @@ use crate::liars::LiarKind;
 use crate::plan::Pbft;
 
 mod account;
+mod staff;
 
 /// The most nodes of a plan.
 const MOST_NODES: usize = 100;
@@ -347,7 +348,7 @@ impl Reader {
         let right = "vote, crash, backup, pause, twin, sleep, partition, bridge, one-way, break, full, slow, \
                      clock, store, replies, watch, re-read, audit, chain, way, poor, keys, \
                      reorganise, drop, fee, stranger, revert, give, impostor, unban, collect, \
-                     request, approve, decline, withdraw, cancel, limit, account, forge, roll or fork";
+                     request, approve, decline, withdraw, cancel, limit, staff, account, forge, roll or fork";
         Ok(match words.next(right)? {
             "vote" => Act::Vote {
                 node: self.member(words)?,
@@ -480,10 +481,9 @@ impl Reader {
                 way: words.one_of(Way::ALL, Way::name)?,
                 for_ms: words.for_ms()?,
             },
-            "poor" => {
-                let for_ms = words.for_ms()?;
-                Act::Poor { for_ms }
-            }
+            "poor" => Act::Poor {
+                for_ms: words.for_ms()?,
+            },
             "keys" => {
                 words.word("away")?;
                 words.word("from")?;
@@ -504,6 +504,7 @@ impl Reader {
                 attempt: words.parse("a number")?,
             },
             "account" | "bitcoin" => Act::Account(self.account(words)?),
+            "staff" => self.staff(words)?,
             "stranger" => Act::Unexpected,
             "revert" => Act::Revert { tx: words.tx()? },
             "give" => {

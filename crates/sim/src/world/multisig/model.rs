@@ -101,6 +101,21 @@ impl Asker<'_> {
     }
 }
 
+/// What an account has of the token.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Tokens {
+    pub(crate) held: u64,
+    /// The sum of all that has ever arrived.
+    pub(crate) received: u64,
+}
+
+impl Tokens {
+    pub(crate) fn receive(&mut self, units: u64) {
+        self.held += units;
+        self.received += units;
+    }
+}
+
 /// A chain and its clients.
 pub(crate) trait Model: Send {
     /// The price with which the market begins.
@@ -150,6 +165,15 @@ pub(crate) trait Model: Send {
 
     /// The account's money, with pending deposits and without dust.
     fn balance(&self, rules: &Rules) -> u64;
+
+    fn tokens(&self, _rules: &Rules) -> Tokens {
+        Tokens::default()
+    }
+
+    /// The account's tokens, if this model has any.
+    fn tokens_mut(&mut self, _rules: &Rules) -> Option<&mut Tokens> {
+        None
+    }
 
     /// What the smallest transaction can spend.
     fn at_hand(&self, rules: &Rules) -> u64 {

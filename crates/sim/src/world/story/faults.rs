@@ -215,6 +215,7 @@ impl Story {
                     None,
                 )
             }
+            Act::Staff { node, act } => (format!("at {}: {act}", id(*node)), None),
             Act::Limit {
                 node,
                 most,
