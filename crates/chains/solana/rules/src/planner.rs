@@ -209,6 +209,12 @@ impl Planner {
                 plan.wait(nonce..nonce + 1, wait.cause, wait.detail);
             }
         }
+        for (&nonce, item) in work.items.iter().skip(1) {
+            if item.task == Task::HandOver {
+                let why = "it waits until the account's earlier payments are paid or cancelled";
+                plan.wait(nonce..nonce + 1, Cause::Turn, why.into());
+            }
+        }
         plan.wait(
             0..u64::MAX,
             Cause::Turn,

@@ -409,6 +409,25 @@ fn a_handover_moves_its_first_balance_or_all_that_is_left() {
     assert!(signs(150, 100) && !signs(150, 99) && !signs(150, 0));
 }
 
+#[test]
+fn a_handover_says_that_it_waits_for_earlier_payments() {
+    let mut work = payment();
+    let (alone, _) = handover(&work.rules, 1);
+    let item = Item {
+        is_ready: false,
+        ..alone.items[&0].clone()
+    };
+    work.items.insert(1, item);
+    let names_them = |work: &Work| {
+        let plan = Planner::default().plan(work, &view(Vec::new()), &id(0), CEILINGS, 0);
+        let wait = plan.waits.iter().find(|wait| wait.nonces.contains(&1));
+        wait.unwrap().detail.contains("earlier payments")
+    };
+    assert!(names_them(&work));
+    work.items.remove(&0);
+    assert!(!names_them(&work));
+}
+
 proptest! {
     #[test]
     fn a_payment_is_read_back_as_it_was_written(payee: [u8; 32], mint: Option<[u8; 32]>, units in 1..=u64::MAX) {
