@@ -325,6 +325,37 @@ fn a_handover_moves_everything_and_survives_padding() {
 }
 
 #[test]
+fn neither_a_handover_nor_its_cancellation_waits_for_tokens_that_are_gone() {
+    let rules = rules(4, 3).unwrap();
+    let next = successor(&rules, "2/0", &["uatom".into(), "uusdc".into()]);
+    let payload = rules.settlement().handover(&next).unwrap();
+    let handover = work_of(&rules, vec![(Task::HandOver, payload.clone())]);
+    let cancellation = work_of(&rules, vec![(Task::Cancel, payload)]);
+    assert_eq!(Planner::denoms(&handover, &view()), ["uatom", "uusdc"]);
+    assert_eq!(Planner::denoms(&cancellation, &view()), ["uatom"]);
+
+    let holding = |units: u128| {
+        let mut view = view();
+        view.balances.insert("uusdc".into(), units);
+        view.gas
+            .insert(SimulationKey::new(0, Task::Cancel), Ok(100_000));
+        view
+    };
+    let mut planner = Planner::default();
+    let mut signs = |work: &Work, held, moved| {
+        let parameters = proposal(&mut Planner::default(), work, &holding(moved));
+        let mut work = work.clone();
+        let attempt = add(&mut work, &parameters, 1).unwrap();
+        planner.plan(&work, &holding(held), TERMS).sign == [attempt]
+    };
+    assert!(signs(&handover, 7, 7));
+    assert!(signs(&handover, 5, 5) && !signs(&handover, 5, 4));
+    // A low reading does not lower the floor for good, and a deposit does not raise it.
+    assert!(signs(&handover, 9, 7) && !signs(&handover, 9, 6));
+    assert!(signs(&cancellation, 9, 0));
+}
+
+#[test]
 fn an_unexplained_sequence_stops_all_payments() {
     let work = payments(&["1 ATOM", "1 ATOM"]);
     assert_eq!(

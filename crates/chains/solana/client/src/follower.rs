@@ -275,11 +275,8 @@ impl Solana {
                 .unnamed
                 .extend((state.unnamed.len() < REMEMBERED).then_some((address, 0)));
         }
-        for item in work
-            .items
-            .values()
-            .filter(|item| item.task == Task::HandOver)
-        {
+        // A handover that was given up can still land before its cancellation.
+        for item in work.items.values().filter(|item| item.task != Task::Pay) {
             if let Some(Order::HandOver { to, .. }) = Order::read(&item.payload) {
                 state.successor = to.parse().ok();
             }

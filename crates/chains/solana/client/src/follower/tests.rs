@@ -46,6 +46,29 @@ async fn follower(state_slot: Arc<Mutex<Option<u64>>>) -> Solana {
 }
 
 #[tokio::test]
+async fn a_restarted_node_knows_the_successor_of_a_given_up_handover() {
+    let cluster = Cluster::with(4, 3, Options::default().solana());
+    let rules = cluster.rules().clone();
+    let document = cluster.amended(&[], &[], 4);
+    let next = rules
+        .proposed(&document, &quorate_testkit::FakeVerifier)
+        .unwrap();
+    let mut work = Work::unknown(rules.clone());
+    let given_up = Item {
+        task: Task::Cancel,
+        payload: next.handover().unwrap(),
+        rules,
+        is_ready: true,
+        waited_ms: 0,
+    };
+    work.items.insert(0, given_up);
+    let solana = follower(Arc::default()).await;
+    solana.read_final(&work, 1_000).await.unwrap();
+    let successor = Account::of(&next).unwrap().address;
+    assert_eq!(solana.state.lock().successor, Some(successor));
+}
+
+#[tokio::test]
 async fn attempts_expire_only_by_the_slot_at_which_their_marker_was_read() {
     let rules = Cluster::with(4, 3, Options::default().solana())
         .rules()
