@@ -2,6 +2,7 @@
 //! the finding, and must sign only what the table allows.
 
 mod anvil;
+mod decimals;
 mod entrances;
 mod files;
 mod multisig;
@@ -9,6 +10,7 @@ mod people;
 mod sample;
 mod spellings;
 mod stage;
+mod stops;
 
 use quorate_invoice::finding::Response;
 use quorate_invoice::{Finding, Origin};
@@ -48,10 +50,10 @@ UNPAYABLE_TOKEN         refuse warn    hold   hold   -      | has frozen the acc
     solana: pay acme 0.1# ICE
 UNPAYABLE_TOKEN         refuse warn    hold   hold   -      | has no contract
     anvil: pay acme 0.1# GONE
-WRONG_DECIMALS          refuse warn    hold   warn   -      | has 9 decimals on the chain
+WRONG_DECIMALS          refuse refuse  refuse refuse refuse | has 9 decimals on the chain
     anvil: pay acme 0.1# ODD; not approval automatic inbox
-WRONG_DECIMALS          refuse warn    hold   warn   -      | has 6 decimals on the chain
-    solana: pay acme 0.1# ODD
+WRONG_DECIMALS          refuse refuse  refuse refuse refuse | has 6 decimals on the chain
+    solana: pay acme 0.1# ODD; not callback
 CHAIN_MEMO_REQUIRED     refuse warn    hold   hold   -      | needs a chain memo
     cosmos: pay exchange 0.1# ATOM
 MISPLACED_MEMO          warn   warn    warn   warn   -      | deposit number

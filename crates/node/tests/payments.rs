@@ -11,8 +11,8 @@ use crate::common::scrape::{Samples, get};
 use crate::common::*;
 use crate::notify::{approve, requests, takes_requests};
 use quorate_chain::{
-    Block, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Doubt, Inspection, Monitor,
-    Ownership, Parts, Preview, Report, Trial, Trouble, TroubleKind, Wallet,
+    Block, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Decimals, Doubt, Inspection,
+    Monitor, Ownership, Parts, Preview, Report, Trial, Trouble, TroubleKind, Wallet,
 };
 use quorate_crypto::EthereumKey;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Engine, Screening, Sighting};
@@ -119,6 +119,10 @@ impl ContractAccount for Played {
 
 #[tonic::async_trait]
 impl Preview for Played {
+    async fn decimals(&self, _: &Address) -> Result<Decimals, ChainError> {
+        Ok(Decimals::Unstated)
+    }
+
     async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
         match &self.world.lock().inspection {
             Some(found) => Ok(vec![found.clone(); transfers.len()]),
@@ -151,6 +155,8 @@ impl Monitor for Played {
     fn unknown_spends(&self) -> Vec<[u8; 32]> {
         Vec::new()
     }
+
+    fn recall_sends(&self) {}
 
     fn expect_owners(&self, _: Ownership) {}
 }

@@ -163,6 +163,17 @@ pub struct Inspection {
     pub cost: String,
 }
 
+/// What the chain says about a token's decimals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decimals {
+    /// The token has so many.
+    Stated(u32),
+    /// The chain or this token fixes none, so only the address book can say.
+    Unstated,
+    /// There is no token at this address.
+    NoToken,
+}
+
 /// What a simulation of contract calls has shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trial {

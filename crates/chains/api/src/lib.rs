@@ -13,6 +13,7 @@ mod none;
 pub mod polled;
 mod poller;
 mod provider;
+mod recall;
 pub mod recovery;
 mod remote;
 pub mod rpc;
@@ -22,9 +23,10 @@ pub mod suite;
 
 pub use api::{
     Block, BlockTransaction, Books, Chain, ChainError, ChainTransaction, Change, ContractAccount,
-    Cost, Doubt, Inspection, Monitor, Ownership, Parts, Preview, Report, Trial, Trouble,
+    Cost, Decimals, Doubt, Inspection, Monitor, Ownership, Parts, Preview, Report, Trial, Trouble,
     TroubleKind, Wallet, history,
 };
 pub use none::NoChain;
 pub use provider::*;
+pub use recall::{Lease, Recall};
 pub use remote::{GasWallet, Remote};

@@ -9,7 +9,7 @@ use futures_util::{Stream, StreamExt as _, stream};
 use parking_lot::Mutex;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
 use quorate_protocol::attempt::{Attempt, Plan, Work};
-use quorate_protocol::payment::{Token, Transfer};
+use quorate_protocol::payment::{Address, Token, Transfer};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::words::duration;
 use quorate_protocol::{Rules, RulesDigest, Value};
@@ -17,8 +17,8 @@ use quorate_signer::{AccountKey, SignError};
 
 use crate::api::history::{History, Kept};
 use crate::api::{
-    Block, Books, Chain, ChainError, ChainTransaction, Cost, Doubt, Inspection, Monitor, Ownership,
-    Parts, Preview, Report, Trouble, TroubleKind,
+    Block, Books, Chain, ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Monitor,
+    Ownership, Parts, Preview, Report, Trouble, TroubleKind,
 };
 use crate::poller::{Poller, Progress};
 use crate::provider::Setup;
@@ -85,6 +85,9 @@ pub trait Follower: Send + Sync + 'static {
     /// Keeps a transaction for [`Self::act`], and returns whether it is new.
     async fn deliver(&self, work: &Work, delivery: Delivery) -> Result<bool, String>;
 
+    /// Drops all that [`Self::deliver`] has kept. Sends must run under a lease of [`Pool::recall`].
+    fn clear_outbox(&self);
+
     /// Says what has used a nonce.
     async fn look(
         self: &Arc<Self>,
@@ -110,6 +113,9 @@ pub trait Follower: Send + Sync + 'static {
 
     /// Takes note of rules that are decided, but not yet in force.
     fn expect(&self, next: &Rules);
+
+    /// See [`Preview::decimals`].
+    async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError>;
 
     /// See [`Preview::inspect`].
     async fn inspect(
@@ -349,6 +355,11 @@ impl<F: Follower> Monitor for Polled<F> {
         self.follower.unknown_spends()
     }
 
+    fn recall_sends(&self) {
+        self.follower.clear_outbox();
+        self.follower.pool().recall.end_leases();
+    }
+
     fn expect_owners(&self, owners: Ownership) {
         if let Some(next) = &owners.next {
             self.follower.expect(next);
@@ -359,6 +370,10 @@ impl<F: Follower> Monitor for Polled<F> {
 
 #[async_trait]
 impl<F: Follower> Preview for Polled<F> {
+    async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError> {
+        self.follower.decimals(token).await
+    }
+
     async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
         self.follower
             .inspect(&*self.rules().await?, transfers)

@@ -246,6 +246,7 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
             "paused" | "policy_invalid" | "payee_unannounced" | "payee_stalled" => {
                 "docs/operate/policy.md"
             }
+            "decimals_unverified" => "docs/operate/policy.md#wrong-decimals",
             "revocations_ignored" => "docs/operate/certificates.md#revocation-lists",
             "trustee_banned" => "docs/recover/bans.md#lift-a-ban",
             "transactions_unrecorded" | "vote_requests_unrecorded" | "payee_steps_unrecorded" => {
@@ -263,6 +264,10 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
             "waits_for_money" => format!(
                 "fund the account that `quorate info` shows, or withdraw the approval (see {page})"
             ),
+            "deposits_held" => {
+                "review the list that `quorate policy continue` shows with your colleagues, and then confirm it"
+                    .to_owned()
+            }
             "approval_held" => {
                 "read the warnings in `quorate inbox`. Remove their cause, or decline the request"
                     .to_owned()

@@ -150,13 +150,6 @@ pub(super) async fn of_node(
     findings: &mut Findings,
 ) {
     let name = &target.name;
-    if let Ok(client) = Client::connect(target) {
-        for found in wrong_decimals(&client).await {
-            let advice = "check the token's address, and correct its entry in the address book. \
-                 Then check the amounts of its open requests and earlier payments";
-            findings.warn("payments", (name, found), advice);
-        }
-    }
     if is_dev(&info.cluster_name, &info.listen_addr) {
         return;
     }

@@ -37,6 +37,7 @@ rule = [
 /// Shows a large balance and no valid decimals, and answers every other call with `true`.
 const TOKEN: &str = "3660251160401b6001175f5260205ff3";
 const ANSWERS_FALSE: &str = "3660251160401b5f5260205ff3";
+pub(super) const NINE_DECIMALS: &str = "3660241460401b6009175f5260205ff3";
 const REVERTS: &str = "5f5ffd";
 
 /// Each name, the byte that its address repeats, and its code.
@@ -60,18 +61,17 @@ const ADDRESSES: [(&str, u8, &str); 18] = [
     // It shows a balance of one unit.
     ("POOR", 0x35, "3660041460401b6001175f5260205ff3"),
     ("GONE", 0x36, TOKEN),
-    // It has nine decimals.
-    ("ODD", 0x37, "3660241460401b6009175f5260205ff3"),
+    ("ODD", 0x37, NINE_DECIMALS),
 ];
 
-fn set_code(it: &Stage, name: &str, code: &str) {
+pub(super) fn set_code(it: &Stage, name: &str, code: &str) {
     let params = json!([it.names[name], format!("0x{code}")]);
     let _: Value = Chain::of(&it.dev).ask("anvil_setCode", params);
 }
 
 /// Gives two nodes an endpoint that refuses what the current scene lacks. One would not be enough,
 /// because a node that cannot check a payment follows the vote of one that can.
-fn flawed_endpoint(it: &Stage) -> Arc<Mutex<&'static str>> {
+pub(super) fn flawed_endpoint(it: &Stage) -> Arc<Mutex<&'static str>> {
     let scene = Arc::new(Mutex::new(""));
     let host = text(&it.dev.ready()["chain"]["rpc_url"]).replace("http://", "");
     let listener = it
@@ -89,6 +89,7 @@ fn flawed_endpoint(it: &Stage) -> Arc<Mutex<&'static str>> {
         let is_refused = match *current.lock().expect("a lock") {
             "no-overrides" => params[2].is_object(),
             "no-balance" => params[0]["to"] == mute && body.contains("0x70a08231"),
+            "no-decimals" => body.contains("0x313ce567"),
             "no-calls" => body.contains(&ACME[2..].to_lowercase()),
             _ => false,
         };

@@ -88,11 +88,11 @@ fn a_vault_is_paid_and_a_wallet_gets_no_warning(it: &Stage, chain: Devnet) {
 
 fn a_held_approval_is_named_and_goes_on_when_the_book_is_corrected(it: &Stage) {
     let ready = || http::get(text(&it.dev.node(1)["health"]), "/ready").expect("an answer");
-    let words = "a person must approve or decline misread";
+    let words = "votes for nothing in ODD";
     it.install("approve", "");
     it.run("request misread --pay acme --amount 3ODD -y -n node2");
     let warning = until(words, || Some(ready()).filter(|it| it.contains(words)));
-    has(&warning, &["WRONG_DECIMALS"]);
+    has(&warning, &["policy_invalid"]);
     assert!(!it.has_approved("misread"));
     has(
         &it.says("approve misread"),

@@ -86,9 +86,9 @@ findings! {
          [Solana](../chains/solana.md#payees-and-tokens).";
     UnpayableToken = "UNPAYABLE_TOKEN", Decisive, UNPAYABLE,
         "The token has no contract on Ethereum, or cannot be paid correctly on Cosmos or Solana.";
-    WrongDecimals = "WRONG_DECIMALS", Decisive, [Refuse, Warn, Hold, Warn, Skip],
+    WrongDecimals = "WRONG_DECIMALS", Decisive, NEVER,
         "On Ethereum or Solana, your address book has the wrong decimals for the token, so **the amount is shown \
-         wrongly**.";
+         wrongly**. Your node [holds the token](../operate/policy.md#wrong-decimals) until the book is corrected.";
     ChainMemoRequired = "CHAIN_MEMO_REQUIRED", Decisive, UNPAYABLE,
         "Your address book has `requires_chain_memo` for the payee, but the payment has no chain memo. A policy may also refuse it.";
     MisplacedMemo = "MISPLACED_MEMO", Decisive, WARNS,
@@ -196,7 +196,8 @@ findings! {
         "Your node's endpoint could make only some of the checks, for example because it lacks state \
          overrides in `eth_call`. The warning says what was not checked.";
     NotSigning = "NOT_SIGNING", Ordinary, [Skip, Refuse, Refuse, Refuse, Refuse],
-        "Your node cannot approve now, because it is [paused](../operate/policy.md#pause) or has no valid policy.";
+        "Your node cannot approve now, for example because it is [paused](../operate/policy.md#pause), has no valid \
+         policy, or [holds the token](../operate/policy.md#wrong-decimals).";
     FunctionNotShared = "FUNCTION_NOT_SHARED", Ordinary, OF_INPUT,
         "The cluster has not [finished its upgrade](../operate/upgrading.md), so the other trustees do not \
          see the name of the function that you gave.";

@@ -23,6 +23,7 @@ use serde::Deserialize;
 use tokio::sync::watch;
 
 pub(super) use self::movements::burnt;
+pub(crate) use self::units::ListedToken;
 use crate::record::journal::Seen;
 
 /// The largest address book, in bytes.

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use quorate_chain::{ChainError, Inspection};
+use quorate_chain::{ChainError, Decimals, Inspection};
 use quorate_invoice::{Finding, amount};
-use quorate_protocol::payment::{Address, Asset, Denomination, Transfer};
+use quorate_protocol::payment::Asset;
 use quorate_protocol::rules::batches::calls_of;
 use quorate_protocol::wire::{Effects, Warning};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -16,7 +16,7 @@ use super::assess::Row;
 use super::book::Book;
 use super::facts::Viewer;
 use super::known::Known;
-use super::{AT_ONCE, Assessor, answer_within};
+use super::{AT_ONCE, Assessor};
 
 /// How long the chain may take to inspect the payments of one call.
 const INSPECTING: Duration = Duration::from_secs(10);
@@ -82,12 +82,17 @@ impl Examined {
             if let Some((asset, decimals)) = listed.zip(found.decimals)
                 && asset.decimals != decimals
                 && named.insert(&movement.transfer.token)
+                && let Some(token) = book
+                    .tokens()
+                    .iter()
+                    .find(|token| token.symbol == asset.symbol)
             {
                 let transfers = item.movements.iter().map(|it| &it.transfer);
                 let same = transfers.filter(|it| it.token == asset.token);
                 let units = same.map(|it| it.units).fold(0, u128::saturating_add);
                 let [real, shown] = [decimals, asset.decimals].map(|it| amount::write(units, it));
-                let (symbol, why) = (&asset.symbol, wrong_decimals(&asset, decimals));
+                let symbol = &asset.symbol;
+                let why = token.contradiction(decimals);
                 let message = format!(
                     "this would really pay {real} {symbol}, and not {shown} {symbol}. {why}: correct the book"
                 );
@@ -99,36 +104,22 @@ impl Examined {
     }
 }
 
-fn wrong_decimals(asset: &Denomination, decimals: u32) -> String {
-    format!(
-        "{} has {decimals} decimals on the chain, but {} in this trustee's address book, so its \
-         amounts are read and shown wrongly",
-        asset.symbol, asset.decimals
-    )
-}
-
 impl Assessor {
     /// Names the book's tokens that have other decimals on the chain, if the chain answers. Each
     /// sentence ends with the reason, by which the commands of older releases select it.
     pub(crate) async fn check_decimals(&self, book: &Book) -> Vec<Warning> {
-        let tokens = Vec::from_iter(book.assets().filter(|it| it.token.is_some()));
-        let account = self.rules.get().settlement().account();
-        let Some(account) = account.filter(|_| !tokens.is_empty()) else {
-            return Vec::new();
-        };
-        let asked = Vec::from_iter(tokens.iter().map(|it| Transfer {
-            payee: Address::canonical(&account),
-            token: it.token.clone(),
-            units: 0,
-            memo: String::new(),
-        }));
-        let found = answer_within(INSPECTING_BOOK, self.payments.chain().inspect(&asked)).await;
-        let both = tokens.iter().zip(found.unwrap_or_default());
-        Vec::from_iter(both.filter_map(|(asset, found)| {
-            let why = wrong_decimals(asset, found.decimals.filter(|it| *it != asset.decimals)?);
+        let until = Instant::now() + INSPECTING_BOOK;
+        let all = stream::iter(book.tokens()).map(|token| async move {
+            let answer = timeout_at(until, self.payments.chain().decimals(&token.address)).await;
+            let Ok(Ok(Decimals::Stated(real))) = answer else {
+                return None;
+            };
             let finding = Finding::WrongDecimals;
-            Some(finding.warning(format!("{why} ({finding})")))
-        }))
+            let why = format!("{} ({finding})", token.contradiction(real));
+            (real != token.decimals).then(|| finding.warning(why))
+        });
+        let found: Vec<_> = all.buffered(AT_ONCE).collect().await;
+        found.into_iter().flatten().collect()
     }
 }
 

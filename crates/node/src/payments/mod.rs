@@ -23,6 +23,7 @@ pub(crate) mod prefix;
 mod recent;
 pub(crate) mod review;
 mod screen;
+mod stopped;
 pub(crate) mod sums;
 mod totals;
 mod uses;

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::program::{Desk, Later, Waiting, answer};
 use crate::monitoring::notify::{Message, Webhook};
 use crate::payments::assess::{Purpose, assess};
+use crate::payments::book::ListedToken;
 use crate::payments::facts::Viewer;
 use crate::payments::item::Item;
 use crate::payments::review::rows;
@@ -68,7 +69,8 @@ struct Reply {
 }
 
 impl Callback {
-    pub(super) async fn run(self, desk: Desk) {
+    /// `tokens` are those that the keeper verifies. It starts the callback anew when they change.
+    pub(super) async fn run(self, desk: Desk, tokens: Vec<ListedToken>) {
         let (mut later, mut failures) = (Later::default(), BTreeMap::new());
         let (this, mut tasks, mut open) = (Arc::new(self), JoinSet::new(), BTreeSet::new());
         let mut asked = 0;
@@ -94,6 +96,11 @@ impl Callback {
                     continue;
                 }
             };
+            // The service must not see amounts with decimals that nobody has verified yet.
+            if !due.is_empty() && desk.book.current_or_empty().tokens() != tokens {
+                tokio::time::sleep(EVERY).await;
+                continue;
+            }
             let (mut failed, mut fresh): (VecDeque<_>, VecDeque<_>) = due
                 .into_iter()
                 .zip(payments)

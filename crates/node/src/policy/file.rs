@@ -27,7 +27,7 @@ pub(crate) use self::payees::Adding;
 pub(super) use self::sentences::sentence;
 use super::callback::Callback;
 use super::watcher::Watcher;
-use crate::payments::book::{AddressBook, Book};
+use crate::payments::book::{AddressBook, Book, ListedToken};
 use crate::record::journal::Seen;
 
 /// The list that holds all payees of the address book.
@@ -61,6 +61,10 @@ pub struct Loaded {
     /// The payees that it names, and that have been deleted from the address book.
     pub(super) deleted: BTreeSet<String>,
     pub(super) text: String,
+    /// The tokens with whose decimals its amounts were converted.
+    pub(super) tokens: Vec<ListedToken>,
+    /// The token that each watcher pays, by the watcher's name.
+    pub(super) paid_tokens: BTreeMap<String, Address>,
     pub(super) sentences: DescribePolicyResponse,
     pub(super) adding: Option<Arc<Adding>>,
     /// Its watchers, which are not running.
@@ -68,6 +72,15 @@ pub struct Loaded {
     pub(super) callbacks: Vec<Callback>,
     /// The other files that it names.
     pub(super) files: Vec<PathBuf>,
+}
+
+impl Loaded {
+    /// The decimals with which it was read, by the address of each token.
+    pub fn decimals(&self) -> BTreeMap<String, u32> {
+        let all = self.tokens.iter();
+        all.map(|token| (token.address.to_string(), token.decimals))
+            .collect()
+    }
 }
 
 type Text = Spanned<String>;
@@ -135,6 +148,10 @@ struct Reader<'a> {
     programs: BTreeSet<String>,
     names: BTreeSet<String>,
     known: Vec<Address>,
+    tokens: Vec<ListedToken>,
+    paid_tokens: BTreeMap<String, Address>,
+    /// The tokens that the arguments of the rule that is being read have amounts of.
+    argument_tokens: BTreeSet<Address>,
     files: Vec<PathBuf>,
 }
 
@@ -228,6 +245,9 @@ fn read(text: &str, whole: &Arc<Book>, dir: &Path) -> Read<Loaded> {
         programs: BTreeSet::new(),
         names: BTreeSet::new(),
         known,
+        tokens: book.tokens(),
+        paid_tokens: BTreeMap::new(),
+        argument_tokens: BTreeSet::new(),
         files: Vec::new(),
     };
     for (name, entries) in &file.lists {
@@ -286,6 +306,8 @@ fn read(text: &str, whole: &Arc<Book>, dir: &Path) -> Read<Loaded> {
         policy: Arc::new(policy),
         fingerprint: fingerprint(text),
         known: reader.known,
+        tokens: reader.tokens,
+        paid_tokens: reader.paid_tokens,
         watchers,
         callbacks,
         files: reader.files,

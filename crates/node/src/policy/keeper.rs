@@ -12,7 +12,12 @@
 //! The policy that stays in force still follows the address book. If it cannot be read with the
 //! changed book either, it keeps its old addresses and approves nothing automatically. The
 //! removal of an added payee applies even then.
+//!
+//! Each policy reaches the engine together with the tokens that `decimals` holds.
 
+mod decimals;
+
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
@@ -21,17 +26,21 @@ use std::time::Duration;
 
 use quorate_engine::policy::Verdict;
 use quorate_engine::{Event, Mandate};
+use quorate_protocol::payment::Address;
 use quorate_protocol::wire::PayeeProposal;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 
+use self::decimals::Verifier;
 use super::file::{Loaded, load_with, sentence};
 use super::permit;
 use super::program::Desk;
+use super::watcher::Watcher;
 use crate::config::PolicyFile;
 use crate::payments::book::Book;
 use crate::record::journal::SharedJournal;
 use crate::shared::human::utc;
+use crate::shared::mailbox::Gone;
 
 const EVERY: Duration = Duration::from_millis(500);
 
@@ -56,6 +65,12 @@ pub(crate) struct Keeper {
     read: Stamps,
     programs: JoinSet<()>,
     in_force: Option<InForce>,
+    verifier: Verifier,
+    /// What the engine was last given.
+    given: Mandate,
+    /// The watchers that have not been started, and the token that each watcher pays.
+    waiting: Vec<Watcher>,
+    paid_tokens: BTreeMap<String, Address>,
 }
 
 /// The policy in force, and what it was read from.
@@ -75,6 +90,10 @@ impl Keeper {
         let mut keeper = Self {
             file,
             journal,
+            verifier: Verifier::new(desk.payments.clone()),
+            given: Mandate::default(),
+            waiting: Vec::new(),
+            paid_tokens: BTreeMap::new(),
             desk,
             others: Vec::new(),
             read: Vec::new(),
@@ -82,9 +101,14 @@ impl Keeper {
             in_force: None,
         };
         let (book, loaded) = keeper.load().await;
-        let mandate = keeper.mandate(&loaded);
+        keeper.given = keeper.mandate(&loaded);
         keeper.desk.oversight.read(loaded.as_ref().err());
-        keeper.adopt(loaded.ok().flatten(), &mandate, book);
+        let loaded = loaded.ok().flatten();
+        keeper.note_readmissions(&book, 0).await;
+        keeper.list_tokens(&book, loaded.as_ref()).await;
+        keeper.hold_tokens();
+        let mandate = keeper.given.clone();
+        keeper.adopt(loaded, book);
         let added = keeper.desk.book.added.subscribe();
         tokio::spawn(keeper.run(added));
         mandate
@@ -156,7 +180,65 @@ impl Keeper {
         Mandate {
             policy: policy.map_err(String::clone),
             known: Arc::new(known.into_iter().collect()),
+            held_tokens: Vec::new(),
         }
+    }
+
+    /// Tells the verifier what has been read. A file that cannot be read keeps its earlier tokens.
+    async fn list_tokens(&mut self, book: &CurrentBook, loaded: Option<&Loaded>) {
+        if let Ok(book) = book {
+            self.verifier.of_book = book.tokens();
+        }
+        if let Some(loaded) = loaded {
+            self.verifier.of_policy.clone_from(&loaded.tokens);
+        }
+        self.verifier.await_first_answers().await;
+    }
+
+    /// Puts the held tokens into the mandate. Returns whether they have changed.
+    fn hold_tokens(&mut self) -> bool {
+        let enforces = matches!(&self.given.policy, Ok(Some(policy)) if !policy.only_reports);
+        let held = self.verifier.held(enforces);
+        self.desk.oversight.hold_tokens(&held);
+        std::mem::replace(&mut self.given.held_tokens, held) != self.given.held_tokens
+    }
+
+    /// Gives the engine the same policy again if other tokens are held now.
+    async fn follow_tokens(&mut self) -> Result<(), Gone> {
+        if self.hold_tokens() {
+            let event = Event::Mandate(self.given.clone());
+            self.desk.mailbox.event(event).await?;
+            self.start_watchers();
+        }
+        Ok(())
+    }
+
+    /// A watcher whose token is held does not start, because it would request wrong amounts.
+    fn start_watchers(&mut self) {
+        for watcher in std::mem::take(&mut self.waiting) {
+            let token = self.paid_tokens.get(&watcher.name);
+            let mut all = self.given.held_tokens.iter();
+            if let Some(held) = all.find(|held| Some(&held.address) == token) {
+                let why = Some(held.why.clone());
+                self.desk.oversight.program(&watcher.name, 0, why);
+                self.waiting.push(watcher);
+            } else {
+                self.programs.spawn(watcher.run(self.desk.clone()));
+            }
+        }
+    }
+
+    /// Stores since when the book has the addresses of stopped payees. The log's time counts too, so
+    /// that a slow clock does not make an earlier request look like a later one.
+    async fn note_readmissions(&mut self, book: &CurrentBook, log_ms: u64) {
+        let Ok(book) = book.clone() else { return };
+        let now_ms = self.desk.clock.wall_ms().max(log_ms);
+        let is_listed = move |address: &str| book.name(&Address::canonical(address)).is_some();
+        let noted = self
+            .journal
+            .run(move |journal| journal.note_readmissions(is_listed, now_ms));
+        // Without this record, every request for such an address needs a person.
+        let _ = noted.await;
     }
 
     /// Reads the policy in force again with a changed address book. Returns `None` if nothing changes.
@@ -198,11 +280,12 @@ impl Keeper {
     }
 
     /// Reports what the engine has been given, and starts the programs of a new policy.
-    fn adopt(&mut self, loaded: Option<Loaded>, mandate: &Mandate, book: CurrentBook) {
+    fn adopt(&mut self, loaded: Option<Loaded>, book: CurrentBook) {
+        self.waiting.clear();
         self.desk.oversight.adopted(loaded.as_ref());
         let Some(loaded) = loaded else { return };
         self.in_force = Some(InForce {
-            mandate: mandate.clone(),
+            mandate: self.given.clone(),
             text: loaded.text,
             readable: book.clone(),
             book,
@@ -211,20 +294,24 @@ impl Keeper {
         self.read.truncate(OWN_FILES);
         self.read.extend(self.stamps().into_iter().skip(OWN_FILES));
         if !loaded.policy.only_reports {
-            for watcher in loaded.watchers {
-                self.programs.spawn(watcher.run(self.desk.clone()));
-            }
+            self.waiting = loaded.watchers;
+            self.paid_tokens = loaded.paid_tokens;
+            self.start_watchers();
             for callback in loaded.callbacks {
-                self.programs.spawn(callback.run(self.desk.clone()));
+                let tokens = self.verifier.of_book.clone();
+                self.programs.spawn(callback.run(self.desk.clone(), tokens));
             }
         }
     }
 
-    async fn run(mut self, mut added: watch::Receiver<Vec<PayeeProposal>>) {
+    async fn run(mut self, mut added: watch::Receiver<Vec<PayeeProposal>>) -> Result<(), Gone> {
         let mut seen = self.stamps();
         for look in (0..RETRY_AFTER).cycle() {
             // A change of the added payees applies at once, unless a file has just changed too.
             let is_early = tokio::time::timeout(EVERY, added.changed()).await.is_ok();
+            if self.verifier.poll() {
+                self.follow_tokens().await?;
+            }
             if is_early && std::mem::take(&mut self.read) != seen {
                 continue;
             }
@@ -244,20 +331,26 @@ impl Keeper {
                 None => Some((self.mandate(&loaded), loaded.ok().flatten())),
                 Some(_) => self.follow_book(&book).await,
             };
+            let log_ms = self
+                .desk
+                .mailbox
+                .look(|engine, _| engine.state().time_ms())
+                .await?;
+            self.note_readmissions(&book, log_ms).await;
             if let Some((mandate, loaded)) = next {
                 self.programs.shutdown().await;
-                if self
-                    .desk
-                    .mailbox
-                    .event(Event::Mandate(mandate.clone()))
-                    .await
-                    .is_err()
-                {
-                    return;
-                }
-                self.adopt(loaded, &mandate, book);
+                self.list_tokens(&book, loaded.as_ref()).await;
+                self.given = mandate;
+                self.hold_tokens();
+                let event = Event::Mandate(self.given.clone());
+                self.desk.mailbox.event(event).await?;
+                self.adopt(loaded, book);
+            } else {
+                self.list_tokens(&book, None).await;
+                self.follow_tokens().await?;
             }
             self.desk.oversight.read(error.as_ref());
         }
+        Ok(())
     }
 }

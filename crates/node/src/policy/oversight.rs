@@ -1,14 +1,14 @@
 //! Reports what the policy, its programs and the anomaly signals have found: in log output, metrics,
 //! alerts, `/ready` and the audit record.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use quorate_engine::signals::{PAYMENT_SIGNALS, Patterns};
-use quorate_engine::{Engine, Ruled, Screening};
+use quorate_engine::{Engine, HeldToken, Ruled, Screening};
 use quorate_protocol::wire::board_event::Event;
 use quorate_protocol::wire::{
     BallotState, BoardEntry, DescribePolicyResponse, GetPolicyResponse, HealthFacts, PolicyRuling,
@@ -70,10 +70,16 @@ pub(crate) struct State {
     programs: BTreeMap<String, ProgramState>,
     /// Why each of these watchers may be unable to see a deposit.
     doubts: BTreeMap<String, Vec<String>>,
+    /// What each watcher says about its deposits that wait because of a loss of the journal.
+    held_deposits: BTreeMap<String, Option<String>>,
     /// See [`People::shortage`].
     shortage: Option<String>,
     /// See [`held_by_findings`].
     held: Option<String>,
+    /// Why tokens are held until the operator corrects a file.
+    wrong_decimals: Option<String>,
+    /// Why tokens are held until an endpoint answers.
+    unverified_decimals: Option<String>,
     patterns: Patterns,
     warnings: Vec<(&'static str, String)>,
     /// Whether the pause among the warnings is that of a restore.
@@ -112,6 +118,7 @@ impl Oversight {
         let mut state = self.state.lock();
         state.programs.clear();
         state.doubts.clear();
+        state.held_deposits.clear();
         let Some(Loaded {
             fingerprint,
             policy,
@@ -154,6 +161,20 @@ impl Oversight {
                  a payment by those names any more. Remove them from the policy too",
         quorate_invoice::listed(deleted, 20)
     ));
+    }
+
+    /// Replaces the tokens in which the node approves and votes for nothing.
+    pub(super) fn hold_tokens(&self, all: &[HeldToken]) {
+        let reasons = |awaits_chain: bool| {
+            let chosen = all.iter().filter(|held| held.awaits_chain == awaits_chain);
+            let distinct = BTreeSet::from_iter(chosen.map(|held| held.why.clone()));
+            distinct
+                .into_iter()
+                .reduce(|one, other| format!("{one}; {other}"))
+        };
+        let mut state = self.state.lock();
+        state.wrong_decimals = reasons(false);
+        state.unverified_decimals = reasons(true);
     }
 
     /// What whoever edits the address book must know about the policy.
@@ -216,6 +237,12 @@ impl Oversight {
             .lock()
             .doubts
             .insert(watcher.to_owned(), doubts.collect());
+    }
+
+    /// Sets or clears a watcher's warning about deposits that wait because of a loss.
+    pub(super) fn hold_deposits(&self, watcher: &str, warning: Option<String>) {
+        let mut state = self.state.lock();
+        state.held_deposits.insert(watcher.to_owned(), warning);
     }
 
     /// A watcher has found an event that it cannot request a payment for.
@@ -358,6 +385,8 @@ impl Oversight {
             warnings: state
                 .misfit
                 .iter()
+                .chain(&state.wrong_decimals)
+                .chain(&state.unverified_decimals)
                 .chain(&state.advice)
                 .chain(&state.shortage)
                 .chain(state.doubts.values().flatten())
@@ -372,6 +401,7 @@ impl Oversight {
         let state = self.state.lock();
         facts.paused_by_restore = state.paused_by_restore;
         facts.watcher_stopped = state.watcher_stopped;
+        let deposits = state.held_deposits.values().flatten().next().cloned();
         let doubts = state.doubts.values().flatten().cloned();
         let doubts = doubts.reduce(|one, other| format!("{one}. {other}"));
         state
@@ -379,7 +409,14 @@ impl Oversight {
             .iter()
             .cloned()
             .chain(state.shortage.clone().map(|it| ("passkeys_missing", it)))
+            .chain(
+                state
+                    .unverified_decimals
+                    .clone()
+                    .map(|why| ("decimals_unverified", why)),
+            )
             .chain(state.payees.clone())
+            .chain(deposits.map(|warning| ("deposits_held", warning)))
             .chain(state.held.clone().map(|it| ("approval_held", it)))
             .chain(doubts.map(|it| ("watcher_doubtful", it)))
             .collect()
@@ -423,11 +460,13 @@ impl Oversight {
                 .collect();
             let invalid = (!view.error.is_empty())
                 .then(|| format!("{consequence}, because of an error in {}", view.error));
+            let wrong_decimals = self.state.lock().wrong_decimals.clone();
             let details = [
                 paused.map(|it| it.to_string()),
                 invalid
                     .into_iter()
                     .chain(self.state.lock().misfit.clone())
+                    .chain(wrong_decimals)
                     .reduce(|one, other| format!("{one}; {other}")),
                 (!stopped.is_empty()).then(|| stopped.join(". ")),
             ];

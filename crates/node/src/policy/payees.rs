@@ -28,8 +28,11 @@ use crate::shared::status::{ApiError, shutting_down};
 /// The most pending proposals, so that a forged announcement cannot hide among many.
 const MOST_PENDING: usize = 20;
 
-/// The most proposals that the journal keeps. One response lists them all.
+/// The most proposals that the journal keeps.
 const MOST: usize = 2_000;
+
+/// The most proposals in a list that were stopped before they took effect.
+const MOST_STOPPED_LISTED: usize = 100;
 
 const PAUSED: &str = "No payee can be added while payments are paused.";
 
@@ -94,7 +97,8 @@ impl Payees {
             address = step.address,
             "policy.payee_changed"
         );
-        if it.was_added {
+        // The keeper notes whether the address book has a stopped address.
+        if it.was_added || it.is_stopped() {
             self.desk.book.follow(journal.proposals().map_err(failed)?);
         }
         Ok(())
@@ -119,7 +123,12 @@ impl Payees {
     }
 
     pub(crate) fn list(&self) -> Result<ListPayeeProposalsResponse, ApiError> {
-        let (all, obstacle) = (self.read(Journal::proposals)?, self.obstacle()?);
+        let mut all = self.read(Journal::proposals)?;
+        let mut places = 0..MOST_STOPPED_LISTED;
+        all.retain(|proposal| {
+            proposal.is_pending() || proposal.was_added || places.next().is_some()
+        });
+        let obstacle = self.obstacle()?;
         let (oversight, book) = (&self.desk.oversight, self.desk.book.current());
         let show = |Proposal { mut view, .. }| {
             let address = Address::canonical(&view.address);

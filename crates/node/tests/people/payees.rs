@@ -1,5 +1,7 @@
 //! People add payees, and everything that must stop one does.
 
+mod stopped;
+
 use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
 use quorate_node::offline::backup::{DATABASES, back_up};
 use quorate_protocol::wire::{PayeeProposal, PayeeState};
@@ -428,7 +430,8 @@ async fn a_payee_needs_two_passkeys_an_announcement_and_a_delay_in_which_nothing
         std::fs::copy(copy.join(name), data.join(name)).unwrap();
     }
     let node = hook.node(&mut site.0, "json", later).await;
-    site.reaches(slow, Stopped, "A restore").await;
+    site.reaches(slow, Stopped, "has stopped it").await;
+    site.policy().resume(wire::ResumeRequest {}).await.unwrap();
     site.is_ruled(&first.name, "10", "new").await;
     // A removal applies even if the policy cannot be read with the book.
     site.write("address-book.toml", "payees.blocked = 'dev:clash'");
@@ -439,7 +442,11 @@ async fn a_payee_needs_two_passkeys_an_announcement_and_a_delay_in_which_nothing
     site.write("address-book.toml", "");
     site.listed(|it| it.obstacle.is_empty().then_some(())).await;
     site.is_ruled(&first.address, "10", "").await;
-    fails(site.vouch(ann, &new).await, "PAYEE_EXISTS", "");
+    fails(
+        site.vouch(ann, &new).await,
+        "PAYEE_EXISTS",
+        "operator has removed it",
+    );
 
     if site.0.postgres_url.is_none() {
         let audit = rusqlite::Connection::open(site.0.shared().join("audit.db")).unwrap();

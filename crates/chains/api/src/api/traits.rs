@@ -8,7 +8,8 @@ use quorate_protocol::{TxId, Value};
 
 use super::history::{History, Kept};
 use super::{
-    Block, ChainError, ChainTransaction, Cost, Doubt, Inspection, Ownership, Report, Trial,
+    Block, ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Ownership, Report,
+    Trial,
 };
 
 /// A chain, as one node reaches it. Many tasks may use it at once.
@@ -76,11 +77,17 @@ pub trait Monitor: Sync {
 
     /// Says who must own the paying account from now on.
     fn expect_owners(&self, owners: Ownership);
+
+    /// Drops the deliveries that the client has taken, and ends their sends and repeats.
+    fn recall_sends(&self);
 }
 
 /// Examines payments before anybody approves them.
 #[async_trait]
 pub trait Preview: Sync {
+    /// Reads a token's decimals. A chain that fixes none answers without an endpoint.
+    async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError>;
+
     /// Inspects the payees and tokens of many payments with few requests. The answer is empty if only
     /// a simulation can tell.
     async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError>;
@@ -182,6 +189,14 @@ impl dyn Chain {
         match self.parts().preview {
             Some(preview) => preview.inspect(transfers).await,
             None => Ok(Vec::new()),
+        }
+    }
+
+    /// [`Preview::decimals`]. A local file states none.
+    pub async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError> {
+        match self.parts().preview {
+            Some(preview) => preview.decimals(token).await,
+            None => Ok(Decimals::Unstated),
         }
     }
 

@@ -15,13 +15,13 @@ use quorate_bitcoin_rules::{
 };
 use quorate_chain::history::{History, Kept};
 use quorate_chain::{
-    Block, Books, Chain, ChainError, ChainTransaction, Cost, Doubt, Inspection, Monitor, Ownership,
-    Parts, Preview, Report, Setup, Trouble, TroubleKind,
+    Block, Books, Chain, ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Monitor,
+    Ownership, Parts, Preview, Report, Setup, Trouble, TroubleKind,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Conclusion, Sighting};
 use quorate_protocol::Value;
 use quorate_protocol::attempt::{Attempt, AttemptId, Cause, Ceilings, Plan, Work};
-use quorate_protocol::payment::{Token, Transfer};
+use quorate_protocol::payment::{Address, Token, Transfer};
 use quorate_protocol::sends::Sent;
 use quorate_protocol::wire::ChainOutcome;
 use quorate_signer::AccountKey;
@@ -396,6 +396,9 @@ impl Monitor for Bitcoin {
         self.standing().unknown_spends()
     }
 
+    /// This client keeps no delivery. It sends within the request, which the node ends itself.
+    fn recall_sends(&self) {}
+
     fn expect_owners(&self, owners: Ownership) {
         self.demand(|demand| std::mem::replace(&mut demand.owners, owners) != demand.owners);
     }
@@ -403,6 +406,10 @@ impl Monitor for Bitcoin {
 
 #[async_trait]
 impl Preview for Bitcoin {
+    async fn decimals(&self, _: &Address) -> Result<Decimals, ChainError> {
+        Ok(Decimals::Unstated)
+    }
+
     async fn inspect(&self, _: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
         Ok(Vec::new())
     }

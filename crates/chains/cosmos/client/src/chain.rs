@@ -9,14 +9,14 @@ use quorate_chain::history::{History, Kept};
 use quorate_chain::polled::{FinalBlock, Follower};
 use quorate_chain::rpc::{Pool, RpcError};
 use quorate_chain::{
-    ChainError, ChainTransaction, Cost, Doubt, Inspection, Report, Trouble, TroubleKind,
+    ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Report, Trouble, TroubleKind,
 };
 use quorate_cosmos_rules::{PADDED_BYTES, Payments, Terms, account_trouble, fee_for, next_nonce};
 use quorate_engine::{Delivery, LookHint, Sighting};
 use quorate_invoice::Finding;
 use quorate_protocol::attempt::{Attempt, Cause, Plan, Waiting, Work};
 use quorate_protocol::multisig::has_read_log;
-use quorate_protocol::payment::{Token, Transfer};
+use quorate_protocol::payment::{Address, Token, Transfer};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{Rules, Value};
 use quorate_signer::{AccountKey, SignError};
@@ -65,8 +65,13 @@ impl Follower for Cosmos {
         })
     }
 
+    fn clear_outbox(&self) {
+        self.state.lock().outbox.clear();
+    }
+
     async fn act(&self, work: &Work) -> bool {
-        let has_more_sends = self.send(work).await;
+        let lease = self.pool().recall.lease();
+        let has_more_sends = lease.run(self.send(work)).await.unwrap_or(false);
         let has_more_simulations = self.prepare(work).await;
         has_more_sends || has_more_simulations
     }
@@ -234,6 +239,10 @@ impl Follower for Cosmos {
                 format!("the payment would fail now: {why}"),
             )
         }))
+    }
+
+    async fn decimals(&self, _: &Address) -> Result<Decimals, ChainError> {
+        Ok(Decimals::Unstated)
     }
 
     async fn inspect(

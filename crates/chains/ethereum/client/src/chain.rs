@@ -8,8 +8,8 @@ use quorate_chain::Ownership;
 use quorate_chain::history::{History, Kept};
 use quorate_chain::rpc::NODE_PATIENCE;
 use quorate_chain::{
-    Block, Books, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Doubt, Inspection,
-    Monitor, Parts, Preview, Report, Trial, Trouble, TroubleKind, check_keys,
+    Block, Books, Chain, ChainError, ChainTransaction, ContractAccount, Cost, Decimals, Doubt,
+    Inspection, Monitor, Parts, Preview, Report, Trial, Trouble, TroubleKind, check_keys,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, LookHint, Sighting};
 use quorate_ethereum_rules::SafeRules as _;
@@ -304,6 +304,13 @@ impl Monitor for Ethereum {
         self.outcomes.events().take_unrecorded()
     }
 
+    fn recall_sends(&self) {
+        if let Some(deliverer) = &self.deliverer {
+            deliverer.recall();
+        }
+        self.endpoints.recall.end_leases();
+    }
+
     fn expect_owners(&self, owners: Ownership) {
         self.owners
             .send_if_modified(|known| std::mem::replace(known, owners) != *known);
@@ -326,6 +333,11 @@ impl Monitor for Ethereum {
 
 #[async_trait]
 impl Preview for Ethereum {
+    async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError> {
+        let token = token.as_str().parse().map_err(invalid)?;
+        Ok(self.tokens.decimals(&self.endpoints, token).await?)
+    }
+
     async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
         self.tokens
             .inspect(&self.endpoints, self.safe.chain_id, transfers)

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
-use quorate_chain::{ChainError, Doubt, Inspection};
+use quorate_chain::{ChainError, Decimals, Doubt, Inspection};
 use quorate_ethereum_rules::erc20::STANDARD;
 use quorate_ethereum_rules::network::other_coin;
 use quorate_ethereum_rules::{Call, ChainAddress, Safe, abi};
@@ -47,36 +47,56 @@ pub(super) fn answers_false(call: &Call, returned: &[u8]) -> Option<Doubt> {
 }
 
 impl Tokens {
+    /// Asks the chain, even if the token has stated its decimals before.
+    pub(super) async fn decimals(
+        &self,
+        endpoints: &Endpoints,
+        token: ChainAddress,
+    ) -> Result<Decimals, RpcError> {
+        let call = json!({"to": token.to_lower(), "data": data(&abi::selector("decimals()"))});
+        // ERC-20 does not require this function.
+        let Some(mut returned) = answer(endpoints, call.clone()).await? else {
+            return Ok(Decimals::Unstated);
+        };
+        if returned.is_empty() {
+            if endpoints.code(&token, &json!("latest")).await?.is_empty() {
+                return Ok(Decimals::NoToken);
+            }
+            // The contract may have appeared between the two questions.
+            returned = answer(endpoints, call).await?.unwrap_or_default();
+        }
+        let number = returned.first_chunk().and_then(abi::read_number);
+        let Some(decimals) = number.and_then(|number| u8::try_from(number).ok()) else {
+            return Ok(Decimals::Unstated);
+        };
+        let mut known = self.0.lock();
+        if known.len() < MOST || known.contains_key(&token) {
+            known.insert(token, decimals.into());
+        }
+        Ok(Decimals::Stated(decimals.into()))
+    }
+
     async fn describe(
         &self,
         endpoints: &Endpoints,
         token: ChainAddress,
     ) -> Result<Inspection, RpcError> {
-        let decimals = self.0.lock().get(&token).copied();
-        let mut found = Inspection {
-            decimals,
-            ..Inspection::default()
+        let known = self.0.lock().get(&token).copied();
+        let decimals = match known {
+            Some(decimals) => Decimals::Stated(decimals),
+            None => self.decimals(endpoints, token).await?,
         };
-        if decimals.is_some() {
-            return Ok(found);
-        }
-        let call = json!({"to": token.to_lower(), "data": data(&abi::selector("decimals()"))});
-        // ERC-20 does not require this function.
-        let Some(returned) = answer(endpoints, call).await? else {
-            return Ok(found);
-        };
-        if returned.is_empty() && endpoints.code(&token, &json!("latest")).await?.is_empty() {
-            let why = format!(
-                "the token {token} has no contract on this network, so nothing would be paid. \
-                 Check whether its address belongs to another network"
-            );
-            found.doubt = Some(Doubt::new(Finding::UnpayableToken, why));
-        }
-        let number = returned.first_chunk().and_then(abi::read_number);
-        found.decimals = number.and_then(|it| u8::try_from(it).ok()).map(u32::from);
-        let mut known = self.0.lock();
-        if known.len() < MOST {
-            known.extend(found.decimals.map(|it| (token, it)));
+        let mut found = Inspection::default();
+        match decimals {
+            Decimals::Stated(decimals) => found.decimals = Some(decimals),
+            Decimals::Unstated => {}
+            Decimals::NoToken => {
+                let why = format!(
+                    "the token {token} has no contract on this network, so nothing would be paid. \
+                     Check whether its address belongs to another network"
+                );
+                found.doubt = Some(Doubt::new(Finding::UnpayableToken, why));
+            }
         }
         Ok(found)
     }

@@ -9,13 +9,14 @@ use quorate_chain::history::{History, Kept};
 use quorate_chain::polled::{FinalBlock, Follower};
 use quorate_chain::rpc::{Pool, RpcError};
 use quorate_chain::{
-    ChainError, ChainTransaction, Cost, Doubt, Inspection, Report, Trouble, TroubleKind, Wallet,
+    ChainError, ChainTransaction, Cost, Decimals, Doubt, Inspection, Report, Trouble, TroubleKind,
+    Wallet,
 };
 use quorate_engine::{Delivery, LookHint, Sighting};
 use quorate_invoice::Finding;
 use quorate_protocol::attempt::{Attempt, Plan, Work};
 use quorate_protocol::multisig::has_read_log;
-use quorate_protocol::payment::{Token, Transfer};
+use quorate_protocol::payment::{Address, Token, Transfer};
 use quorate_protocol::wire::Reservation;
 use quorate_protocol::{Rules, Value};
 use quorate_signer::{AccountKey, SignError};
@@ -27,7 +28,7 @@ use crate::follower::{Outgoing, Solana};
 use crate::history::Past;
 use crate::inspect::Payable;
 use crate::preparing::is_wanted;
-use crate::rpc::key_of;
+use crate::rpc::{Commitment, key_of};
 
 const SLOT_SECONDS: f64 = 0.4;
 const FINALITY_SECONDS: f64 = 13.0;
@@ -89,8 +90,13 @@ impl Follower for Solana {
         })
     }
 
+    fn clear_outbox(&self) {
+        self.state.lock().outbox.clear();
+    }
+
     async fn act(&self, work: &Work) -> bool {
-        let has_more_sends = self.send(work).await;
+        let lease = self.pool().recall.lease();
+        let has_more_sends = lease.run(self.send(work)).await.unwrap_or(false);
         let has_more_simulations = self.prepare(work).await;
         // The audit record gets its hashes when no payment needs the endpoints.
         has_more_sends || has_more_simulations || self.name_transactions().await
@@ -258,6 +264,15 @@ impl Follower for Solana {
             )),
             found => found.err(),
         })
+    }
+
+    async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError> {
+        let mint = token.as_str().parse();
+        let mint = mint.map_err(|why: &str| ChainError::Settings(why.into()))?;
+        let [stored] = self.node.these([mint], Commitment::Confirmed).await?;
+        Ok(stored.decimals().map_or(Decimals::NoToken, |decimals| {
+            Decimals::Stated(decimals.into())
+        }))
     }
 
     async fn inspect(

@@ -190,18 +190,24 @@ impl Stored {
         })
     }
 
+    /// The decimals, if this is a token's mint.
+    pub fn decimals(&self) -> Option<u8> {
+        let is_mint = self.is_token(MINT_BYTES, KIND_MINT) && self.data[IS_INITIALIZED_AT] == 1;
+        is_mint.then(|| self.data[DECIMALS_AT])
+    }
+
     /// Reads the mint at an address.
     ///
     /// # Errors
     /// A human-readable reason why its token cannot be paid correctly.
     pub fn mint(&self, address: Pubkey) -> Result<Mint, String> {
-        if !self.is_token(MINT_BYTES, KIND_MINT) || self.data[IS_INITIALIZED_AT] != 1 {
+        let Some(decimals) = self.decimals() else {
             return Err(format!("{address} is not a token's mint on this network"));
-        }
+        };
         let mut mint = Mint {
             address,
             program: self.owner,
-            decimals: self.data[DECIMALS_AT],
+            decimals,
             starts_frozen: false,
         };
         let mut rest = self.data.get(KIND_AT + 1..).unwrap_or_default();

@@ -1,5 +1,6 @@
 //! `quorate policy init` and `apply` write the policy and the address book of an account.
 
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
@@ -9,6 +10,7 @@ use clap::Args;
 use quorate_chains::payment_format;
 use quorate_console::configs;
 use quorate_crypto::file;
+use quorate_invoice::Finding;
 use quorate_node::Config;
 use quorate_node::policy::{Loaded, PolicyError, STARTING_BOOK, load_draft, starting_policy};
 use quorate_protocol::Rules;
@@ -189,6 +191,62 @@ pub(super) fn checked(draft: &Path, config: &Config, rules: &Rules) -> Outcome<(
     Ok((text, loaded))
 }
 
+/// What a running node says against the decimals with which a policy was read. Returns `None` if the
+/// node does not answer, or has other tokens in its address book.
+async fn wrong_decimals(remote: &RemoteArgs, loaded: &Loaded) -> Option<Vec<String>> {
+    if loaded.decimals().is_empty() {
+        return Some(Vec::new());
+    }
+    let client = Client::connect(&remote.target().ok()?).ok()?;
+    let book = client.get_address_book().await.ok()?;
+    let tokens = book
+        .assets
+        .into_iter()
+        .filter(|asset| !asset.token.is_empty());
+    if BTreeMap::from_iter(tokens.map(|asset| (asset.token, asset.decimals))) != loaded.decimals() {
+        return None;
+    }
+    let wrong = book
+        .findings
+        .into_iter()
+        .filter(|finding| finding.reason == Finding::WrongDecimals);
+    let consequence = "The policy permits nothing in that token until you correct the book";
+    Some(
+        wrong
+            .map(|finding| format!("{}. {consequence}", finding.message))
+            .collect(),
+    )
+}
+
+/// Adds the warnings about decimals, if the node of the current context can tell.
+pub(super) async fn check_decimals(
+    account: &AccountArgs,
+    loaded: &mut Loaded,
+    out: Out,
+) -> Outcome {
+    let mut remote = RemoteArgs {
+        nodes: Vec::new(),
+        endpoint: None,
+        context: std::env::var("QUORATE_CONTEXT").ok(),
+        account: account.account.clone(),
+        cluster_id: None,
+        cacert: None,
+        cert: None,
+        key: None,
+        timeout: 5,
+        paired: None,
+    };
+    remote.pair(&mut account.named()?)?;
+    match wrong_decimals(&remote, loaded).await {
+        Some(warnings) => loaded.warnings.extend(warnings),
+        None => out.note(
+            "note: the tokens' decimals were not compared with the chain, because no running node \
+             with these tokens has answered",
+        ),
+    }
+    Ok(())
+}
+
 /// Fails unless the node that a client reaches is the one that has this configuration.
 pub(crate) async fn check_node(client: &Client, config: &Config, rules: &Rules) -> Outcome {
     let data_dir = &config.node.data_dir;
@@ -216,7 +274,7 @@ pub(super) async fn apply(mut args: ApplyArgs, out: Out) -> Outcome {
     let is_guessed = given.is_none();
     let path = configs::select(given.as_deref(), args.remote.account.as_deref())?;
     let (config, rules) = configured(&path)?;
-    let (text, loaded) = checked(&args.file, &config, &rules)?;
+    let (text, mut loaded) = checked(&args.file, &config, &rules)?;
     args.remote.pair(&mut Some(path))?;
     let node = async {
         let client = Client::connect(&args.remote.target()?)?;
@@ -225,7 +283,11 @@ pub(super) async fn apply(mut args: ApplyArgs, out: Out) -> Outcome {
     };
     let node: Outcome<_> = node.await;
     match &node {
-        Ok((client, _)) => check_node(client, &config, &rules).await?,
+        Ok((client, _)) => {
+            check_node(client, &config, &rules).await?;
+            let wrong = wrong_decimals(&args.remote, &loaded).await;
+            loaded.warnings.extend(wrong.unwrap_or_default());
+        }
         // The context may be that of a node on another machine.
         Err(why) if is_guessed => {
             return Err(Failure::usage(why).hint("name the node's configuration with --config"));

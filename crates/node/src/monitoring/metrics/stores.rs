@@ -13,8 +13,8 @@ use quorate_audit::rows::{
 use quorate_audit::seal::Head;
 use quorate_audit::{AuditError, AuditStore, Lineage, Mark, SubmissionCounts};
 use quorate_chain::{
-    Block, Chain, ChainError, ChainTransaction, ContractAccount, Doubt, Inspection, Parts, Preview,
-    Trial,
+    Block, Chain, ChainError, ChainTransaction, ContractAccount, Decimals, Doubt, Inspection,
+    Parts, Preview, Trial,
 };
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery, Written};
 use quorate_log::{Derived, LogStore, MemberStatus, StoreError};
@@ -202,6 +202,10 @@ impl Chain for Timed<dyn Chain> {
 
 #[tonic::async_trait]
 impl Preview for Timed<dyn Chain> {
+    async fn decimals(&self, token: &Address) -> Result<Decimals, ChainError> {
+        self.inner.decimals(token).await
+    }
+
     async fn inspect(&self, transfers: &[Transfer]) -> Result<Vec<Inspection>, ChainError> {
         self.inner.inspect(transfers).await
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use quorate_chain::contracts::{Argument, Label, ParameterKind, Signature};
+use quorate_engine::AmountFunction;
 use quorate_protocol::payment::Address;
 
 use super::Book;
@@ -19,6 +20,27 @@ const OF_TOKENS: [&str; 8] = [
     "increaseAllowance(address,uint256)",
     "decreaseAllowance(address,uint256)",
 ];
+
+/// A token of the address book.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ListedToken {
+    pub(crate) symbol: String,
+    pub(crate) address: Address,
+    pub(crate) decimals: u32,
+    /// The functions that have an argument which is read with those decimals.
+    pub(crate) functions: Vec<AmountFunction>,
+}
+
+impl ListedToken {
+    /// Says that the chain has other decimals.
+    pub(crate) fn contradiction(&self, real: u32) -> String {
+        format!(
+            "{} has {real} decimals on the chain, but {} in this trustee's address book, so its \
+             amounts are read and shown wrongly",
+            self.symbol, self.decimals
+        )
+    }
+}
 
 /// Where a value is among the arguments of a call.
 #[derive(Clone, Copy)]
@@ -77,6 +99,46 @@ impl<'a> Place<'a> {
 }
 
 impl Book {
+    /// Whether a function's one number counts the token that is called.
+    pub(crate) fn counts_callee(function: &Signature) -> bool {
+        OF_TOKENS.contains(&&*function.canonical)
+    }
+
+    /// The book's tokens.
+    pub(crate) fn tokens(&self) -> Vec<ListedToken> {
+        let all = self.assets().filter_map(|asset| {
+            let address = asset.token?;
+            Some(ListedToken {
+                symbol: asset.symbol,
+                decimals: asset.decimals,
+                functions: self.functions_counting(&address),
+                address,
+            })
+        });
+        all.collect()
+    }
+
+    fn functions_counting(&self, token: &Address) -> Vec<AmountFunction> {
+        let mut found = Vec::new();
+        for (contract, (_, functions)) in &self.contracts {
+            let counting = functions
+                .iter()
+                .filter(|function| self.has_unit(&function.labels, token));
+            found.extend(counting.map(|function| AmountFunction {
+                contract: Some(contract.clone()),
+                selector: function.selector,
+            }));
+        }
+        found
+    }
+
+    fn has_unit(&self, labels: &[Label], token: &Address) -> bool {
+        labels.iter().any(|label| {
+            let own = label.unit.as_ref().and_then(|unit| self.asset(unit)?.token);
+            own.as_ref() == Some(token) || self.has_unit(&label.fields, token)
+        })
+    }
+
     /// Records what the book says that the arguments of the functions with one name count.
     pub(super) fn set_units(
         &self,
@@ -125,7 +187,7 @@ impl Book {
                 ),
             },
             (Some(_), _) => return None,
-            (_, [token]) if OF_TOKENS.contains(&&*place.function.canonical) => (listed(token)?, ""),
+            (_, [token]) if Self::counts_callee(place.function) => (listed(token)?, ""),
             _ => (listed(place.namesake()?)?, ", if it counts that token"),
         };
         Some(self.sum(&token, digits.parse().unwrap_or(u128::MAX)) + condition)

@@ -136,6 +136,10 @@ impl Reader<'_> {
         let contract = CONTRACTS
             .address(table.contract.as_ref())
             .or_else(|why| wrong(&table.contract, why))?;
+        let client = self.program("watcher", name)?;
+        if let Some(token) = &asset.token {
+            self.paid_tokens.insert(client.clone(), token.clone());
+        }
         let source = CONTRACTS.watch(Watch {
             ca_path: table.ca_path.as_ref().map(|it| self.path(it)),
             endpoints: self.endpoints(table)?,
@@ -158,7 +162,7 @@ impl Reader<'_> {
             .as_ref()
             .map_or(Ok(30_000), |it| duration_ms(it, 86_400_000))?;
         Ok(Watcher {
-            name: self.program("watcher", name)?,
+            name: client,
             every: Duration::from_millis(every_ms),
             ids: Ids {
                 chain_id: table.chain_id,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_chain::contracts::{ParameterKind, Signature};
 use quorate_chains::CONTRACTS;
+use quorate_engine::AmountFunction;
 use quorate_engine::policy::{
     Argument, Asset, Function, Hold, Kind, Limit, Policy, Rule, Scope, Verdict,
 };
@@ -17,6 +18,7 @@ use toml::Spanned;
 use super::payees::ADDED;
 use super::values::{duration_ms, end_of_day_ms, entries, mask, parameter};
 use super::{Any, BOOK, List, Read, Reader, Text, wrong};
+use crate::payments::book::Book;
 
 /// A name is part of the reason of a decline, which has at most 256 bytes.
 const LONGEST_NAME: usize = 80;
@@ -234,11 +236,12 @@ impl Reader<'_> {
                 .as_ref()
                 .map(|it| self.contract(it))
                 .transpose()?,
-            function: self.function(table)?,
+            function: None,
             signals: table.signals.as_ref().map(signals).transpose()?,
             until_ms: table.until.as_ref().map(end_of_day_ms).transpose()?,
             wider: None,
         };
+        rule.function = self.function(table, &rule)?;
         contradiction(&rule).map_or(Ok(()), |cause| wrong(&table.name, cause))?;
         if !self.restricts {
             return Ok(vec![rule]);
@@ -324,7 +327,7 @@ impl Reader<'_> {
         })
     }
 
-    fn function(&mut self, table: &RuleTable) -> Read<Option<Function>> {
+    fn function(&mut self, table: &RuleTable, rule: &Rule) -> Read<Option<Function>> {
         let Some(text) = &table.function else {
             let first = table.args.keys().next();
             return first.map_or(Ok(None), |name| wrong(name, "args needs a function"));
@@ -332,16 +335,42 @@ impl Reader<'_> {
         let signature = CONTRACTS.function(text.as_ref());
         let signature =
             signature.or_else(|why| wrong(text, format!("the function is not valid: {why}")))?;
-
+        self.argument_tokens.clear();
         let args = table
             .args
             .iter()
             .map(|(name, value)| self.argument(&signature, name, value));
+        let args = args.collect::<Read<_>>()?;
+        self.note_argument_tokens(&signature, rule);
         Ok(Some(Function {
             selector: signature.selector,
             len: signature.len.clone(),
-            args: args.collect::<Read<_>>()?,
+            args,
         }))
+    }
+
+    /// Records that a rule's calls depend on the decimals of the tokens in its arguments.
+    fn note_argument_tokens(&mut self, function: &Signature, rule: &Rule) {
+        let contract = match &rule.scope.asset {
+            Some(Asset::Money(Some(token))) => Some(token),
+            _ => rule.contract.as_ref(),
+        };
+        for token in &mut self.tokens {
+            if !self.argument_tokens.contains(&token.address) {
+                continue;
+            }
+            token.functions.push(AmountFunction {
+                contract: contract.cloned(),
+                selector: function.selector,
+            });
+            if Book::counts_callee(function) && contract != Some(&token.address) {
+                self.warnings.insert(format!(
+                    "the rule {:?} applies an amount of {1} to calls of other tokens, where the same \
+                     number can be a much larger amount. Give the rule contract = {1:?}",
+                    rule.name, token.symbol
+                ));
+            }
+        }
     }
 
     fn argument(

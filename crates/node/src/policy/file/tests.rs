@@ -505,3 +505,53 @@ fn every_condition_is_in_the_sentences() {
     ];
     assert_eq!(Vec::from_iter(all.iter().map(|it| &it.text)), expected);
 }
+
+#[test]
+fn a_held_token_covers_every_call_whose_amount_depends_on_its_decimals() {
+    let rule = |contract: &str, function: &str| {
+        let text = format!(
+            "[[rule]]\nname = 'r'\nresult = 'allow'\n{contract}\nfunction = '{function}'\n\
+             args.amount = {{ max = '5 USDC' }}"
+        );
+        loaded(text).unwrap()
+    };
+    let listed = rule("contract = 'vault'", "stake(uint256 amount)")
+        .tokens
+        .remove(0);
+    let held = quorate_engine::HeldToken {
+        address: listed.address,
+        functions: listed.functions,
+        awaits_chain: false,
+        why: String::new(),
+    };
+    let one = [1; 32];
+    for (call, is_held) in [
+        (
+            call(USDC, "approve(address,uint256)", &[[0; 32], one]),
+            true,
+        ),
+        (call(USDC, "burn(uint256)", &[one]), true),
+        (call(VAULT, "stake(uint256)", &[one]), true),
+        (call(VAULT, "claim(uint256)", &[one]), false),
+        (call(OLD_VAULT, "stake(uint256)", &[one]), false),
+        (ether(ACME, 1), false),
+    ] {
+        let action = Action::from(call);
+        assert_eq!(held.covers(&action), is_held, "{action:?}");
+        let mut batch = Action::plain(quorate_engine::policy::Kind::Call);
+        batch.batch = Some(Box::new(quorate_protocol::payment::Batch {
+            hash: one,
+            gas: 1,
+            calls: vec![ether(ACME, 1).into(), action],
+        }));
+        assert_eq!(held.covers(&batch), is_held, "{batch:?}");
+    }
+    for (contract, warns) in [
+        ("", true),
+        ("contract = 'vault'", true),
+        ("contract = 'USDC'", false),
+    ] {
+        let warnings = rule(contract, "transfer(address to, uint256 amount)").warnings;
+        assert_eq!(warnings.concat().contains("other tokens"), warns);
+    }
+}

@@ -178,7 +178,11 @@ impl Reader<'_> {
             }
             ParameterKind::Number if text.contains(' ') => {
                 let mut word = [0; 32];
-                word[16..].copy_from_slice(&self.amount(value)?.1.to_be_bytes());
+                let (asset, units) = self.amount(value)?;
+                if let Asset::Money(Some(token)) = asset {
+                    self.argument_tokens.insert(token);
+                }
+                word[16..].copy_from_slice(&units.to_be_bytes());
                 Ok(word)
             }
             _ => literal(of, &text, value),

@@ -13,6 +13,9 @@ use crate::policy::file::Adding;
 use crate::record::journal::{Proposal, Seen};
 use crate::shared::status::ApiError;
 
+/// People cannot propose an address that was stopped this often, so that every stop can be shown.
+const MOST_STOPS: usize = 5;
+
 /// Each word is a letter, followed by the Latin, Cyrillic and Greek characters that look like it.
 const ALIKE: &str = "aаα bвьβ cсς dԁđ eеε hнһηħ jјϳ kкκ li1|ıłǀіӏι mмμ nΝп o0øоοσ pрρ qԛ sѕ tтτ uυ vνѵ wԝω xхχ yуүΥγ zζ";
 
@@ -80,6 +83,9 @@ pub(super) fn check(
     book.format.encode(&trial).map_err(bad_address)?;
     (new.address, new.warnings) = (address.to_string(), Vec::new());
 
+    let stops = Vec::from_iter(others.iter().filter(|other| {
+        other.is_stopped() && other.view.address == new.address && other.view.id != new.id
+    }));
     let others = others
         .iter()
         .filter(|it| it.view.id != new.id && (it.is_pending() || it.was_added));
@@ -88,6 +94,16 @@ pub(super) fn check(
         let why = format!("{what}. Only your operator can change a payee or bring one back");
         Err(not_possible("PAYEE_EXISTS", why))
     };
+    if stops.len() >= MOST_STOPS || stops.iter().any(|stop| stop.was_added) {
+        let each = Vec::from_iter(stops.iter().map(|stop| stop.stop_words()));
+        return refuse(format!("this address was {}", each.join(", and ")));
+    }
+    new.warnings.extend(stops.iter().map(|stop| {
+        Finding::FormerAddress.warning(format!(
+            "this address was {}. Find out why before it is added",
+            stop.stop_words()
+        ))
+    }));
     if let Some((name, _)) = taken.iter().find(|it| it.1 == address) {
         return refuse(format!("this address is or was that of {:?}", name.trim()));
     }

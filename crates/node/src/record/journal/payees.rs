@@ -7,9 +7,10 @@ use rusqlite::{Connection, Params, params};
 
 use super::policy::message;
 use super::{Journal, JournalError};
+use crate::shared::human::utc;
 
 /// What version 13 adds. The node has work to do for a proposal that `is_busy`, and `is_kept` ones
-/// are pending or have been in the address book.
+/// are pending or have been in the address book. No proposal is deleted, so that no stop is forgotten.
 pub(super) const V13: &str = "
 CREATE TABLE proposal (key TEXT UNIQUE, value BLOB NOT NULL, is_busy INTEGER, is_kept INTEGER, number INTEGER PRIMARY KEY);
 CREATE TABLE payee_step (key INTEGER PRIMARY KEY, value BLOB NOT NULL);
@@ -34,9 +35,28 @@ pub(crate) struct Proposal {
     /// Whether the notification channel must still be told of its state.
     #[prost(bool, tag = "6")]
     pub(crate) is_untold: bool,
+    /// For a stopped payee, since when the address book has its address all the same.
+    #[prost(uint64, optional, tag = "7")]
+    pub(crate) readmitted_ms: Option<u64>,
 }
 
 impl Proposal {
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.view.state() == PayeeState::Stopped
+    }
+
+    /// Says when it was stopped, and by whom. The reason that a person has typed follows the first
+    /// sentence of the detail. It is left out, because it could falsify an announcement.
+    pub(crate) fn stop_words(&self) -> String {
+        let cause = self.view.detail.split(". ").next().unwrap_or_default();
+        format!(
+            "stopped on {} as the payee {:?} ({})",
+            utc(self.view.since_ms),
+            self.view.name,
+            cause.trim_end_matches('.')
+        )
+    }
+
     pub(crate) fn is_pending(&self) -> bool {
         !matches!(self.view.state(), PayeeState::Added | PayeeState::Stopped)
     }
@@ -89,10 +109,7 @@ fn save(file: &Connection, it: &Proposal, step: Option<PayeeStep>) -> Result<(),
         "INSERT INTO payee_step VALUES (NULL, ?1)",
         [step.encode_to_vec()],
     )?;
-    Ok(file.execute_batch(
-        "DELETE FROM proposal WHERE key IN
-           (SELECT key FROM proposal WHERE NOT is_kept ORDER BY number DESC LIMIT -1 OFFSET 100)",
-    )?)
+    Ok(())
 }
 
 /// Stops all pending proposals. It runs in the transaction that stores the cause, so that no crash
@@ -123,6 +140,29 @@ impl Journal {
     /// The proposals that are pending or untold.
     pub(crate) fn busy_proposals(&self) -> Result<Vec<Proposal>, JournalError> {
         select(&self.connection, "is_busy", [])
+    }
+
+    /// The proposals that were stopped or removed.
+    pub(crate) fn stopped_proposals(&self) -> Result<Vec<Proposal>, JournalError> {
+        let mut all = self.proposals()?;
+        all.retain(Proposal::is_stopped);
+        Ok(all)
+    }
+
+    /// Brings [`Proposal::readmitted_ms`] up to date with the address book.
+    pub(crate) fn note_readmissions(
+        &self,
+        is_listed: impl Fn(&str) -> bool,
+        now_ms: u64,
+    ) -> Result<(), JournalError> {
+        for mut stopped in self.stopped_proposals()? {
+            let is_back = is_listed(&stopped.view.address);
+            if is_back != stopped.readmitted_ms.is_some() {
+                stopped.readmitted_ms = is_back.then_some(now_ms.max(stopped.view.since_ms));
+                save(&self.connection, &stopped, None)?;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn proposal(&self, id: &str) -> Result<Option<Proposal>, JournalError> {
