@@ -53,12 +53,25 @@ fn only_the_reviewed_change_gets_past_a_policy() {
         );
     }
     says(home, 4, "rules change --threshold 1 --yes --abstain");
-    run(home, "pause");
-    has(&says(home, 1, &allow), &["PAUSED", "SUBMITTED"]);
     has(&says(home, 0, "rules diff"), &["nothing is proposed"]);
+    run(home, "pause");
+    let paused = says(home, 1, &allow);
+    let proposed = run(home, "rules diff");
+    let digest = text(&proposed["proposals"][0]["rules"]["digest"]);
+    let let_through = format!("rules let-through {digest}");
+    has(&paused, &["PAUSED", "SUBMITTED", &let_through]);
+    has(
+        &says(home, 2, &format!("{let_through} --let-pay typo")),
+        &["typo"],
+    );
+    has(
+        &says(home, 0, &let_through),
+        &["stays paused", "t goes from 2 to 1"],
+    );
+    has(&says(home, 1, change), &["POLICY_REFUSED"]);
+    // A new pause ends the exception.
+    run(home, "pause");
 
-    let proposed = run(home, "rules propose --threshold 1");
-    let digest = text(&proposed["rules"]["digest"]);
     let vote = format!("vote rules:2:1 --data {digest}");
     let permit = |id: &str, digest: &str, until_ms: u64| {
         std::fs::write(permit::path(&policy), format!("{id} {digest} {until_ms}")).expect("a file");
@@ -88,7 +101,11 @@ fn only_the_reviewed_change_gets_past_a_policy() {
     );
     assert_eq!([&shown[1], &shown[2]], [&shown[0]; 2]);
 
+    run(home, "pause");
+    run(home, &let_through);
+    has(&says(home, 1, "rules vote"), &["POLICY_REFUSED"]);
     has(&says(home, 0, &allow), &["allowed"]);
+    run(home, "resume");
     until_audit_has(
         home,
         "tx_id = 'rules:2:1' AND result = 'allow' AND rule LIKE '--allow for %'",

@@ -15,14 +15,14 @@ use quorate_sim::world::hand::{ByHand, Fate};
 use quorate_testkit::{Cluster, Options, data, tx};
 
 /// No deliverer pays what the chain asks, until `mine`.
-fn four() -> ByHand {
+pub(crate) fn four() -> ByHand {
     let options = Options::default().ethereum().times(60_000, 100, 1_000);
     let mut world = ByHand::new(Cluster::with(4, 3, options));
     world.act(Act::Fee { attempt: 1 });
     world
 }
 
-fn mine(world: &mut ByHand) {
+pub(crate) fn mine(world: &mut ByHand) {
     world.act(Act::Fee { attempt: 0 });
 }
 
@@ -32,7 +32,7 @@ fn pay_by_hand(world: &mut ByHand, id: &TxId) {
     world.owners_send(|safe| safe.payment(&reservation, &[]));
 }
 
-fn payment() -> Value {
+pub(crate) fn payment() -> Value {
     let call = Call {
         to: ChainAddress([7; 20]),
         amount: Amount(5),
@@ -191,13 +191,13 @@ fn earlier_and_signed_later_payments_are_related_and_resuming_forgets_the_choice
         give_up: vec![ids[give_up].clone()],
         let_pay: vec![ids[let_pay].clone()],
     };
-    // The key signs only one act of a command, so the first command must count for nothing, and
-    // its repetition must need only the other act.
+    // The key signs only one act of a command, so the command must count for nothing yet, and
+    // the next try must need only the other act.
     let mut asked = 0;
     world.meddle(move |_, effect| {
         let is_act = signs(effect, Domain::Act);
         asked += u32::from(is_act);
-        Fate::Fails(1).when(is_act && matches!(asked, 2 | 4))
+        Fate::Fails(1).when(is_act && matches!(asked, 2 | 3 | 5))
     });
     let acts = |world: &ByHand| {
         let peer = world.engine(1);
@@ -207,7 +207,7 @@ fn earlier_and_signed_later_payments_are_related_and_resuming_forgets_the_choice
         })
     };
     world.operate(0, choose(2, 0));
-    world.run(1_000);
+    world.run(500);
     assert_eq!(acts(&world), [0, 0]);
     for (act, first) in [
         (choose(2, 0), LetPay),

@@ -95,6 +95,8 @@ async fn only_this_nodes_operators_may() {
         refused(other.give_up(request).await, wrong.0, wrong.1);
         let request = quorate_protocol::wire::ResolveRelatedRequest::default();
         refused(other.resolve_related(request).await, wrong.0, wrong.1);
+        let request = quorate_protocol::wire::LetRulesThroughRequest::default();
+        refused(other.let_rules_through(request).await, wrong.0, wrong.1);
         let request = SendRequest {
             node_id: node_id(),
             data: b"x".to_vec(),

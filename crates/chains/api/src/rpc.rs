@@ -33,6 +33,7 @@ pub use self::server::{REPEATS_MS, Server};
 use self::throttle::Budget;
 use crate::api::history::Kept;
 use crate::api::{ChainError, Trouble, TroubleKind};
+use crate::recall::Recall;
 
 /// How long a command waits for an endpoint that answers nothing but a rate limit.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -66,6 +67,8 @@ pub struct Dialect {
 
 /// The endpoints of one network, in the order of preference.
 pub struct Pool {
+    /// Ends the sends that a client makes in the background.
+    pub recall: Recall,
     dialect: Dialect,
     http: Http,
     members: Vec<Member>,
@@ -91,6 +94,7 @@ impl Pool {
         }
         let http = Http::trusting(ca, "chain.ca_path or --rpc-ca-path", PATIENCE);
         Ok(Self {
+            recall: Recall::default(),
             dialect,
             http: http.map_err(ChainError::Settings)?,
             members: all.iter().cloned().map(Member::new).collect(),

@@ -41,9 +41,10 @@ with the same nonce. Whichever of the two reaches the chain first takes effect, 
 may still be made until the ballot is FAILED.
 
 Related payments are those that come before it or share its transaction. The cancellation can
-make them arrive sooner, so a paused node signs for them only after your choice. Later payments
-that are already signed are listed too, because they are sent even during a pause.
+make them arrive sooner, so a paused node signs and sends them only after your choice. Later
+payments that are already signed are listed too, because anybody with the signatures can send them.
 
+A node that cannot publish your request now keeps it, says so, and publishes it later.
 It is safe to repeat the command. You cannot withdraw the request.";
 
 fn advice_for_old_node(account: Option<&str>) -> String {
@@ -67,7 +68,7 @@ pub(crate) struct GiveUpArgs {
     #[arg(long, value_name = "CHOICE")]
     related: Option<Related>,
 
-    /// Give these related payments up too
+    /// Give these SUBMITTED payments up too, whether or not they are related
     #[arg(long, value_name = "TX,...", value_delimiter = ',')]
     also: Vec<String>,
 
@@ -143,7 +144,7 @@ async fn resolve(args: &GiveUpArgs, target: &Target) -> Outcome<ResolveRelatedRe
     Ok(listed)
 }
 
-fn show_related<'a>(out: Out, all: impl Iterator<Item = &'a RelatedPayment>) {
+pub(super) fn show_related<'a>(out: Out, all: impl Iterator<Item = &'a RelatedPayment>) {
     let rows = BTreeMap::from_iter(all.map(|it| ((it.nonce, it.choice), it)));
     let mut table = out.table(&["related", "payment", "relation", "your choice"]);
     for it in rows.values() {
@@ -272,6 +273,9 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         out.note(format!("warning: the node {name} must be upgraded to list related payments. If there are any, they can hold the cancellation up, and the cancellation can make them arrive sooner"));
     }
     if is_said {
+        if !args.also.is_empty() {
+            out.line(format!("your request also covers {}", args.also.join(", ")));
+        }
         out.line(format!(
             "the payment may still be made until {tx_id} is FAILED. Follow it with {}",
             command!(on account, "quorate watch {} --until-final", tx_id)

@@ -4,6 +4,7 @@
 mod change;
 mod history;
 pub(super) mod init;
+mod let_through;
 mod members;
 mod review;
 mod start;
@@ -61,6 +62,7 @@ enum RulesCommand {
     Change(members::ChangeArgs),
     Diff(change::DiffArgs),
     Vote(change::VoteArgs),
+    LetThrough(let_through::LetThroughArgs),
     Export(history::ExportArgs),
 }
 
@@ -112,7 +114,9 @@ impl RulesArgs {
             RulesCommand::Init(_)
             | RulesCommand::Accept(_)
             | RulesCommand::Show(ShowArgs { file: Some(_), .. }) => Scope::NoAccount,
-            RulesCommand::Propose(_) | RulesCommand::Vote(_) => Scope::OneAccount,
+            RulesCommand::Propose(_) | RulesCommand::Vote(_) | RulesCommand::LetThrough(_) => {
+                Scope::OneAccount
+            }
             RulesCommand::Show(_)
             | RulesCommand::Diff(_)
             | RulesCommand::Export(_)
@@ -129,6 +133,7 @@ pub(crate) async fn run(args: RulesArgs, out: Out) -> Outcome {
         RulesCommand::Change(args) => Box::pin(members::run(args, out)).await,
         RulesCommand::Diff(args) => change::diff(args, out).await,
         RulesCommand::Vote(args) => change::vote(args, out).await,
+        RulesCommand::LetThrough(args) => let_through::run(args, out).await,
         RulesCommand::Export(args) => history::export(args, out).await,
         RulesCommand::Show(args) => {
             let Some(file) = &args.file else {

@@ -71,7 +71,7 @@ fn a_pause_holds_up_no_cancellation_once_each_operator_has_chosen() {
         [r#""wanted" true true"#, r#""doubtful" false true"#]
     );
     let mistyped = alice.try_run("give-up wrong --also doubtful,typo");
-    has(&mistyped.stderr, &["typo", "Nothing was signed"]);
+    has(&mistyped.stderr, &["typo", "Nothing was given up"]);
     assert!(
         !alice
             .run("status wrong")

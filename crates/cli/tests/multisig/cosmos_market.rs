@@ -89,7 +89,7 @@ impl Market {
         self.all_run("pause");
         self.set_price("0.1");
         self.lose_sends(false);
-        self.alice().until_ready_says("insufficient fee");
+        self.alice().until("status wanted", "has paused");
         self.all_run("give-up unwanted");
         self.alice().until("status unwanted", "--let-pay");
         assert_eq!(self.paid(), before);

@@ -82,7 +82,9 @@ pub(crate) struct Local {
     pub(crate) looking: Option<(Ticket, u64)>,
     /// The acts that give the payment up, by signer.
     pub(crate) give_ups: LiteMap<NodeId, OperatorAct>,
-    /// This node's own act, which does not count until the other acts of its command are signed.
+    /// This node's own act is being signed.
+    pub(crate) signing_give_up: bool,
+    /// This node's own act, which does not count until its other give-ups are signed too.
     pub(crate) unsent_give_up: Option<Box<OperatorAct>>,
     pub(crate) handover: Handover,
     /// When it is evaluated again, on the monotonic clock: its [`super::Timer`] rings then.

@@ -1,17 +1,76 @@
 //! The trustee's emergency stop, and what it lets through.
+//!
+//! | a paused node still | for |
+//! |---|---|
+//! | signs and sends | cancellations |
+//! | signs the decision | a ballot whose nonce is used, because that pays nothing |
+//! | sends, and signs rivals of complete attempts | payments that its operator has chosen with a give-up |
+//! | votes, decides, signs and sends | the change of the rules that its operator has let through |
+//! | decides, signs and sends | payments that its operator has let through with that change |
+//!
+//! The operator's choices are not durable. Forgetting them only withholds more, and the status of
+//! the ballot then asks for them again.
+
+use std::collections::BTreeMap;
 
 use quorate_protocol::advice::Command;
+use quorate_protocol::attempt::{Attempt, Work};
+use quorate_protocol::ballot::Ballot;
+use quorate_protocol::proof::rules_value;
 use quorate_protocol::wire::Paused;
-use quorate_protocol::{command, reasons};
+use quorate_protocol::{RulesDigest, TxId, Value, command, reasons};
 
 use super::Engine;
 use super::gate::Deed;
 use crate::api::{Now, Record, Reject};
 
+/// How far a pause lets a payment go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Pass {
+    /// The node may hurry a payment that the chain could make anyway, but makes no other possible.
+    IfSigned,
+    /// The node treats the payment as if there were no pause.
+    Full,
+}
+
+/// What the operator has let through the current pause.
+#[derive(Default)]
+pub(crate) struct Passes {
+    change: Option<RulesDigest>,
+    payments: BTreeMap<TxId, Pass>,
+}
+
+impl Passes {
+    /// Lets a payment pass. A wider pass stays.
+    pub(crate) fn grant(&mut self, tx_id: TxId, pass: Pass) {
+        let known = self.payments.entry(tx_id).or_insert(pass);
+        *known = pass.max(*known);
+    }
+
+    fn is_change(&self, tx_id: &TxId, value: &Value) -> bool {
+        tx_id.is_rules()
+            && self
+                .change
+                .is_some_and(|digest| rules_value(digest) == *value)
+    }
+
+    pub(crate) fn of(&self, ballot: &Ballot) -> Option<Pass> {
+        match &ballot.value {
+            Some(value) if self.is_change(&ballot.tx_id, value) => Some(Pass::Full),
+            _ => self.payments.get(&ballot.tx_id).copied(),
+        }
+    }
+}
+
 impl Engine {
     /// The client that has paused a restored trustee. No TLS certificate can have this name.
     /// Journals store the name, so it must not change.
     pub const RESTORER: &str = "`quorate restore`";
+
+    /// Whether a pause only follows from a restore or a lost disk.
+    pub fn is_routine_pause(pause: &Paused) -> bool {
+        pause.client == Self::RESTORER || pause.client == Self::LOST_DISK
+    }
 
     /// The pause, if the trustee is paused.
     pub fn paused(&self) -> Option<&Paused> {
@@ -40,29 +99,173 @@ impl Engine {
     /// Says who has paused the trustee, and how the pause ends.
     pub fn pause_refusal(&self) -> Option<Reject> {
         let client = &self.paused()?.client;
+        let exception = match self.passes.change {
+            Some(digest) => format!(". An operator has let the rules {digest} through"),
+            None => String::new(),
+        };
         Some(Reject::Policy {
             reason: reasons::PAUSED,
             why: format!(
                 "{client} has paused this trustee, so it approves, votes for and decides \
-                 nothing until an operator runs {}",
+                 nothing until an operator runs {}{exception}",
                 self.resume_command()
             ),
         })
     }
 
     /// The pause's part of [`Engine::permit`].
-    pub(super) fn pause_bars(&self, _deed: Deed<'_>) -> Option<Reject> {
+    pub(super) fn pause_bars(&self, deed: Deed<'_>) -> Option<Reject> {
+        let client = &self.paused()?.client;
+        if self.passes_pause(deed) {
+            return None;
+        }
+        if let Deed::Vote(tx_id, _) = deed
+            && let Some(command) = self.let_through_command(tx_id)
+        {
+            return Some(Reject::Policy {
+                reason: reasons::PAUSED,
+                why: format!(
+                    "{client} has paused this trustee, so it has not voted for {tx_id}. Resuming \
+                     would release all SUBMITTED payments. If you want this change, run {command} \
+                     as an operator instead, and then repeat the vote"
+                ),
+            });
+        }
         self.pause_refusal()
+    }
+
+    fn passes_pause(&self, deed: Deed<'_>) -> bool {
+        match deed {
+            Deed::Approve(..) => false,
+            Deed::Vote(tx_id, value) => self.passes.is_change(tx_id, value),
+            Deed::Decide(ballot) => {
+                self.is_spent(ballot) || self.passes.of(ballot) == Some(Pass::Full)
+            }
+            Deed::Deliver(ballot) => ballot.given_up || self.passes.of(ballot).is_some(),
+            Deed::SignAttempt(attempt) => attempt
+                .served_nonces()
+                .all(|nonce| self.passes_for_signing(attempt, nonce)),
+            Deed::SendAttempt(attempt) => attempt.served_nonces().all(|nonce| {
+                self.ballot_at(nonce).is_some_and(|ballot| {
+                    // A cancellation can wait behind a signed merge, which pays nobody.
+                    self.passes.of(ballot).is_some() || (ballot.given_up && !attempt.pays(nonce))
+                })
+            }),
+        }
+    }
+
+    fn passes_for_signing(&self, attempt: &Attempt, nonce: u64) -> bool {
+        match self.pass_at(nonce) {
+            Some(Pass::Full) => true,
+            Some(Pass::IfSigned) => attempt.pays(nonce) && self.has_paying_rival(attempt, nonce),
+            None => false,
+        }
+    }
+
+    /// The ballot that has reserved a nonce.
+    pub(crate) fn ballot_at(&self, nonce: u64) -> Option<&Ballot> {
+        self.state.ballot(self.state.reserved_for(nonce)?)
+    }
+
+    fn pass_at(&self, nonce: u64) -> Option<Pass> {
+        self.passes.of(self.ballot_at(nonce)?)
+    }
+
+    /// Tells a planner what the gate will let pass, so that it drafts transactions that can pass.
+    pub(crate) fn describe_pause(&self, work: &mut Work) {
+        if self.paused().is_none() {
+            return;
+        }
+        let passing = |least: Pass| {
+            let nonces = work.items.keys().copied();
+            nonces
+                .filter(|nonce| self.pass_at(*nonce) >= Some(least))
+                .collect()
+        };
+        work.let_through = passing(Pass::Full);
+        work.pause = Some(passing(Pass::IfSigned));
+    }
+
+    /// The command that lets a ballot through, if that ballot changes the rules and the command works.
+    pub(crate) fn let_through_command(&self, tx_id: &TxId) -> Option<Command> {
+        if self.is_paused_by_restore() {
+            return None;
+        }
+        let digest = self.state.proposal(tx_id)?.rules.digest().to_string();
+        Some(command!(on self.account_name(), "quorate rules let-through {}", digest))
+    }
+
+    /// Lets one proposed change of the rules through this pause, and some of the payments before it.
+    pub(crate) fn let_through(
+        &mut self,
+        now: Now,
+        digest: RulesDigest,
+        let_pay: &[TxId],
+    ) -> Result<(), Reject> {
+        let invalid = |detail| Reject::Invalid {
+            field: "digest",
+            detail,
+        };
+        let Some(refusal) = self.pause_refusal() else {
+            let detail = "this trustee is not paused, so it can vote for the change as usual";
+            return Err(invalid(detail.to_owned()));
+        };
+        if self.is_paused_by_restore() {
+            return Err(refusal);
+        }
+        if !self
+            .state
+            .proposals()
+            .any(|(_, proposal)| proposal.rules.digest() == digest)
+        {
+            return Err(invalid(format!(
+                "this node knows no proposed rules with the digest {digest}, so nothing was let \
+                 through. List the proposals with `quorate rules diff`"
+            )));
+        }
+        self.check_let_pay(let_pay, &self.payments_before_change())?;
+        if self.passes.change.is_some_and(|earlier| earlier != digest) {
+            self.passes.payments.retain(|_, pass| *pass != Pass::Full);
+            self.recall_sends();
+            self.hold_back_votes();
+        }
+        self.passes.change = Some(digest);
+        for tx_id in let_pay {
+            self.passes.grant(tx_id.clone(), Pass::Full);
+        }
+        self.reconsider(now);
+        Ok(())
+    }
+
+    /// Ends the pass of a ballot, because the operator no longer wants it.
+    pub(crate) fn revoke_pass(&mut self, tx_id: &TxId) {
+        if self
+            .state
+            .ballot(tx_id)
+            .and_then(|ballot| self.passes.of(ballot))
+            .is_none()
+        {
+            return;
+        }
+        if self.passes.payments.remove(tx_id).is_none() {
+            self.passes.change = None;
+        }
+        self.recall_sends();
     }
 
     /// Begins or ends a pause. A pause also drops the approvals, because they may have come from
     /// the stolen certificate that is the reason for it.
     pub(crate) fn set_paused(&mut self, now: Now, paused: Option<Paused>) {
         // Whoever pauses again may know more than the operator who has let a payment be paid.
-        self.attempts.let_pay.clear();
-        // The first reason stays, so that a thief cannot overwrite it. But a restore's pause gives
-        // way, because operators end it as a matter of routine.
-        let is_routine = self.is_paused_by_restore();
+        let passes = std::mem::take(&mut self.passes);
+        let had_passes = passes.change.is_some() || !passes.payments.is_empty();
+        if paused.is_some() && (self.paused().is_none() || had_passes) {
+            self.recall_sends();
+            self.hold_back_votes();
+        }
+        // The first reason stays, so that a thief cannot overwrite it. But the pause after a restore
+        // or a lost disk gives way, because operators end it as a matter of routine.
+        let is_routine = self.paused().is_some_and(Self::is_routine_pause);
         if paused.is_some() == self.paused().is_some() && !is_routine {
             return;
         }

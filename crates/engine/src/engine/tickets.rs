@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::segment::Head;
+use quorate_protocol::wire::{self, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
 
+use super::Engine;
 use super::settlement::attempts::Step;
 use super::settlement::delivery::Handed;
-use crate::api::{StreamId, Ticket};
+use crate::api::{Now, StreamId, Ticket};
 
 /// The purpose of a pending request.
 #[derive(Clone, Debug)]
@@ -25,8 +27,7 @@ pub(crate) enum Pending {
         Option<std::sync::Arc<quorate_protocol::wire::Attachment>>,
     ),
     SignAct,
-    /// The payment, and all payments that the same command gives up.
-    SignGiveUp(TxId, std::sync::Arc<[TxId]>),
+    SignGiveUp(TxId),
     SignProposal(Vec<u8>),
     SignMove,
     SignBoot,
@@ -83,7 +84,92 @@ impl Tickets {
             .retain(|_, asked| !matches!(asked.what, Pending::FirstHead));
     }
 
+    /// Ignores the answers to all deliveries that are under way.
+    pub(crate) fn cancel_deliveries(&mut self) {
+        self.open.retain(|_, asked| {
+            !matches!(
+                asked.what,
+                Pending::Handover(..) | Pending::Attempt(Step::Send(..))
+            )
+        });
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.open.len()
+    }
+}
+
+impl Engine {
+    /// A signature came, or did not.
+    pub(crate) fn signed(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        result: Result<SignedStatement, String>,
+    ) {
+        let Some(asked) = self.tickets.redeem(ticket) else {
+            return;
+        };
+        match asked.what {
+            Pending::SignVote(tx_id, statement) => {
+                self.vote_signed(now, &tx_id, statement, result);
+            }
+            Pending::SignOutcome(tx_id, statement) => {
+                self.outcome_signed(now, &tx_id, statement, result);
+            }
+            Pending::SignObservation(tx_id, statement) => {
+                self.observation_signed(now, &tx_id, statement, result);
+            }
+            Pending::SignAccusation(accused, statement) => {
+                self.accusation_signed(now, &accused, statement, result);
+            }
+            Pending::SignReport => {
+                if let Ok(report) = result {
+                    self.report_signed(now, report);
+                }
+            }
+            Pending::SignRequest(tx_id, attachment) => {
+                self.request_signed(now, tx_id, attachment.as_deref(), result);
+            }
+            Pending::Attempt(step) => {
+                if let Ok(signed) = result {
+                    self.attempt_signed(now, step, signed);
+                }
+            }
+            Pending::SignAct => {
+                if let Some(act) = self.own_act(result) {
+                    self.publish_acts(now, vec![act]);
+                }
+            }
+            Pending::SignGiveUp(tx_id) => self.give_up_signed(now, &tx_id, result),
+            Pending::SignMove => {
+                if let Ok(act) = result {
+                    self.writer
+                        .backlog
+                        .put(now, wire::log_message::Said::Move(act));
+                }
+            }
+            Pending::SignProposal(document) => {
+                if let Ok(act) = result {
+                    self.proposal_signed(now, document, act);
+                }
+            }
+            Pending::SignBoot => {
+                if let Ok(boot) = result {
+                    self.boot_signed(now, boot);
+                }
+            }
+            Pending::SignHello(stream) => {
+                if let Ok(hello) = result {
+                    self.hello_signed(now, stream, hello);
+                }
+            }
+            Pending::SignAddress => self.address_signed(now, result),
+            Pending::SignHead => self.head_signed(now, result),
+            Pending::SignBatch(head, time_ms, messages) => {
+                self.batch_signed(now, (head, time_ms, messages), result);
+            }
+            _ => {}
+        }
     }
 }

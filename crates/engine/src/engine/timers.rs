@@ -22,6 +22,7 @@ pub(crate) enum Timer {
     Attempts,
     Admission,
     Spread,
+    GiveUps,
     Transaction(TxId),
 }
 
@@ -99,6 +100,7 @@ impl Engine {
                 Timer::Requests => self.pursue_requests(now),
                 Timer::Attempts => self.ask_for_plan(now),
                 Timer::Spread => self.spread_the_rest(now),
+                Timer::GiveUps => self.pursue_give_ups(now),
                 Timer::Mesh => self.tick_mesh(now),
                 Timer::Transaction(tx_id) => {
                     if let Some(local) = self.locals.get_mut(&tx_id) {

@@ -2,7 +2,7 @@
 
 use quorate_engine::Engine;
 use quorate_protocol::TxId;
-use quorate_protocol::attempt::Exclusion;
+use quorate_protocol::attempt::{Cause, Exclusion};
 use quorate_protocol::ballot::{self, is_final};
 use quorate_protocol::wire::{self, Ballot};
 
@@ -48,12 +48,26 @@ pub(crate) fn ballot_of(engine: &Engine, tx_id: &TxId, waits: Option<&Waits>) ->
         .view(tx_id)
         .or_else(|| state.view_of_any_age(tx_id))?;
     if let Some(ballot) = state.ballot(tx_id) {
-        let planned = wait_of(engine, ballot).map(|(_, detail)| detail);
+        let mut planned = wait_of(engine, ballot);
+        let mut paused = engine.pause_wait(ballot, waits.map_or(0, Waits::next_nonce));
+        if matches!(planned, Some((Cause::Pause, _))) && paused.is_some() {
+            // Only the plan knows whether a payment before a cancellation can still be executed.
+            match ballot.given_up {
+                true => paused = None,
+                false => planned = None,
+            }
+        }
+        let planned = planned.map(|(_, detail)| detail);
+        let unpublished = engine.owes_give_up(ballot).then(|| {
+            "this trustee has given it up, but its node has not published that yet".to_owned()
+        });
         for wait in waits
             .and_then(|it| it.of(ballot, state))
             .filter(|it| planned.as_ref().is_none_or(|all| !all.contains(it)))
             .into_iter()
             .chain(planned)
+            .chain(paused)
+            .chain(unpublished)
             .chain(asked_to_cancel(engine, ballot))
             .chain(after_giving_up(engine, ballot))
         {

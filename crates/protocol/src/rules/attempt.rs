@@ -112,6 +112,12 @@ impl Attempt {
         self.draft.nonces.contains(&nonce) && !self.cancelled.contains(&nonce)
     }
 
+    /// The nonces whose payments it advances. A merge covers no nonce, and serves the next one.
+    pub fn served_nonces(&self) -> impl Iterator<Item = u64> {
+        let Range { start, end } = self.draft.nonces;
+        (start..end.max(start.saturating_add(1))).filter(|nonce| !self.cancelled.contains(nonce))
+    }
+
     /// Whether it cancels at least one nonce, and pays none.
     pub fn only_cancels(&self) -> bool {
         !self.cancelled.is_empty() && !self.draft.nonces.clone().any(|it| self.pays(it))
@@ -181,6 +187,8 @@ pub struct Work {
     pub submits: bool,
     /// While this trustee has paused, the nonces that its operator lets be paid. The engine sets this.
     pub pause: Option<BTreeSet<u64>>,
+    /// Those of these nonces for which the node also signs a first attempt. The engine sets this.
+    pub let_through: BTreeSet<u64>,
     /// What counts towards this node's daily ceiling. The engine sets this.
     pub daily_fees: DailyFees,
 }
@@ -222,8 +230,25 @@ impl Work {
             absent: Vec::new(),
             submits: true,
             pause: None,
+            let_through: BTreeSet::new(),
             daily_fees: DailyFees::default(),
         }
+    }
+
+    /// Whether this trustee's pause holds up the payment with this nonce.
+    pub fn holds(&self, nonce: u64) -> bool {
+        self.pause
+            .as_ref()
+            .is_some_and(|allowed| !allowed.contains(&nonce))
+            && self
+                .items
+                .get(&nonce)
+                .is_some_and(|item| item.task != Task::Cancel)
+    }
+
+    /// Whether the engine will not send an attempt, because of this trustee's pause.
+    pub fn withholds(&self, attempt: &Attempt) -> bool {
+        self.pause.is_some() && attempt.served_nonces().any(|nonce| self.holds(nonce))
     }
 
     /// Whether an attempt pays something that was given up after it was accepted.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::attempt::{AttemptId, Cause};
+use super::attempt::{AttemptId, Cause, Work};
 
 /// The best answer of any endpoint to one send. A refusal comes with the endpoint's words.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +32,8 @@ struct Record {
     at: u64,
     /// See [`Sends::held_for`].
     held_for: u64,
+    /// A pause has withheld the attempt since the last answer.
+    is_interrupted: bool,
 }
 
 /// The answers for each attempt. The caller chooses the unit of time, such as blocks.
@@ -45,17 +47,39 @@ impl Sends {
             last,
             at,
             held_for: 0,
+            is_interrupted: false,
         };
         // Only an unbroken stay in a mempool counts, so that an outage never raises a fee.
         if let Some(before) = self.0.get(&id)
             && before.last.is_in_mempool()
             && record.last.is_in_mempool()
         {
-            record.held_for = before.held_for + at.saturating_sub(before.at);
+            record.held_for = before.held_for;
+            if !before.is_interrupted {
+                record.held_for += at.saturating_sub(before.at);
+            }
             // An endpoint's height can go back, and the same blocks must not count twice.
             record.at = at.max(before.at);
         }
         self.0.insert(id, record);
+    }
+
+    /// Takes note of the attempts that a pause withholds. Their refusals are no longer current, and the
+    /// length of the pause says nothing about their fees.
+    pub fn follow_pause(&mut self, work: &Work) {
+        for attempt in work
+            .attempts
+            .iter()
+            .filter(|attempt| work.withholds(attempt))
+        {
+            let id = attempt.built.id;
+            if let Some(mut record) = self.0.remove(&id)
+                && record.last.is_in_mempool()
+            {
+                record.is_interrupted = true;
+                self.0.insert(id, record);
+            }
+        }
     }
 
     /// Forgets the attempts that no longer matter.

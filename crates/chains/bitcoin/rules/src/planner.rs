@@ -84,7 +84,9 @@ fn sharing<'a>(work: &'a Work, first: u64, rivals: &[Rival<'_>]) -> SharedItems<
         Some(allowed) => all
             .iter()
             .take_while(|ready| {
-                ready.cancels || (allowed.contains(&ready.nonce) && ready.is_signed)
+                ready.cancels
+                    || work.let_through.contains(&ready.nonce)
+                    || (allowed.contains(&ready.nonce) && ready.is_signed)
             })
             .count()
             .max(1),
@@ -104,6 +106,18 @@ fn sharing<'a>(work: &'a Work, first: u64, rivals: &[Rival<'_>]) -> SharedItems<
             .take_while(|ready| ready.cancels || ready.is_signed)
             .count(),
     }
+}
+
+/// Whether a rival has a cancellation that could go now, but is not sent because of a later payment that
+/// the pause holds up. That cancellation needs a transaction without the payment.
+fn strands_cancellation(work: &Work, rival: &Rival<'_>) -> bool {
+    let attempt = rival.attempt;
+    let mut free = attempt
+        .draft
+        .nonces
+        .clone()
+        .take_while(|nonce| !work.holds(*nonce));
+    !rival.is_outdated && work.withholds(attempt) && free.any(|nonce| !attempt.pays(nonce))
 }
 
 impl Planner {
@@ -143,6 +157,7 @@ impl Planner {
                 .flatten()
                 .any(|rival| rival.attempt.built.id == *id)
         });
+        self.sends.follow_pause(work);
         let trail = view.trail(work, &work.rules);
         if let Some(trail) = trail {
             let is_final = |coin: &Coin| view.depth(coin.mined.height) >= needed.into();
@@ -156,7 +171,9 @@ impl Planner {
         // After a deep reorganisation, there can be slots of earlier epochs.
         for (slot, mut rivals) in open {
             rivals.sort_by_key(|rival| rival.fee);
-            let bid = Bid::among(&rivals, &self.sends, terms);
+            let mut relevant = rivals.clone();
+            relevant.retain(|rival| !strands_cancellation(work, rival));
+            let bid = Bid::among(&relevant, &self.sends, terms);
             let earlier_waits = plan.waits.len();
             if let Some(trail) = trail
                 && trail.slot() == slot
@@ -315,9 +332,7 @@ impl Planner {
                 );
                 plan.propose.push(draft);
                 // A wait for this trustee's own pause shows no disagreement, so it earns no leniency.
-                let is_held = work.pause.as_ref().is_some_and(|allowed| {
-                    first.task != Task::Cancel && !allowed.contains(&trail.nonce)
-                });
+                let is_held = work.holds(trail.nonce);
                 self.proposing = (!is_held).then_some(Proposing { slot, since_ms });
             }
         }

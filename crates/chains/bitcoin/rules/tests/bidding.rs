@@ -199,3 +199,30 @@ fn neither_a_liar_nor_the_daily_ceiling_keeps_a_cancellation_out() {
     assert!(!rig.would_sign(draft(0..2, &[(coin(0), BTC)], 4_500)));
     assert_eq!(rig.send().cancelled, [1, 3].into());
 }
+
+#[test]
+fn a_pause_is_no_evidence_for_a_higher_fee() {
+    for is_paused in [true, false] {
+        let (mut rig, _) = signed();
+        rig.run(1, |_| Sent::Held);
+        rig.pause = is_paused.then(Default::default);
+        rig.plan();
+        rig.view.height += 50;
+        rig.pause = None;
+        let id = rig.plan().send[0];
+        rig.planner.sent(id, Sent::Held, rig.view.height);
+        assert_eq!(rig.plan().propose.is_empty(), is_paused);
+    }
+}
+
+#[test]
+fn a_cancellation_leaves_a_transaction_that_the_pause_withholds() {
+    let mut rig = Rig::new(BTC);
+    rig.pay(1_000);
+    rig.pay(1_000);
+    rig.give_up(0);
+    rig.complete(draft(0..2, &[(coin(0), BTC)], 5_000));
+    assert_eq!(rig.plan().propose, []);
+    rig.pause = Some([].into());
+    assert_eq!(rig.plan().propose[0].nonces, 0..1);
+}

@@ -33,7 +33,7 @@ pub(crate) struct Rig {
     pub(crate) waited_ms: u64,
     pub(crate) submits: bool,
     pub(crate) pause: Option<BTreeSet<u64>>,
-    planner: Planner,
+    pub(crate) planner: Planner,
 }
 
 pub(crate) fn draft(nonces: Range<u64>, inputs: &[(OutPoint, u64)], fee: u64) -> Draft {

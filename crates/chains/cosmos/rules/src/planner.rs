@@ -76,6 +76,18 @@ struct HandoverFloor {
     balances: Amounts,
 }
 
+impl HandoverFloor {
+    /// The part of the floor that the account still holds. An issuer can take tokens away, and no
+    /// handover could then reach the whole floor.
+    fn within(&self, current: &Amounts) -> Amounts {
+        let mut least = self.balances.clone();
+        for (denom, units) in &mut least {
+            *units = current.get(denom).copied().unwrap_or(0).min(*units);
+        }
+        least
+    }
+}
+
 /// Makes plans.
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
@@ -155,6 +167,8 @@ impl Planner {
         let mut all = vec![format.denom(None).to_owned()];
         for (_, item) in window(work, view) {
             match Order::read(&item.payload) {
+                // The ballot may have been given up because its token's balance cannot be read.
+                _ if item.task == Task::Cancel => {}
                 Some(Order::Pay { value, .. }) => {
                     all.extend(
                         format
@@ -230,6 +244,7 @@ impl Planner {
         let detail = "its sequence is used, and it waits until t trustees have read the result";
         plan.wait(0..next.unwrap_or(0), Cause::Finality, detail.into());
         self.evidence.follow(next, view.height, terms.price);
+        self.evidence.sends.follow_pause(work);
         self.refusal = None;
 
         let mut funds = Funds::new(work, &view.balances);
@@ -366,8 +381,11 @@ impl Planner {
                         balances: view.balances.clone(),
                     });
                 }
-                let floor = self.floor.as_ref().map(|floor| &floor.balances);
-                let status = next.sign(plan, rivals, floor);
+                let floor = self
+                    .floor
+                    .as_ref()
+                    .map(|floor| floor.within(&view.balances));
+                let status = next.sign(plan, rivals, floor.as_ref());
                 if kept.is_some() {
                     return Ok(None);
                 }

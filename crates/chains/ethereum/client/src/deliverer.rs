@@ -4,6 +4,7 @@
 
 mod books;
 mod queue;
+mod report;
 pub(super) mod terms;
 
 use std::time::{Duration, Instant};
@@ -14,8 +15,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use self::books::Books;
-use self::queue::{Gap, Next, Queue, Refused, UnderWay};
-use self::terms::{PaymentCost, Terms, low};
+use self::queue::{Next, Queue, UnderWay};
+use self::terms::{PaymentCost, Terms};
 use super::Head;
 use super::courier::Bundle;
 use super::encoding::quantity;
@@ -37,9 +38,16 @@ const FRESH: Duration = LONGEST_QUICK.saturating_add(Duration::from_secs(2));
 /// About how many bytes the transaction of one payment has, for the forecast of L1 fees.
 const PAYMENT_LEN: usize = 1_200;
 
+/// What the engine wants from the deliverer.
+enum Order {
+    Deliver(Delivery),
+    /// Send none of the earlier deliveries, unless it is ordered again.
+    Recall,
+}
+
 /// Delivers until it is dropped.
 pub(super) struct Deliverer {
-    approvals: mpsc::UnboundedSender<Delivery>,
+    approvals: mpsc::UnboundedSender<Order>,
     status: watch::Receiver<Status>,
     /// The task ends when this is dropped.
     _task: JoinSet<()>,
@@ -66,7 +74,7 @@ impl Deliverer {
             books: Books::default(),
             looked: None,
             is_done: false,
-            has_cancellation: false,
+            is_overtaken: false,
             short: None,
             most_payments: usize::MAX,
             prices: None,
@@ -84,16 +92,16 @@ impl Deliverer {
                         Ok(()) => shown = Instant::now(),
                         Err(_) => return,
                     },
-                    approval = worker.inbox.recv() => match approval {
-                        Some(approval) => worker.has_cancellation |= worker.queue.take(approval),
+                    order = worker.inbox.recv() => match order {
+                        Some(order) => worker.take(order),
                         None => return,
                     },
                     // The last turn took a cancellation from the inbox, and has not sent it.
-                    () = std::future::ready(()), if worker.has_cancellation => {}
+                    () = std::future::ready(()), if worker.is_overtaken => {}
                 }
                 worker.take_approvals();
                 // A cancellation cannot wait for the next block, which would make the payment.
-                if std::mem::take(&mut worker.has_cancellation) {
+                if std::mem::take(&mut worker.is_overtaken) {
                     worker.is_done = false;
                 }
                 let head = *heads.borrow_and_update();
@@ -115,7 +123,12 @@ impl Deliverer {
     /// counts, and the same one again is harmless.
     pub(super) fn deliver(&self, approval: Delivery) {
         // The task only ends with this value.
-        let _ = self.approvals.send(approval);
+        let _ = self.approvals.send(Order::Deliver(approval));
+    }
+
+    /// Takes all approvals back.
+    pub(super) fn recall(&self) {
+        let _ = self.approvals.send(Order::Recall);
     }
 
     /// The wallet, once it has been read.
@@ -154,15 +167,15 @@ struct Holdup {
 
 struct Worker {
     terms: Terms,
-    inbox: mpsc::UnboundedReceiver<Delivery>,
+    inbox: mpsc::UnboundedReceiver<Order>,
     queue: Queue,
     books: Books,
     /// The head at which the wallet was last read.
     looked: Option<Head>,
     /// Nothing more can be done at that head.
     is_done: bool,
-    /// A payment in hand was cancelled since the last turn began.
-    has_cancellation: bool,
+    /// A payment in hand was cancelled or recalled since the last turn began.
+    is_overtaken: bool,
     /// Set if the last transaction left some of its payments out.
     short: Option<Shortfall>,
     /// The most payments in one bundle. A refusal halves it, because size may be the cause.
@@ -177,8 +190,18 @@ struct Worker {
 impl Worker {
     /// Takes the approvals that have arrived.
     fn take_approvals(&mut self) {
-        while let Ok(approval) = self.inbox.try_recv() {
-            self.has_cancellation |= self.queue.take(approval);
+        while let Ok(order) = self.inbox.try_recv() {
+            self.take(order);
+        }
+    }
+
+    fn take(&mut self, order: Order) {
+        match order {
+            Order::Deliver(approval) => self.is_overtaken |= self.queue.take(approval),
+            Order::Recall => {
+                self.queue.recall();
+                self.is_overtaken = true;
+            }
         }
     }
 
@@ -294,9 +317,13 @@ impl Worker {
         )
     }
 
-    /// Sends the same bytes again, unless they make a payment that has been given up meanwhile.
+    /// Sends the same bytes again, unless they make a payment that was given up or recalled.
     async fn repeat(&mut self, head: &Head) {
+        let lease = self.terms.wallet.endpoints.recall.lease();
         self.take_approvals();
+        if self.queue.carries_recalled() {
+            return;
+        }
         let Some(sent) = self
             .queue
             .under_way()
@@ -305,7 +332,9 @@ impl Worker {
         else {
             return;
         };
-        let answer = self.terms.wallet.send(&sent.signed.raw).await;
+        let Some(answer) = lease.run(self.terms.wallet.send(&sent.signed.raw)).await else {
+            return;
+        };
         // Manual: No endpoint knew the transaction with a bundle any more, so the node sent the
         // same bytes again.
         tracing::info!(nonce = sent.nonce, ?answer, "chain.bundle_repeated");
@@ -340,14 +369,20 @@ impl Worker {
                 "payments wait, because the wallet cannot sign: {why}"
             ))
         })?;
-        // Simulating and signing take time, in which a payment may have been given up.
+        // Simulating and signing take time, in which a payment may have been given up or recalled.
+        let lease = self.terms.wallet.endpoints.recall.lease();
         self.take_approvals();
-        if self.has_cancellation {
+        if self.is_overtaken {
             return Ok(());
         }
         let from = head.nonce;
         let until = from + bundle.len() as u64;
-        let answer = self.terms.wallet.send(&signed.raw).await;
+        let answer = lease.run(self.terms.wallet.send(&signed.raw)).await;
+        let answer = answer.unwrap_or_else(|| {
+            Err(RpcError::Unavailable(
+                "a pause has interrupted the send".into(),
+            ))
+        });
         let nonce = wallet.nonce;
         let hash = hex::encode(signed.hash);
         match &answer {
@@ -483,92 +518,6 @@ impl Worker {
             gas,
             fees,
         }))
-    }
-
-    /// Publishes what an operator should see to.
-    fn report(&self, head: &Head) {
-        let mut troubles = Vec::new();
-        // What passes by itself within one step is not worth telling.
-        let waits = self.waits(head);
-        let held = match &self.held {
-            Some(held) if waits && held.since < head.step => Some(&held.trouble),
-            _ => None,
-        };
-        troubles.extend(held.cloned());
-        if waits
-            && let Some(Refused { kind, words, times }) = self.queue.refused()
-            && *times > 1
-        {
-            let mut detail = format!(
-                "the endpoint has not taken this node's last {times} transactions: {words}. The \
-                 node keeps trying, and other nodes deliver in their turn"
-            );
-            // The pool of endpoints gives the remedy for an endpoint that does not answer.
-            if *kind != Refusal::Unanswered {
-                detail += &format!(". {}", kind.advice());
-            }
-            troubles.push(refused(detail));
-        }
-        if let Some(fees) = self.queue.lingering(head)
-            && waits
-            && held.is_none()
-        {
-            troubles.push(blocked(format!(
-                "the endpoint has accepted this node's transaction with a tip of {}, but no block \
-                 includes it. The endpoint may not pass transactions on, so switch to another one. \
-                 The transaction may still be executed",
-                words(fees.tip)
-            )));
-        }
-        if let Some(Gap { nonce, since }) = self.queue.gap()
-            && head.step.saturating_sub(since) >= queue::PATIENCE
-        {
-            let t = self.terms.threshold();
-            troubles.push(blocked(format!(
-                "{} approved payments wait for the payment with nonce {nonce}, which {t} trustees \
-                 have not approved yet. They continue when {t} of the trustees' nodes run, or \
-                 when {t} operators cancel that payment with {}. {}",
-                self.queue.waiting(head),
-                self.terms.give_up_command(),
-                self.terms.repair_advice()
-            )));
-        }
-        if let Some(futile) = self.queue.futile(head)
-            && held.is_none()
-        {
-            troubles.push(blocked(format!(
-                "this node's last transaction did not move the account's nonce {}, although it \
-                 succeeded in the endpoint's simulation. The node tries again in {} blocks or \
-                 more, with more gas. If this recurs, switch to another endpoint",
-                head.nonce,
-                futile.until.saturating_sub(head.step)
-            )));
-        } else if let Some(Shortfall { carried, executed }) = self.short
-            && executed > 0
-            && waits
-        {
-            troubles.push(blocked(format!(
-                "the endpoint's estimate was too low, so the last transaction had gas for only \
-                 {executed} of its {carried} payments. The next transaction gets more gas"
-            )));
-        }
-        let is_empty = held.is_some_and(|trouble| trouble.kind == TroubleKind::WalletLow);
-        if !is_empty {
-            troubles.extend(self.wallet.as_ref().and_then(low));
-        }
-        if let Some(nonce) = self.books.unexpected(head) {
-            let detail = format!(
-                "something else sends from the wallet {}: this node did not send the transaction \
-                 with nonce {nonce}. Give each node its own wallet",
-                self.terms.wallet.address()
-            );
-            troubles.push(Trouble::new(TroubleKind::WalletShared, detail));
-        }
-        self.says.send_replace(Status {
-            head: Some(*head),
-            wallet: self.wallet.clone(),
-            troubles,
-        });
     }
 }
 

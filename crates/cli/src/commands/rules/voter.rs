@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_console::configs;
 use quorate_node::policy::permit;
-use quorate_protocol::{RulesDigest, TxId, Value, command};
+use quorate_protocol::{RulesDigest, TxId, Value};
 use quorate_wire::v1::request_item::What;
 use quorate_wire::v1::submit_request::Vote;
 use quorate_wire::v1::{
@@ -93,31 +93,19 @@ impl Voter {
         voter
     }
 
-    /// Fails if the vote would be refused. Returns the file of the permit, if the vote needs one.
+    /// Fails if the policy would refuse the vote. Returns the file of the permit, if the vote needs one.
     pub(super) async fn check(
         &self,
         allow: bool,
         config: Option<&Path>,
     ) -> Outcome<Option<PathBuf>> {
         let client = Client::connect(&self.target)?;
-        // The oldest nodes have neither a policy nor a pause.
+        // The oldest nodes have no policy.
         let state = client
             .get_policy(GetPolicyRequest {})
             .await
             .unwrap_or_default();
         let refused = |reason, why: String| Failure::named(reason, why).ending(Exit::Failed);
-        if let Some(it) = &state.paused {
-            let why = format!(
-                "{} has paused this trustee, so it votes for no change",
-                it.client
-            );
-            return Err(refused("PAUSED", why).hint(format!(
-                "an operator can end the pause with {}. The node then signs all \
-                 SUBMITTED payments, and its policy can approve open requests. So first decline \
-                 the unwanted requests, and have t trustees give up the unwanted payments",
-                command!(on client.account(), "quorate resume")
-            )));
-        }
         if state.mode() == PolicyMode::Unusable || !state.error.is_empty() && self.refusal.is_some()
         {
             let why = format!("the policy must be fixed first: {}", state.error);

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_protocol::TxId;
 use quorate_protocol::attempt::{
     Attempt, AttemptId, Cause, Ceilings, DailyFees, Draft, Exclusion, Plan, Waiting,
 };
@@ -17,7 +16,8 @@ use quorate_protocol::wire::SignedStatement;
 use quorate_protocol::wire::log_message::Said;
 
 use super::observer::ANSWER_MS;
-use crate::api::{ChainAnswer, ChainAsk, Delivery, Effect, Now};
+use crate::api::{ChainAnswer, ChainAsk, Delivery, Effect, Now, Reject};
+use crate::engine::gate::Deed;
 use crate::engine::{Engine, Pending, Timer};
 
 /// The time between two plans while ballots wait.
@@ -104,8 +104,6 @@ pub(crate) struct Attempts {
     number: u64,
     /// The last starting point that the endpoint has shown.
     start: Option<String>,
-    /// The payments that the operator lets be paid during the pause, by their nonces.
-    pub(crate) let_pay: BTreeMap<u64, TxId>,
     ceilings: Ceilings,
     waits: Vec<Waiting>,
     /// The last step that has failed, and why.
@@ -113,6 +111,13 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
+    /// Makes every send due again.
+    pub(super) fn forget_sends(&mut self) {
+        self.taken.retain(|step, _| !matches!(step, Step::Send(..)));
+        self.failure
+            .take_if(|failed| matches!(failed.step, Step::Send(..)));
+    }
+
     /// Returns false if the step is still under way, or needs no repetition.
     fn begin(&mut self, now: Now, step: Step) -> bool {
         let is_due = match self.taken.get(&step) {
@@ -177,9 +182,6 @@ impl Engine {
             PLAN_MS
         };
         self.timers.wake_at(Timer::Attempts, now.mono_ms + pause_ms);
-        self.attempts
-            .let_pay
-            .retain(|nonce, _| work.items.contains_key(nonce));
         let ready = &mut self.attempts.ready;
         ready.retain(|nonce, _| work.items.contains_key(nonce));
         for (nonce, item) in work.items.iter_mut().filter(|(_, item)| item.is_ready) {
@@ -194,12 +196,7 @@ impl Engine {
                     .cloned(),
             );
             work.submits = self.config.submits;
-            let allowed = work
-                .items
-                .keys()
-                .copied()
-                .filter(|nonce| self.lets_pay(*nonce));
-            work.pause = self.paused().is_some().then(|| allowed.collect());
+            self.describe_pause(&mut work);
             if !work.items.is_empty() {
                 work.daily_fees = self.daily_fees(now, None);
             }
@@ -252,6 +249,17 @@ impl Engine {
             _ => return,
         };
         self.writer.backlog.put(now, said);
+    }
+
+    /// Drops the signatures that still wait for the replicated log. The next plan repeats those that
+    /// the gate permits.
+    pub(super) fn hold_back_attempt_signatures(&mut self) {
+        self.writer.backlog.keep(0, |message| {
+            !matches!(message.said, Some(Said::AttemptSignature(_)))
+        });
+        self.attempts
+            .taken
+            .retain(|step, _| !matches!(step, Step::Sign(_)));
     }
 
     fn follow_plan(&mut self, now: Now, plan: Plan) {
@@ -308,8 +316,7 @@ impl Engine {
     }
 
     fn may_sign(&self, now: Now, id: &AttemptId) -> bool {
-        self.signing_stopped(now).is_none()
-            && self.state.awaits_signature(id, &self.config.node_id)
+        self.state.awaits_signature(id, &self.config.node_id)
             && self.state.attempt(id).is_some_and(|attempt| {
                 // Otherwise the chain could execute an attempt that the surviving branch lacks.
                 let is_held = attempt.segment <= self.committed();
@@ -319,10 +326,13 @@ impl Engine {
 
     /// Why this trustee would not sign an attempt whose parameters are right.
     fn objection(&self, now: Now, attempt: &Attempt) -> Option<Objection> {
-        if self.paused().is_some() && !self.pause_allows(attempt) {
-            return Some(Objection {
-                cause: Cause::Pause,
-                detail: self.pause_advice(attempt),
+        if let Err(bar) = self.permit(Deed::SignAttempt(attempt)) {
+            return Some(match bar {
+                Reject::Unavailable { why, .. } => Objection {
+                    cause: Cause::Signatures,
+                    detail: why,
+                },
+                _ => self.pause_objection(attempt),
             });
         }
         if attempt.is_handover
@@ -338,6 +348,14 @@ impl Engine {
             cause: Cause::Fee,
             detail: exceeded.into(),
         })
+    }
+
+    fn pause_objection(&self, attempt: &Attempt) -> Objection {
+        let first = attempt.draft.nonces.start;
+        Objection {
+            cause: Cause::Pause,
+            detail: self.pause_advice(first, self.has_paying_rival(attempt, first)),
+        }
     }
 
     /// Which of this trustee's ceilings an attempt would exceed.
@@ -462,7 +480,6 @@ impl Engine {
             .iter()
             .any(|rival| rival.by == *own && now.wall_ms < rival.time_ms + OWN_RIVAL_MS);
         let is_due = now.mono_ms >= since + patience
-            && self.signing_stopped(now).is_none()
             && self.state.attempt(&attempt.built.id).is_none()
             && self.state.has_room_for(&attempt, now.wall_ms)
             && !has_fresh_proposal
@@ -487,6 +504,9 @@ impl Engine {
         let Some(attempt) = self.state.attempt(&id) else {
             return;
         };
+        if !self.may(Deed::SendAttempt(attempt)) {
+            return;
+        }
         let step = Step::Send(id, occasion);
         // A handover moves all the money, so its destination is checked even if others have signed.
         let is_unverified = attempt.is_handover

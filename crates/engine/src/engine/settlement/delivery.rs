@@ -9,6 +9,7 @@ use quorate_protocol::wire::BallotState;
 
 use super::observer::ANSWER_MS;
 use crate::api::{Alert, ChainAnswer, ChainAsk, Effect, Now, Ticket};
+use crate::engine::gate::Deed;
 use crate::engine::{Engine, Pending};
 
 /// The first and the longest pause after a delivery has failed, in milliseconds.
@@ -81,6 +82,7 @@ impl Engine {
         if !goes_on || !is_approved || ballot.state != BallotState::Submitted {
             return None;
         }
+        self.permit(Deed::Deliver(ballot)).ok()?;
         let handed = Handed::of(ballot)?;
         let turn = u64::from(settlement.is_immediate()) * self.turn();
         let patience = turn * self.stagger_ms().max(TURN_MS) + turn.min(1) * self.slack_ms();
@@ -99,6 +101,23 @@ impl Engine {
         let again = now.mono_ms + ANSWER_MS;
         self.locals.get_mut(tx_id)?.handover.asked = Some((ticket, again));
         Some(again)
+    }
+
+    /// Takes back all that the chain's client still has to send. Each delivery then has to pass the
+    /// gate again.
+    pub(crate) fn recall_sends(&mut self) {
+        self.out.push(Effect::RecallSends);
+        self.tickets.cancel_deliveries();
+        self.attempts.forget_sends();
+        self.hold_back_attempt_signatures();
+        self.locals.change_each(|local| {
+            local.handover = Handover {
+                reserved_at: local.handover.reserved_at,
+                attempts: local.handover.attempts,
+                ..Handover::default()
+            };
+        });
+        self.touched.extend(self.locals.keys().cloned());
     }
 
     /// The revision up to which the audit store must have come to hold the row of a nonce.

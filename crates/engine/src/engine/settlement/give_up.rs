@@ -1,98 +1,191 @@
 //! Signs and collects the acts with which operators give a payment up.
 //!
-//! The acts of one command count together or not at all. Otherwise the first cancellation could
-//! release a later payment whose act is still being signed.
+//! A give-up is a stop. It takes effect in the journal, and the node signs and publishes its act
+//! whenever that act is missing, so also after a restart and for a new nonce. Missing acts are
+//! published together. Otherwise the first cancellation could release a later payment whose act is
+//! still being signed.
 
-use std::sync::Arc;
-
-use quorate_protocol::ballot::Ballot;
+use quorate_protocol::ballot::{Ballot, is_final};
 use quorate_protocol::statement::{OperatorActBody, Signed, parse};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{BallotState, OperatorActKind, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
 
-use crate::api::{Now, Reject};
+use crate::api::{Now, Record, Reject};
 use crate::engine::peers::mesh::Worth;
-use crate::engine::{Engine, Pending};
+use crate::engine::votes::outcomes::RETRY_MS;
+use crate::engine::{Engine, Pending, Timer};
+
+/// The nonce of a ballot that can still be given up.
+fn cancellable_nonce(ballot: &Ballot) -> Option<u64> {
+    let nonce = ballot.reservation.as_ref()?.nonce;
+    let is_open = ballot.state == BallotState::Submitted && !ballot.given_up;
+    (is_open && ballot.rules.settlement().has_cancellations()).then_some(nonce)
+}
 
 impl Engine {
-    /// Signs this operator's acts to give up these submissions. A repeated command keeps the acts
-    /// that are signed but not sent, so that even a slow signer gets through a long list.
+    /// Whether the node may lack recent ballots, and may be unable to tell its peers of a give-up.
+    pub fn is_out_of_touch(&self, now: Now) -> bool {
+        let is_alone = self.state.rules().threshold() > 1 && self.connected().next().is_none();
+        is_alone || self.cannot_publish(now)
+    }
+
+    /// Whether the operator can give this ballot up. A node that is out of touch cannot know that the
+    /// ballot has no nonce, so it keeps the give-up until the ballot gets one.
+    pub fn takes_give_up(&self, now: Now, tx_id: &TxId) -> bool {
+        let is_submitted = self.state.ballot(tx_id).is_some_and(|ballot| {
+            ballot.state == BallotState::Submitted && ballot.reservation.is_some()
+        });
+        self.state.rules().settlement().has_cancellations()
+            && (is_submitted || self.is_out_of_touch(now) && !self.has_ended_on_chain(tx_id))
+    }
+
+    fn has_ended_on_chain(&self, tx_id: &TxId) -> bool {
+        let ballot = self.state.observable(tx_id);
+        ballot.is_some_and(|ballot| is_final(ballot.state) && ballot.reservation.is_some())
+    }
+
+    /// Makes the operator's give-ups durable, and publishes them if the node can.
     pub(crate) fn operator_give_up(&mut self, now: Now, command: &[TxId]) -> Result<(), Reject> {
-        self.check_live()?;
-        let mut open = Vec::new();
         for tx_id in command {
-            if let Some((ballot, nonce)) = self.cancellable(tx_id) {
-                open.push((tx_id, nonce, ballot.rules.clone()));
-            } else if self.state.ballot(tx_id).is_none_or(|it| !it.given_up) {
+            // Other trustees may have cancelled a payment since it was listed.
+            let is_done = self
+                .state
+                .ballot(tx_id)
+                .is_some_and(|ballot| ballot.given_up);
+            if !is_done && !self.takes_give_up(now, tx_id) {
                 return Err(Reject::Invalid {
                     field: "tx_id",
                     detail: format!(
-                        "{tx_id} has no transaction that waits for the chain, so it cannot be cancelled"
+                        "{tx_id} has no transaction that waits for the chain, so it cannot be \
+                         cancelled. Nothing was given up"
                     ),
                 });
             }
         }
-        let all = Arc::<[TxId]>::from(command);
-        for (tx_id, nonce, rules) in open {
-            self.attempts.let_pay.remove(&nonce);
-            if self.has_unsent_give_up(tx_id, nonce) {
-                continue;
-            }
-            let body = OperatorActBody {
-                kind: OperatorActKind::GiveUp,
-                subject: tx_id.to_string(),
-                pardoned: Vec::new(),
-                time_ms: now.wall_ms,
-                nonce,
-            };
-            let pending = Pending::SignGiveUp(tx_id.clone(), all.clone());
-            self.sign(now, |_| pending, &rules, &body);
+        for tx_id in command {
+            self.revoke_pass(tx_id);
+            self.keep_give_up(tx_id, true);
         }
-        self.publish_give_ups(now, command);
+        self.pursue_give_ups(now);
         Ok(())
     }
 
-    /// A ballot with its nonce, if it can still be given up.
-    fn cancellable(&self, tx_id: &TxId) -> Option<(&Ballot, u64)> {
-        let ballot = self.state.ballot(tx_id)?;
-        let nonce = ballot.reservation.as_ref()?.nonce;
-        let is_open = ballot.state == BallotState::Submitted && !ballot.given_up;
-        (is_open && ballot.rules.settlement().has_cancellations()).then_some((ballot, nonce))
+    fn keep_give_up(&mut self, tx_id: &TxId, stands: bool) {
+        let kept = &mut self.gate.kept.give_ups;
+        let is_news = match stands {
+            true => kept.insert(tx_id.clone()),
+            false => kept.remove(tx_id),
+        };
+        if is_news {
+            let tx_id = tx_id.clone();
+            self.persist(Record::GiveUp { tx_id, stands });
+        }
     }
 
-    fn has_unsent_give_up(&self, tx_id: &TxId, nonce: u64) -> bool {
+    /// Whether the journal has a give-up for this ballot. A node that was out of touch may have kept
+    /// it under the id of an earlier try.
+    fn keeps_give_up(&self, ballot: &Ballot) -> bool {
+        let kept = &self.gate.kept.give_ups;
+        if kept.is_empty() || ballot.tx_id == ballot.tx_id.user_id() {
+            return kept.contains(&ballot.tx_id);
+        }
+        let tries = self.state.ballots_of(&ballot.tx_id.user_id());
+        let mut earlier = tries.iter().filter(|id| !self.has_ended_on_chain(id));
+        kept.contains(&ballot.tx_id) || earlier.any(|id| kept.contains(id))
+    }
+
+    fn has_own_act(&self, ballot: &Ballot) -> bool {
+        let local = self.locals.get(&ballot.tx_id);
+        let act = local.and_then(|local| local.give_ups.get(self.node_id()));
+        act.is_some_and(|act| Some(act.body.nonce) == cancellable_nonce(ballot))
+    }
+
+    /// Whether this trustee has asked to give a ballot up.
+    pub(super) fn has_given_up(&self, ballot: &Ballot) -> bool {
+        self.keeps_give_up(ballot) || self.has_own_act(ballot)
+    }
+
+    /// Whether this node has accepted a give-up, and has not published its act yet.
+    pub fn owes_give_up(&self, ballot: &Ballot) -> bool {
+        self.keeps_give_up(ballot)
+            && cancellable_nonce(ballot).is_some()
+            && self.takes_part(ballot)
+            && !self.has_own_act(ballot)
+    }
+
+    fn owed_give_ups(&self) -> Vec<TxId> {
+        let owed = self
+            .state
+            .submitted()
+            .filter(|ballot| self.owes_give_up(ballot));
+        owed.map(|ballot| ballot.tx_id.clone()).collect()
+    }
+
+    fn has_unsent_give_up(&self, tx_id: &TxId) -> bool {
         let local = self.locals.get(tx_id);
-        let act = local.and_then(|it| it.unsent_give_up.as_ref());
-        act.is_some_and(|it| it.body.nonce == nonce)
+        let act = local.and_then(|local| local.unsent_give_up.as_ref());
+        let nonce = self.state.ballot(tx_id).and_then(cancellable_nonce);
+        act.is_some_and(|act| Some(act.body.nonce) == nonce)
+    }
+
+    /// Signs the acts that the journal calls for, and publishes them once all are signed.
+    pub(crate) fn pursue_give_ups(&mut self, now: Now) {
+        // Every ballot is evaluated when the node enters service, which leads here again.
+        if self.check_live().is_err() {
+            return;
+        }
+        let owed = self.owed_give_ups();
+        let unsigned = Vec::from_iter(owed.iter().filter(|id| !self.has_unsent_give_up(id)));
+        if !unsigned.is_empty() {
+            for tx_id in unsigned {
+                self.sign_give_up(now, tx_id);
+            }
+            return self.timers.wake_at(Timer::GiveUps, now.mono_ms + RETRY_MS);
+        }
+        let take = |id: &TxId| Some(*self.locals.get_mut(id)?.unsent_give_up.take()?);
+        let acts = Vec::from_iter(owed.iter().filter_map(take));
+        if !acts.is_empty() {
+            self.publish_acts(now, acts);
+        }
+    }
+
+    fn sign_give_up(&mut self, now: Now, tx_id: &TxId) {
+        let Some(nonce) = self.state.ballot(tx_id).and_then(cancellable_nonce) else {
+            return;
+        };
+        let own = self.config.node_id.clone();
+        let local = self.local(now, tx_id);
+        if std::mem::replace(&mut local.signing_give_up, true) {
+            return;
+        }
+        // The act must replace the one for an earlier nonce, even if the clock has been set back.
+        let earlier_ms = local.give_ups.get(&own).map_or(0, |act| act.body.time_ms);
+        let body = OperatorActBody {
+            kind: OperatorActKind::GiveUp,
+            subject: tx_id.to_string(),
+            pardoned: Vec::new(),
+            time_ms: now.wall_ms.max(earlier_ms.saturating_add(1)),
+            nonce,
+        };
+        let rules = self.rules_of(tx_id);
+        self.sign(now, |_| Pending::SignGiveUp(tx_id.clone()), &rules, &body);
     }
 
     pub(crate) fn give_up_signed(
         &mut self,
         now: Now,
         tx_id: &TxId,
-        command: &[TxId],
-        act: Signed<OperatorActBody>,
+        result: Result<SignedStatement, String>,
     ) {
-        if let Some(local) = self.locals.get_mut(tx_id) {
-            local.unsent_give_up = Some(Box::new(act));
-        }
-        self.publish_give_ups(now, command);
-    }
-
-    /// Publishes the acts of a command, unless one of them is not signed yet.
-    fn publish_give_ups(&mut self, now: Now, command: &[TxId]) {
-        // The last act is usually signed last, so the search begins there.
-        let mut open = command.iter().rev().filter_map(|it| self.cancellable(it));
-        if !open
-            .all(|(it, nonce)| self.has_unsent_give_up(&it.tx_id, nonce) || self.has_given_up(it))
-        {
+        let act = self.own_act(result);
+        let Some(local) = self.locals.get_mut(tx_id) else {
             return;
-        }
-        let take = |it: &TxId| Some(*self.locals.get_mut(it)?.unsent_give_up.take()?);
-        let acts = Vec::from_iter(command.iter().filter_map(take));
-        if !acts.is_empty() {
-            self.publish_acts(now, acts);
+        };
+        local.signing_give_up = false;
+        if let Some(act) = act {
+            local.unsent_give_up = Some(Box::new(act));
+            self.timers.wake_by(Timer::GiveUps, now.mono_ms);
         }
     }
 
@@ -132,6 +225,11 @@ impl Engine {
     /// counting before they are written, because a signer is banned or the chain shows a result that
     /// is later undone. Fewer than t would be written again and again, so they are then taken back.
     pub(crate) fn write_give_up(&mut self, now: Now, ballot: &Ballot) {
+        if self.owes_give_up(ballot) {
+            self.timers.wake_by(Timer::GiveUps, now.mono_ms + RETRY_MS);
+        } else if is_final(ballot.state) {
+            self.keep_give_up(&ballot.tx_id, false);
+        }
         let local = self.locals.get(&ballot.tx_id);
         let is_open = !ballot.given_up && ballot.state == BallotState::Submitted;
         if !is_open || local.is_none_or(|it| it.give_ups.is_empty()) {

@@ -1,80 +1,122 @@
-//! Finds the payments that can hold up a cancellation, and keeps the operator's choice about them.
-//!
-//! The choice to let a payment be paid is not durable. Forgetting it only withholds signatures, and
-//! the payment's status then asks for the choice again.
+//! Finds the payments that can hold up a cancellation or a handover, and says what an operator can do
+//! about them.
 
 use std::collections::BTreeSet;
 
 use quorate_protocol::attempt::{Attempt, Cause, Exclusion};
 use quorate_protocol::ballot::Ballot;
-use quorate_protocol::wire::{RelatedChoice, RelatedPayment};
+use quorate_protocol::wire::{BallotState, RelatedChoice, RelatedPayment};
 use quorate_protocol::{TxId, command};
 
 use crate::api::{Now, Reject};
 use crate::engine::Engine;
+use crate::engine::gate::Deed;
+use crate::engine::pause::Pass;
+
+const PAUSED: &str = "this trustee has paused, so its node signs and sends only cancellations and \
+                      what its operator has let through";
+
+fn nonce_of(ballot: &Ballot) -> Option<u64> {
+    Some(ballot.reservation.as_ref()?.nonce)
+}
 
 impl Engine {
     /// The waiting payments that come before this one or share a signed transaction with it, in the
     /// order of their nonces. Later ones that are signed count too, because a cancellation releases them.
     pub fn related(&self, tx_id: &TxId) -> Vec<RelatedPayment> {
-        let nonce_of = |it: &Ballot| Some(it.reservation.as_ref()?.nonce);
-        let exclusion = self.state.rules().exclusion();
-        let own = self.state.ballot(tx_id).and_then(nonce_of);
-        let Some(own) = own.filter(|_| exclusion != Some(Exclusion::Marker)) else {
+        match self.state.ballot(tx_id).and_then(nonce_of) {
+            Some(nonce) if self.pays_in_order() => self.related_to(nonce, Pass::IfSigned),
+            _ => Vec::new(),
+        }
+    }
+
+    /// The payments that must end before the account can pass to new rules.
+    pub fn payments_before_change(&self) -> Vec<RelatedPayment> {
+        if !self.state.rules().settlement().has_owners() {
             return Vec::new();
-        };
-        let is_mined = |nonce| {
-            self.attempt_wait(nonce)
-                .is_some_and(|it| it.cause == Cause::Finality)
-        };
-        let open = BTreeSet::from_iter(
-            self.state
-                .submitted()
-                .filter_map(nonce_of)
-                .filter(|it| !is_mined(*it)),
-        );
-        let signed = self.state.attempts().iter();
-        let signed = Vec::from_iter(
-            signed.filter(|it| it.is_complete() && open.contains(&it.draft.nonces.start)),
-        );
+        }
+        let mut all = self.related_to(u64::MAX, Pass::Full);
+        all.retain(|payment| TxId::new(&payment.tx_id).is_ok_and(|id| !id.is_rules()));
+        all
+    }
+
+    fn pays_in_order(&self) -> bool {
+        self.state.rules().exclusion() != Some(Exclusion::Marker)
+    }
+
+    fn is_mined(&self, nonce: u64) -> bool {
+        self.attempt_wait(nonce)
+            .is_some_and(|wait| wait.cause == Cause::Finality)
+    }
+
+    /// The payments that are related to a nonce. One counts as chosen if it has at least this pass.
+    fn related_to(&self, own: u64, least: Pass) -> Vec<RelatedPayment> {
+        let nonces = self.state.submitted().filter_map(nonce_of);
+        let open = BTreeSet::from_iter(nonces.filter(|nonce| !self.is_mined(*nonce)));
+        let complete =
+            Vec::from_iter(self.state.attempts().iter().filter(|attempt| {
+                attempt.is_complete() && open.contains(&attempt.draft.nonces.start)
+            }));
         let describe = |ballot: &Ballot| {
-            let nonce = nonce_of(ballot).filter(|it| *it != own && !ballot.given_up)?;
-            let paying = || signed.iter().filter(|it| it.pays(nonce));
-            let shares_transaction = paying().any(|it| it.pays(own));
-            let signed = match exclusion {
+            let nonce = nonce_of(ballot)?;
+            if nonce == own || ballot.given_up || !open.contains(&nonce) {
+                return None;
+            }
+            let paying = || complete.iter().filter(|attempt| attempt.pays(nonce));
+            let signed = match self.state.rules().exclusion() {
                 Some(_) => paying().next().is_some(),
                 None => ballot.certificate.is_some(),
             };
             let choice = if self.has_given_up(ballot) {
                 RelatedChoice::GiveUp
-            } else if self.attempts.let_pay.get(&nonce) == Some(&ballot.tx_id) {
+            } else if self.passes.of(ballot) >= Some(least) {
                 RelatedChoice::LetPay
             } else {
                 RelatedChoice::Unspecified
             };
-            (open.contains(&nonce) && (nonce < own || signed)).then(|| RelatedPayment {
+            (nonce < own || signed).then(|| RelatedPayment {
                 tx_id: ballot.tx_id.to_string(),
                 nonce,
                 comes_before: nonce < own,
-                shares_transaction,
+                shares_transaction: paying().any(|attempt| attempt.pays(own)),
                 signed,
                 choice: choice.into(),
                 description: ballot
                     .value
                     .iter()
-                    .map(|it| ballot.rules.words(it))
+                    .map(|value| ballot.rules.words(value))
                     .collect(),
             })
         };
         let mut all = Vec::from_iter(self.state.submitted().filter_map(describe));
-        all.sort_by_key(|it| it.nonce);
+        all.sort_by_key(|payment| payment.nonce);
         all
     }
 
-    pub(super) fn has_given_up(&self, ballot: &Ballot) -> bool {
-        self.give_up_acts(ballot)
-            .iter()
-            .any(|it| it.0 == self.node_id())
+    /// Checks that the operator can let these payments be paid.
+    pub(crate) fn check_let_pay(
+        &self,
+        let_pay: &[TxId],
+        listed: &[RelatedPayment],
+    ) -> Result<(), Reject> {
+        for id in let_pay {
+            let detail = match listed.iter().find(|payment| payment.tx_id == id.as_str()) {
+                None => format!(
+                    "{id} is not among the payments to choose for. Nothing was changed, so list \
+                     those payments again"
+                ),
+                Some(payment) if payment.choice() == RelatedChoice::GiveUp => format!(
+                    "a request to give {id} up cannot be withdrawn, so this trustee cannot let it \
+                     be paid. Nothing was changed. Ask the other trustees to give it up too"
+                ),
+                Some(_) => continue,
+            };
+            return Err(Reject::Invalid {
+                field: "let_pay",
+                detail,
+            });
+        }
+        Ok(())
     }
 
     /// Carries out all choices or none. The acts are sent together, because each replacement of a
@@ -86,102 +128,134 @@ impl Engine {
         give_up: &[TxId],
         let_pay: &[TxId],
     ) -> Result<(), Reject> {
-        let related = self.related(tx_id);
-        let find = |id: &TxId| related.iter().find(|it| it.tx_id == id.as_str());
-        let unrelated = |field, id: &TxId| Reject::Invalid {
-            field,
-            detail: format!(
-                "{id} neither waits before {tx_id} nor shares its transaction. Nothing was signed, \
-                 so look at the related payments again"
-            ),
-        };
-        // Other trustees may have given a payment up since it was listed.
-        let is_open = |id: &&TxId| self.state.ballot(id).is_none_or(|it| !it.given_up);
-        if let Some(id) = give_up.iter().filter(is_open).find(|id| find(id).is_none()) {
-            return Err(unrelated("give_up", id));
-        }
-        let mut allowed = Vec::new();
-        for id in let_pay {
-            let it = find(id).ok_or_else(|| unrelated("let_pay", id))?;
-            if it.choice() == RelatedChoice::GiveUp || give_up.contains(id) {
-                return Err(Reject::Invalid {
-                    field: "let_pay",
-                    detail: format!(
-                        "a request to give {id} up cannot be withdrawn, so this trustee cannot let it be paid. Nothing was signed. Ask the other trustees to give it up too"
-                    ),
-                });
-            }
-            allowed.push((it.nonce, id.clone()));
+        if let Some(id) = let_pay.iter().find(|id| give_up.contains(id)) {
+            return Err(Reject::Invalid {
+                field: "let_pay",
+                detail: format!("{id} cannot be both given up and paid, so nothing was changed"),
+            });
         }
         let command = Vec::from_iter(std::iter::once(tx_id).chain(give_up).cloned());
+        match self.check_let_pay(let_pay, &self.related(tx_id)) {
+            // The node may lack those payments, which must not keep it from accepting the stop.
+            Err(_) if self.is_out_of_touch(now) => return self.operator_give_up(now, &command),
+            checked => checked?,
+        }
         self.operator_give_up(now, &command)?;
-        self.attempts.let_pay.extend(allowed);
+        for id in let_pay {
+            self.passes.grant(id.clone(), Pass::IfSigned);
+            self.touch(id);
+        }
         Ok(())
-    }
-
-    /// Whether the operator lets this nonce be paid during the pause.
-    pub(crate) fn lets_pay(&self, nonce: u64) -> bool {
-        let chosen = self.attempts.let_pay.get(&nonce);
-        chosen.is_some_and(|id| self.state.reserved_for(nonce) == Some(id))
-    }
-
-    /// Whether a paused node may sign an attempt. It may hurry a payment that the chain could make
-    /// anyway, but it never makes another payment possible.
-    pub(crate) fn pause_allows(&self, attempt: &Attempt) -> bool {
-        let mut paid = attempt.draft.nonces.clone().filter(|it| attempt.pays(*it));
-        !attempt.draft.nonces.is_empty()
-            && paid.all(|it| self.lets_pay(it))
-            && self.adds_no_payment(attempt)
     }
 
     /// Whether complete rivals already make all payments of an attempt.
     pub(crate) fn adds_no_payment(&self, attempt: &Attempt) -> bool {
-        let all = self.state.attempts().iter();
-        let rivals =
-            Vec::from_iter(all.filter(|it| it.is_complete() && it.slot() == attempt.slot()));
-        let mut paid = attempt.draft.nonces.clone().filter(|it| attempt.pays(*it));
-        paid.all(|nonce| rivals.iter().any(|it| it.pays(nonce)))
+        let mut paid = attempt
+            .draft
+            .nonces
+            .clone()
+            .filter(|nonce| attempt.pays(*nonce));
+        paid.all(|nonce| self.has_paying_rival(attempt, nonce))
     }
 
-    /// Says why a paused node does not sign an attempt, and how a cancellation after it can go on.
-    pub(crate) fn pause_advice(&self, attempt: &Attempt) -> String {
-        let (first, paused) = (
-            attempt.draft.nonces.start,
-            "this trustee has paused, so its node signs only cancellations",
-        );
-        let is_ordered = self.state.rules().exclusion() != Some(Exclusion::Marker);
-        let is_later = |it: &&Ballot| {
-            is_ordered && it.given_up && it.reservation.as_ref().is_some_and(|it| it.nonce > first)
+    /// Whether a complete rival of an attempt pays this nonce.
+    pub(crate) fn has_paying_rival(&self, attempt: &Attempt, nonce: u64) -> bool {
+        self.state
+            .attempts()
+            .iter()
+            .any(|rival| rival.slot() == attempt.slot() && rival.is_complete() && rival.pays(nonce))
+    }
+
+    /// Whether t trustees have signed a transaction that pays a ballot.
+    fn is_signed(&self, ballot: &Ballot) -> bool {
+        let mut attempts = self.state.attempts().iter();
+        match nonce_of(ballot) {
+            Some(nonce) if ballot.rules.exclusion().is_some() => {
+                attempts.any(|attempt| attempt.pays(nonce) && attempt.is_complete())
+            }
+            _ => ballot.certificate.is_some(),
+        }
+    }
+
+    /// Says how this trustee's pause holds up a ballot. The nonces before `next_nonce` are in blocks.
+    pub fn pause_wait(&self, ballot: &Ballot, next_nonce: u64) -> Option<String> {
+        if self.paused().is_none() || ballot.state != BallotState::Submitted {
+            return None;
+        }
+        let is_held = |other: &Ballot| {
+            let is_used =
+                nonce_of(other).is_some_and(|nonce| nonce < next_nonce || self.is_mined(nonce));
+            let needs_decision = other.certificate.is_none() && !other.given_up;
+            let deed = if needs_decision {
+                Deed::Decide(other)
+            } else {
+                Deed::Deliver(other)
+            };
+            !is_used && matches!(self.permit(deed), Err(Reject::Policy { .. }))
         };
-        let Some((later, ahead)) = self
+        if is_held(ballot) {
+            let mut wait = PAUSED.to_owned();
+            if self.is_signed(ballot) {
+                wait += ". A transaction for it is signed, and may have been sent before the pause. \
+                         Anybody who has the signatures can send it, so do not pay in another way";
+            }
+            if let Some(command) = self.let_through_command(&ballot.tx_id) {
+                wait += &format!(". If you want this change, run {command}");
+            }
+            return Some(wait);
+        }
+        let own = nonce_of(ballot)?;
+        let is_handover = ballot.tx_id.is_rules() && !ballot.given_up;
+        if !self.pays_in_order() && !is_handover {
+            return None;
+        }
+        let earlier = self
             .state
             .submitted()
-            .find(is_later)
-            .zip(self.state.reserved_for(first))
-        else {
-            return paused.into();
+            .filter(|other| nonce_of(other) < Some(own));
+        let ahead = earlier
+            .filter(|other| is_held(other))
+            .min_by_key(|other| nonce_of(other))?;
+        Some(self.pause_advice(nonce_of(ahead)?, self.is_signed(ahead)))
+    }
+
+    /// Says that the pause holds up the payment with this nonce, and how a cancellation or a change of
+    /// the rules after that payment can go on.
+    pub(crate) fn pause_advice(&self, nonce: u64, is_signed: bool) -> String {
+        let Some(ahead) = self.ballot_at(nonce) else {
+            return PAUSED.into();
         };
-        let (later, mut rivals) = (&later.tx_id, self.state.attempts().iter());
-        let is_asked = self
-            .state
-            .ballot(ahead)
-            .is_some_and(|it| self.has_given_up(it));
-        let remedy = match rivals
-            .any(|it| it.is_complete() && it.slot() == attempt.slot() && it.pays(first))
+        let later = || {
+            self.state
+                .submitted()
+                .filter(|ballot| nonce_of(ballot) > Some(nonce))
+        };
+        let change = later()
+            .find(|ballot| ballot.tx_id.is_rules() && self.passes.of(ballot) == Some(Pass::Full));
+        let cancellation = later().find(|ballot| ballot.given_up && self.pays_in_order());
+        let waiting = match (cancellation, change) {
+            (Some(ballot), _) => format!("The cancellation of {}", ballot.tx_id),
+            (None, Some(ballot)) => format!("The change {}", ballot.tx_id),
+            (None, None) => return PAUSED.into(),
+        };
+        let id = &ahead.tx_id;
+        let remedy = if self.has_given_up(ahead) {
+            format!("This trustee has given {id} up, so ask the others to do the same")
+        } else if let Some(command) =
+            change.and_then(|ballot| self.let_through_command(&ballot.tx_id))
         {
-            _ if is_asked => {
-                format!("This trustee has given {ahead} up, so ask the others to do the same")
-            }
-            true => format!(
+            format!("Run {command} to list such payments, and to see how to choose for them")
+        } else if is_signed && let Some(ballot) = cancellation {
+            format!(
                 "Run {} to list such payments, and then choose with `--let-pay` or `--also`",
-                command!(on self.account_name(), "quorate give-up {} --dry-run", later)
-            ),
-            false => format!(
-                "No signed transaction can pay {ahead}, so give it up too, or end the pause if all waiting payments are wanted"
-            ),
+                command!(on self.account_name(), "quorate give-up {} --dry-run", ballot.tx_id)
+            )
+        } else {
+            format!(
+                "No signed transaction can pay {id}, so give it up too, or end the pause if all \
+                 waiting payments are wanted"
+            )
         };
-        format!(
-            "{paused}. The cancellation of {later} waits for {ahead}, which comes before it. {remedy}"
-        )
+        format!("{PAUSED}. {waiting} waits for {id}, which comes before it. {remedy}")
     }
 }

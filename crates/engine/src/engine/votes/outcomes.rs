@@ -7,12 +7,15 @@ use quorate_protocol::ballot::{Ballot, is_aborted, is_final};
 use quorate_protocol::statement::{
     self, Abort, AbortBody, Body, Decision, DecisionBody, Observation, ObservationBody,
 };
+use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{self, SignedStatement};
 use quorate_protocol::{Domain, NodeId, TxId};
 
-use crate::api::{Now, Record, Ticket};
+use crate::api::{Now, Record, Reject};
+use crate::engine::gate::Deed;
 use crate::engine::local::{Journal, Local, OwnObservation};
 use crate::engine::peers::mesh::Worth;
+use crate::engine::votes::evaluate::Proof;
 use crate::engine::{Engine, Pending};
 
 /// How long to wait after signing failed, in milliseconds.
@@ -38,16 +41,6 @@ impl Local {
     /// The journal was read, and no signed outcome is being signed.
     fn is_ready_to_say(&self) -> bool {
         self.journal == Journal::Known && !self.signing_outcome
-    }
-
-    /// Whether the reserved nonce is permanently used, as far as this node knows. A decision then
-    /// cannot cause a payment, and only completes the certificate.
-    fn is_spent(&self, ballot: &Ballot) -> bool {
-        let own = self.own_observation.as_ref().map(|own| &own.body);
-        is_final(ballot.state)
-            || own.is_some_and(|seen| {
-                seen.outcome == wire::ChainOutcome::Confirmed && ballot.is_in_round(seen)
-            })
     }
 
     /// Puts this node's own statements into a batch.
@@ -76,7 +69,7 @@ impl Engine {
         let Some(local) = self.locals.get(tx_id) else {
             return;
         };
-        if self.withholds_decision(local, ballot) {
+        if self.withholds_decision(ballot) {
             return self.forget_own_decision(tx_id);
         }
         // Check what was already signed first, because building the statement costs more.
@@ -86,7 +79,7 @@ impl Engine {
         {
             return;
         }
-        if self.awaits_start(ballot) && !local.is_spent(ballot) {
+        if self.awaits_start(ballot) && !self.is_spent(ballot) {
             return;
         }
         // In a fork of the log the next members may be deciding this transaction by now.
@@ -166,18 +159,46 @@ impl Engine {
     }
 
     /// Whether this node's decision could cause a payment that is given up, or that its pause stops.
-    fn withholds_decision(&self, local: &Local, ballot: &Ballot) -> bool {
-        let is_paused = self.paused().is_some() && ballot.is_decided();
-        (is_paused || ballot.given_up) && !local.is_spent(ballot)
+    fn withholds_decision(&self, ballot: &Ballot) -> bool {
+        // A node that merely cannot sign now still stands by the decision that it has signed.
+        let is_barred = ballot.is_decided()
+            && matches!(
+                self.permit(Deed::Decide(ballot)),
+                Err(Reject::Policy { .. })
+            );
+        is_barred || (ballot.given_up && !self.is_spent(ballot))
+    }
+
+    /// Whether the reserved nonce is permanently used, as far as this node knows. A decision then
+    /// cannot cause a payment, and only completes the certificate.
+    pub(crate) fn is_spent(&self, ballot: &Ballot) -> bool {
+        let local = self.locals.get(&ballot.tx_id);
+        let own = local.and_then(|local| local.own_observation.as_ref());
+        is_final(ballot.state)
+            || own.is_some_and(|own| {
+                own.body.outcome == wire::ChainOutcome::Confirmed && ballot.is_in_round(&own.body)
+            })
     }
 
     /// Discards this node's signature, so that the node neither resends it nor completes a
     /// certificate with it. The node can sign the same statement again later, as after a restart.
     fn forget_own_decision(&mut self, tx_id: &TxId) {
-        if let Some(local) = self.locals.get_mut(tx_id) {
-            local.own_outcome.take_if(|it| it.0 == Domain::Decision);
-            local.decisions.remove(&self.config.node_id);
-        }
+        let Some(local) = self.locals.get_mut(tx_id) else {
+            return;
+        };
+        local.own_outcome.take_if(|it| it.0 == Domain::Decision);
+        let Some(own) = local.decisions.remove(&self.config.node_id) else {
+            return;
+        };
+        // A certificate with this signature may still wait for the store or for the disk.
+        local
+            .written
+            .retain(|proof| !matches!(proof, Proof::Certificate(_)));
+        let parts = Vec::from_iter(local.decisions.values().chain([&own]));
+        self.writer.backlog.keep(0, |message| match &message.said {
+            Some(Said::Decision(signed)) => parts.iter().all(|part| part.signed != *signed),
+            _ => true,
+        });
     }
 
     /// The signed outcome that this node has signed is the one that the ballot justifies.
@@ -196,7 +217,7 @@ impl Engine {
         }
     }
 
-    fn outcome_signed(
+    pub(crate) fn outcome_signed(
         &mut self,
         now: Now,
         tx_id: &TxId,
@@ -210,8 +231,8 @@ impl Engine {
             .clone();
         let verifier = self.verifier.clone();
         // Signing takes time, in which the trustee may have paused or the payment been given up.
-        let known = self.locals.get(tx_id).zip(self.state.ballot(tx_id));
-        let is_withheld = known.is_some_and(|(local, it)| self.withholds_decision(local, it));
+        let ballot = self.state.ballot(tx_id);
+        let is_withheld = ballot.is_some_and(|ballot| self.withholds_decision(ballot));
         let Some(local) = self.locals.get_mut(tx_id) else {
             return;
         };
@@ -443,7 +464,7 @@ impl Engine {
         self.sign(now, pending, &rules, &body);
     }
 
-    fn observation_signed(
+    pub(crate) fn observation_signed(
         &mut self,
         now: Now,
         tx_id: &TxId,
@@ -479,83 +500,6 @@ impl Engine {
             },
         );
         self.take_observation(now, observation);
-    }
-
-    /// A signature came, or did not.
-    pub(crate) fn signed(
-        &mut self,
-        now: Now,
-        ticket: Ticket,
-        result: Result<SignedStatement, String>,
-    ) {
-        let Some(asked) = self.tickets.redeem(ticket) else {
-            return;
-        };
-        match asked.what {
-            Pending::SignVote(tx_id, statement) => {
-                self.vote_signed(now, &tx_id, statement, result);
-            }
-            Pending::SignOutcome(tx_id, statement) => {
-                self.outcome_signed(now, &tx_id, statement, result);
-            }
-            Pending::SignObservation(tx_id, statement) => {
-                self.observation_signed(now, &tx_id, statement, result);
-            }
-            Pending::SignAccusation(accused, statement) => {
-                self.accusation_signed(now, &accused, statement, result);
-            }
-            Pending::SignReport => {
-                if let Ok(report) = result {
-                    self.report_signed(now, report);
-                }
-            }
-            Pending::SignRequest(tx_id, attachment) => {
-                self.request_signed(now, tx_id, attachment.as_deref(), result);
-            }
-            Pending::Attempt(step) => {
-                if let Ok(signed) = result {
-                    self.attempt_signed(now, step, signed);
-                }
-            }
-            Pending::SignAct => {
-                if let Some(act) = self.own_act(result) {
-                    self.publish_acts(now, vec![act]);
-                }
-            }
-            Pending::SignGiveUp(tx_id, command) => {
-                if let Some(act) = self.own_act(result) {
-                    self.give_up_signed(now, &tx_id, &command, act);
-                }
-            }
-            Pending::SignMove => {
-                if let Ok(act) = result {
-                    self.writer
-                        .backlog
-                        .put(now, wire::log_message::Said::Move(act));
-                }
-            }
-            Pending::SignProposal(document) => {
-                if let Ok(act) = result {
-                    self.proposal_signed(now, document, act);
-                }
-            }
-            Pending::SignBoot => {
-                if let Ok(boot) = result {
-                    self.boot_signed(now, boot);
-                }
-            }
-            Pending::SignHello(stream) => {
-                if let Ok(hello) = result {
-                    self.hello_signed(now, stream, hello);
-                }
-            }
-            Pending::SignAddress => self.address_signed(now, result),
-            Pending::SignHead => self.head_signed(now, result),
-            Pending::SignBatch(head, time_ms, messages) => {
-                self.batch_signed(now, (head, time_ms, messages), result);
-            }
-            _ => {}
-        }
     }
 }
 

@@ -28,6 +28,13 @@ pub(crate) fn wait_of(engine: &Engine, ballot: &Ballot) -> Option<(Cause, String
     let is_approved = ballot.certificate.is_some() || ballot.given_up;
     let applies = is_approved || matches!(wait.cause, Cause::Account | Cause::Unavailable);
     (ballot.state == BallotState::Submitted && applies).then_some(())?;
+    // A signed cancellation needs an operator too, if it waits behind a payment that is not sent.
+    if ballot.given_up
+        && matches!(wait.cause, Cause::Block | Cause::Turn)
+        && let Some(detail) = engine.pause_wait(ballot, 0)
+    {
+        return Some((Cause::Pause, detail));
+    }
     // The advice to give a payment up must not be taken for this one.
     let first = wait.nonces.start;
     let ahead = engine.state().reserved_for(first);

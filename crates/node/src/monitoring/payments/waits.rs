@@ -68,6 +68,11 @@ pub(crate) struct Waits {
 }
 
 impl Waits {
+    /// The payments before this nonce are in blocks.
+    pub(crate) fn next_nonce(&self) -> u64 {
+        self.report.next_nonce
+    }
+
     /// Where the payment of a SUBMITTED ballot is, and what holds it up.
     pub(crate) fn of(&self, ballot: &Ballot, state: &LogState) -> Option<String> {
         let nonce = ballot.reservation.as_ref()?.nonce;

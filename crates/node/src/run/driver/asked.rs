@@ -40,8 +40,8 @@ pub(super) async fn approved(
         Ok(approval) => Ok(SignedStatement { approval, ..signed }),
         Err(error) => {
             // Manual: The node withheld its Safe signature for a payment. The event gives the
-            // reason. The node tries again, except that an operator must repeat a `give-up`.
-            tracing::warn!(%error, "approval.withheld: the node retries all but a give-up");
+            // reason. The node tries again.
+            tracing::warn!(%error, "approval.withheld: the node retries");
             Err(error)
         }
     }

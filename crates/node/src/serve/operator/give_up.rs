@@ -1,16 +1,17 @@
 //! Implements `GiveUp` and `ResolveRelated`.
 
-use quorate_engine::{Engine, OperatorAct};
+use quorate_engine::{Engine, Now, OperatorAct};
 use quorate_protocol::ballot::state_name;
 use quorate_protocol::statement::{OperatorActBody, parse};
 use quorate_protocol::wire::{
     BallotState, GiveUpResponse, RelatedChoice, RelatedPayment, ResolveRelatedRequest,
     ResolveRelatedResponse, SignedStatement,
 };
-use quorate_protocol::{NodeId, TxId};
+use quorate_protocol::{NodeId, TxId, reasons};
 
 use super::Operators;
 use super::acts::SHOWN_WITHIN;
+use crate::serve::service::in_time;
 use crate::shared::status::{ApiError, invalid, unavailable};
 
 /// How many payments a warning names.
@@ -30,30 +31,101 @@ pub(super) async fn give_up(
     // Manual: An operator agreed to cancel a payment. The fields `also` and `let_pay` hold a choice
     // for related payments.
     tracing::warn!(operator = by, %tx_id, "operator.give_up");
-    let wanted = tx_id.clone();
-    let said = move |engine: &Engine| {
-        let answer = given_up(engine, &wanted, next);
-        let complete = answer.acts_by.len() >= answer.threshold as usize;
-        Some(answer).filter(|answer| answer.given_up || (answer.act.is_some() && !complete))
-    };
-    if let Some(answer) = node.until(SHOWN_WITHIN, said).await? {
-        return Ok(answer);
-    }
-    let answer = node
-        .look(move |engine| given_up(engine, &tx_id, next))
-        .await?;
-    if answer.act.is_some() {
-        return Ok(answer);
-    }
-    Err(not_signed())
+    published(node, vec![tx_id.clone()]).await?;
+    node.look(move |engine| given_up(engine, &tx_id, next))
+        .await
 }
 
-fn not_signed() -> ApiError {
-    unavailable(
-        "CHAIN_KEY_AWAY",
-        "the node has not signed this request yet, but may still do so. If a key is unavailable, \
-         /ready says why. Repeat the same request until it succeeds",
-    )
+/// How far an accepted give-up has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// The node has not signed its act, or does not know the payment as SUBMITTED.
+    Kept,
+    /// The act is signed, and further trustees must agree.
+    Signed,
+    /// The node has t acts, which the replicated log lacks.
+    Unwritten,
+    /// The replicated log shows the payment as given up.
+    Recorded,
+}
+
+fn progress(engine: &Engine, tx_id: &TxId) -> Progress {
+    let Some(ballot) = engine.state().ballot(&current_try(engine, tx_id)) else {
+        return Progress::Kept;
+    };
+    let acts = engine.give_up_acts(ballot);
+    if ballot.given_up {
+        Progress::Recorded
+    } else if acts.len() >= ballot.rules.threshold() {
+        Progress::Unwritten
+    } else if acts.iter().any(|(by, _)| *by == engine.node_id()) {
+        Progress::Signed
+    } else {
+        Progress::Kept
+    }
+}
+
+/// Waits a few seconds for accepted give-ups, and fails if the other trustees may not hear of them.
+async fn published(node: &Operators, all: Vec<TxId>) -> Result<(), ApiError> {
+    let awaited = all.clone();
+    let is_settled = move |engine: &Engine| {
+        let rests = |id| matches!(progress(engine, id), Progress::Signed | Progress::Recorded);
+        awaited.iter().all(rests).then_some(())
+    };
+    node.until(SHOWN_WITHIN, is_settled).await?;
+    let look = move |engine: &Engine, now| all.iter().find_map(|id| unpublished(engine, now, id));
+    in_time(node.mailbox.look(look)).await??.map_or(Ok(()), Err)
+}
+
+fn unpublished(engine: &Engine, now: Now, tx_id: &TxId) -> Option<ApiError> {
+    let progress = progress(engine, tx_id);
+    if progress == Progress::Recorded {
+        return None;
+    }
+    let kept = |reason, cause: &str| {
+        let why = format!(
+            "this node has kept the give-up of {tx_id}, but the other trustees may not know of it, \
+             because {cause}. The node publishes it when it can, also after a restart. The payment \
+             can still be made, so tell the other trustees, and check the related payments later"
+        );
+        Some(unavailable(reason, why))
+    };
+    if engine.is_out_of_touch(now) {
+        let cause = "the node is not in service, or lacks its peers or the replicated log";
+        return kept(reasons::NOT_RECORDED, cause);
+    }
+    if progress != Progress::Kept {
+        return None;
+    }
+    match engine.state().ballot(&current_try(engine, tx_id)) {
+        Some(ballot) if engine.owes_give_up(ballot) => kept(
+            "CHAIN_KEY_AWAY",
+            "the node has not signed it yet (/ready says why)",
+        ),
+        Some(ballot) if ballot.state == BallotState::Submitted => kept(
+            reasons::NOT_RECORDED,
+            "this trustee is banned, or has no part in that ballot",
+        ),
+        Some(ballot) if ballot.reservation.is_some() => no_giving_up(engine, ballot.tx_id.clone()),
+        _ => kept(
+            reasons::NOT_RECORDED,
+            "the node knows no SUBMITTED payment with this id",
+        ),
+    }
+}
+
+/// The [`current_try`] of each id in a field of a request.
+pub(super) async fn current_tries(
+    node: &Operators,
+    field: &'static str,
+    ids: &[String],
+) -> Result<Vec<TxId>, ApiError> {
+    let ids = ids
+        .iter()
+        .map(|id| TxId::new(id).map_err(|error| invalid(field, error)));
+    let ids = ids.collect::<Result<Vec<_>, _>>()?;
+    node.look(move |engine| ids.iter().map(|id| current_try(engine, id)).collect())
+        .await
 }
 
 /// The ballot that an operator means by an id, because a request can have several tries. An earlier
@@ -72,12 +144,14 @@ fn current_try(engine: &Engine, tx_id: &TxId) -> TxId {
 
 /// The [`current_try`], if it can be given up.
 async fn checked_try(node: &Operators, tx_id: TxId) -> Result<TxId, ApiError> {
-    let look = move |engine: &Engine| {
+    let look = move |engine: &Engine, now| {
         let current = current_try(engine, &tx_id);
-        (no_giving_up(engine, current.clone()), current)
+        match no_giving_up(engine, current.clone()) {
+            Some(refusal) if !engine.takes_give_up(now, &current) => Err(refusal),
+            _ => Ok(current),
+        }
     };
-    let (refusal, current) = node.look(look).await?;
-    refusal.map_or(Ok(current), Err)
+    in_time(node.mailbox.look(look)).await??
 }
 
 /// Why this transaction cannot be given up, if it cannot.
@@ -117,7 +191,7 @@ fn no_giving_up(engine: &Engine, tx_id: TxId) -> Option<ApiError> {
 }
 
 /// The payments before this nonce are in blocks, so nothing can be chosen for them.
-fn next_nonce(node: &Operators) -> u64 {
+pub(super) fn next_nonce(node: &Operators) -> u64 {
     node.chain
         .parts()
         .monitor
@@ -169,7 +243,7 @@ fn warning(related: &[RelatedPayment], is_paused: bool) -> String {
         }
     };
     let later = names(|it| it.choice() == RelatedChoice::Unspecified && !it.comes_before && !it.shares_transaction).map(|it| format!(
-"The pause does not stop {it}, because signed payments are sent after the cancellation. Give up each one that is not wanted."));
+"This paused node does not send {it}, but anybody who has the signatures can do so after the cancellation. Give up each one that is not wanted."));
     let open = names(|it| it.choice() == RelatedChoice::Unspecified && (it.comes_before || it.shares_transaction)).map(|it| format!(
    "You have not chosen what becomes of {it}. Related payments can still be made, and the cancellation can make that happen sooner."));
     let ahead = names(|it| it.choice() == RelatedChoice::Unspecified && it.comes_before && it.signed).map(|it| format!(
@@ -194,21 +268,10 @@ pub(super) async fn resolve_related(
     tx_id: TxId,
     request: ResolveRelatedRequest,
 ) -> Result<ResolveRelatedResponse, ApiError> {
-    let read = |field, all: &[String]| {
-        all.iter()
-            .map(|it| TxId::new(it).map_err(|error| invalid(field, error)))
-            .collect::<Result<Vec<_>, _>>()
-    };
-    let (give_up, let_pay) = (
-        read("give_up", &request.give_up)?,
-        read("let_pay", &request.let_pay)?,
-    );
+    let mut give_up = current_tries(node, "give_up", &request.give_up).await?;
+    let let_pay = current_tries(node, "let_pay", &request.let_pay).await?;
     let tx_id = checked_try(node, tx_id).await?;
     let next = next_nonce(node);
-    let tries = move |engine: &Engine| {
-        [give_up, let_pay].map(|all| Vec::from_iter(all.iter().map(|it| current_try(engine, it))))
-    };
-    let [give_up, let_pay] = node.look(tries).await?;
     let has_choice = !give_up.is_empty() || !let_pay.is_empty();
     if has_choice {
         node.act(
@@ -221,19 +284,11 @@ pub(super) async fn resolve_related(
         )
         .await?;
         tracing::warn!(operator = by, %tx_id, also = ?request.give_up, let_pay = ?request.let_pay, "operator.give_up");
+        give_up.insert(0, tx_id.clone());
+        published(node, give_up).await?;
     }
-    let signed = move |engine: &Engine| {
-        let answer = given_up(engine, &tx_id, next);
-        let is_missing = |it: &RelatedPayment| {
-            it.choice() != RelatedChoice::GiveUp && give_up.iter().any(|id| id.as_str() == it.tx_id)
-        };
-        let is_done =
-            (answer.given_up || answer.act.is_some()) && !answer.related.iter().any(is_missing);
-        (is_done || !has_choice).then_some(ResolveRelatedResponse {
-            related: answer.related,
-        })
-    };
-    node.until(SHOWN_WITHIN, signed)
-        .await?
-        .ok_or_else(not_signed)
+    let related = node
+        .look(move |engine| given_up(engine, &tx_id, next).related)
+        .await?;
+    Ok(ResolveRelatedResponse { related })
 }

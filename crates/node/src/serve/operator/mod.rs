@@ -5,6 +5,7 @@
 mod acts;
 mod give_up;
 mod info;
+mod let_through;
 mod members;
 mod moving;
 mod process;
@@ -153,6 +154,14 @@ impl OperatorService for Operators {
         let proposal =
             Some(acts::propose(self, &caller(&request), request.into_inner().document).await?);
         Ok(Response::new(wire::ProposeRulesResponse { proposal }))
+    }
+
+    async fn let_rules_through(
+        &self,
+        request: Request<wire::LetRulesThroughRequest>,
+    ) -> Result<Response<wire::LetRulesThroughResponse>, Status> {
+        let answer = let_through::let_through(self, &caller(&request), request.get_ref()).await?;
+        Ok(Response::new(answer))
     }
 
     async fn move_log(

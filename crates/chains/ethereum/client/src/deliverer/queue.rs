@@ -12,6 +12,7 @@
 //! | one that no endpoint has, and that could still go | n, for longer | send the same bytes, once |
 //! | a transaction | n, for longer | send another with what has come since, if there is a reason for a higher fee; else repeat it or wait |
 //! | one with a payment that was given up | n | replace it at once |
+//! | one with a payment that was recalled | n | never send those bytes again |
 //!
 //! What can go are the approvals from the account's next nonce on, without a gap. The node
 //! whose wallet moved that nonce last sends at once. The others send when the first approval
@@ -46,6 +47,8 @@ pub(super) struct Queue {
     /// This node's place among the members, from 0.
     place: u64,
     approvals: BTreeMap<u64, Waiting>,
+    /// The approvals that the engine has taken back. A cancellation must still displace them from pools.
+    recalled: BTreeMap<u64, Waiting>,
     under_way: Option<UnderWay>,
     /// The account's next nonce at the head before.
     nonce: Option<u64>,
@@ -196,6 +199,7 @@ impl Queue {
         Self {
             place,
             approvals: BTreeMap::new(),
+            recalled: BTreeMap::new(),
             under_way: None,
             nonce: None,
             was_last: false,
@@ -206,7 +210,10 @@ impl Queue {
 
     /// Takes an approval; the latest for a nonce counts. Returns whether it replaces another one.
     pub(super) fn take(&mut self, delivery: Delivery) -> bool {
-        let before = self.approvals.get(&delivery.nonce);
+        // An approval that merely returns waits for its turn again, or all nodes would send it at once.
+        let recalled = self.recalled.remove(&delivery.nonce);
+        let recalled = recalled.filter(|before| before.delivery.call != delivery.call);
+        let before = self.approvals.get(&delivery.nonce).or(recalled.as_ref());
         let free_since = before.and_then(|before| before.free_since);
         let replaces = before.is_some_and(|before| before.delivery.call != delivery.call);
         if replaces {
@@ -224,9 +231,21 @@ impl Queue {
         replaces
     }
 
+    /// Sets all approvals aside, until [`Self::take`] gets them again.
+    pub(super) fn recall(&mut self) {
+        self.recalled.append(&mut self.approvals);
+    }
+
+    /// Whether the transaction under way has an approval that must not be sent now.
+    pub(super) fn carries_recalled(&self) -> bool {
+        let sent = self.under_way.as_ref();
+        sent.is_some_and(|sent| self.recalled.range(sent.carries.clone()).next().is_some())
+    }
+
     /// Looks at a head. Forgets what is final; what a reorganisation undid can go again.
     pub(super) fn see(&mut self, head: &Head) {
         self.approvals = self.approvals.split_off(&head.final_nonce);
+        self.recalled = self.recalled.split_off(&head.final_nonce);
         if self.nonce.is_some_and(|before| before < head.nonce) {
             self.was_last = false;
         }
@@ -267,7 +286,8 @@ impl Queue {
         if is_in_a_block && from < head.nonce && head.nonce <= until {
             self.was_last = true;
         }
-        if is_in_a_block && head.nonce == from {
+        // The failure of a given-up payment says nothing about the gas that its cancellation needs.
+        if is_in_a_block && head.nonce == from && !done.is_outdated {
             // Each such transaction costs gas, so the pause doubles.
             let times = self.futile(head).map_or(0, |futile| futile.times) + 1;
             self.futile = Some(Futile {
@@ -428,6 +448,7 @@ impl Queue {
         let repeats = is_lost
             && sent.carries.start == first.nonce
             && !sent.is_outdated
+            && !self.carries_recalled()
             && sent.fees.max >= wallet.base_fee;
         let raised = match refusal {
             // The pool holds an earlier transaction of this wallet, for example after a restart.
@@ -462,6 +483,8 @@ impl Queue {
             None if repeats && !sent.is_repeated => return Next::Repeat,
             // Another wallet has delivered, which says nothing about this one's fee.
             None if is_lost && sent.carries.start != first.nonce => None,
+            // A transaction that was not repeated because of a pause has not failed to get in.
+            None if is_lost && self.carries_recalled() => None,
             None => bid.after(sent.fees, None),
         };
         match raised {

@@ -101,6 +101,20 @@ fn fees(max: u128, tip: u128) -> Fees {
 }
 
 #[test]
+fn a_cancellation_does_not_rest_because_its_payment_has_moved_nothing() {
+    for is_given_up in [false, true] {
+        let mut node = Node::with([0]);
+        node.at(&head(9, 0), wallet(4, GWEI), false);
+        if is_given_up {
+            node.0.take(approval(0, b"cancel"));
+        }
+        let next = node.at(&head(10, 0), wallet(5, GWEI), false);
+        assert_eq!(matches!(next, Next::Send(_)), is_given_up);
+        assert_eq!(node.0.futile(&head(10, 0)).is_none(), is_given_up);
+    }
+}
+
+#[test]
 fn what_came_during_one_block_is_the_next_bundle() {
     let mut node = Node::with([0]);
     let first = fees(21 * GWEI, GWEI);

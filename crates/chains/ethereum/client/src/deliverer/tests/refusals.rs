@@ -223,3 +223,26 @@ async fn a_payment_that_is_given_up_during_its_simulation_is_not_sent() {
         (1, vec![0], 1)
     );
 }
+
+#[tokio::test]
+#[ignore = "needs anvil"]
+async fn a_recalled_payment_is_sent_only_when_it_is_delivered_again() {
+    let bench = Bench::new();
+    let endpoint = Misbehaving::before(&bench.anvil);
+    let node = bench.node_at(&endpoint.endpoint(), 0, 0);
+    let (payments, payees) = bench.payments(0, 2);
+    endpoint.next_sending(Sending::Swallow);
+    node.deliver(payments[0].clone());
+    node.deliver(payments[1].clone());
+    bench.show(&[&node]).await;
+    node.recall();
+    // The lost transaction carries both payments, so the node must not repeat it for the first one.
+    for (payment, balances) in payments.into_iter().zip([[1, 0], [1, 1]]) {
+        node.deliver(payment);
+        for _ in 0..8 {
+            bench.block(&[&node]).await;
+        }
+        assert_eq!(bench.balances(&payees), balances);
+        assert_eq!(node.troubles(), []);
+    }
+}

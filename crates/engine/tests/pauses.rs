@@ -1,0 +1,239 @@
+//! Tests what a paused node sends, what its operator can let through, and that a give-up is a stop.
+
+use quorate_engine::{Accepted, Engine, OperatorAct, Reject, Wait};
+use quorate_protocol::proof::rules_value;
+use quorate_protocol::rules::digest_of;
+use quorate_protocol::wire::{BallotState, Paused};
+use quorate_protocol::{Domain, RulesDigest, TxId};
+use quorate_sim::plan::Disk;
+use quorate_sim::world::hand::{ByHand, Fate};
+use quorate_testkit::{Cluster, tx};
+
+use crate::approvals::{four, mine, payment};
+use crate::policy::pause;
+use crate::signs;
+
+fn operate(world: &mut ByHand, node: usize, act: OperatorAct) -> Result<Accepted, Reject> {
+    let call = world.operate(node, act);
+    world.until(|world| world.seen().operated.contains_key(&call));
+    world.seen().operated[&call].clone()
+}
+
+fn three_operate(world: &mut ByHand, act: &OperatorAct) {
+    for node in 0..3 {
+        operate(world, node, act.clone()).unwrap();
+    }
+}
+
+fn submitted(world: &mut ByHand, name: &str) -> TxId {
+    let id = tx(name);
+    for node in 0..3 {
+        world.submit(node, &id, payment(), Wait::Recorded);
+    }
+    world.until(|world| world.state(&id) == Some(BallotState::Submitted));
+    world.run(2_000);
+    id
+}
+
+fn fail_signatures(world: &mut ByHand, domain: Domain) {
+    world.meddle(move |_, effect| Fate::Fails(1).when(signs(effect, domain)));
+}
+
+/// Pauses all nodes, and then repairs the chain and the keys.
+fn pause_and_repair(world: &mut ByHand) {
+    (0..4).for_each(|node| pause(world, node, true));
+    world.meddle(|_, _| Fate::Done);
+    mine(world);
+}
+
+#[track_caller]
+fn assert_nothing_is_sent(world: &mut ByHand) {
+    world.run(20_000);
+    assert_eq!(world.mined().count(), 0);
+}
+
+fn until_state(world: &mut ByHand, id: &TxId, state: BallotState) {
+    world.until(|world| world.state(id) == Some(state));
+}
+
+fn wait_of(world: &ByHand, id: &TxId) -> String {
+    let engine = world.engine(0);
+    engine
+        .pause_wait(engine.state().ballot(id).unwrap(), 0)
+        .unwrap()
+}
+
+fn propose(world: &mut ByHand, node: usize, threshold: usize) -> RulesDigest {
+    let rules = world.log().rules().clone();
+    let mut records = rules.records();
+    records.pop_last();
+    let document = rules.amended(records, threshold, rules.settings());
+    let digest = digest_of(&document);
+    operate(world, node, OperatorAct::Propose { document }).unwrap();
+    world.run(2_000);
+    digest
+}
+
+fn let_through(digest: RulesDigest, let_pay: &[&TxId]) -> OperatorAct {
+    let let_pay = let_pay.iter().copied().cloned().collect();
+    OperatorAct::LetThrough { digest, let_pay }
+}
+
+fn votes(world: &mut ByHand, node: usize, ballot: &str, digest: RulesDigest) -> bool {
+    let call = world.submit(node, &tx(ballot), rules_value(digest), Wait::Recorded);
+    world.run(2_000);
+    world.answer(call).is_ok()
+}
+
+#[test]
+fn a_signed_payment_is_not_sent_until_a_node_resumes() {
+    let mut ledger = ByHand::new(Cluster::new(4, 3));
+    ledger.meddle(|_, effect| {
+        Fate::Fails(1).when(matches!(effect, quorate_engine::Effect::Chain { .. }))
+    });
+    for mut world in [four(), ledger] {
+        let id = submitted(&mut world, "invoice");
+        pause_and_repair(&mut world);
+        world.restart(1);
+        assert_nothing_is_sent(&mut world);
+        assert!(wait_of(&world, &id).contains("Anybody who has the signatures"));
+        pause(&mut world, 0, false);
+        until_state(&mut world, &id, BallotState::Confirmed);
+    }
+}
+
+#[test]
+fn a_cancellation_waits_for_the_choice_and_releases_no_other_payment() {
+    let mut world = four();
+    let [before, unwanted, after] =
+        ["before", "unwanted", "after"].map(|name| submitted(&mut world, name));
+    fail_signatures(&mut world, Domain::Decision);
+    let unsigned = submitted(&mut world, "unsigned");
+    pause_and_repair(&mut world);
+    let choice = |let_pay| OperatorAct::ResolveRelated {
+        tx_id: unwanted.clone(),
+        give_up: vec![unsigned.clone()],
+        let_pay,
+    };
+    three_operate(&mut world, &choice(Vec::new()));
+    assert_nothing_is_sent(&mut world);
+    assert!(world.log().ballot(&unsigned).unwrap().given_up);
+    assert!(wait_of(&world, &unwanted).contains("waits for before"));
+    operate(&mut world, 0, choice(vec![before.clone()])).unwrap();
+    until_state(&mut world, &unwanted, BallotState::Failed);
+    world.run(20_000);
+    assert_eq!(world.state(&before), Some(BallotState::Confirmed));
+    assert_eq!(world.state(&after), Some(BallotState::Submitted));
+}
+
+#[test]
+fn a_trustee_is_removed_during_a_pause_once_the_earlier_payments_have_ended() {
+    let mut world = four();
+    fail_signatures(&mut world, Domain::Decision);
+    let [wanted, loot] = ["wanted", "loot"].map(|name| submitted(&mut world, name));
+    pause_and_repair(&mut world);
+    let digest = propose(&mut world, 0, 3);
+    three_operate(&mut world, &let_through(digest, &[]));
+    assert_eq!(world.engine(0).payments_before_change().len(), 2);
+    assert!(votes(&mut world, 0, "rules:2:1", digest));
+    // Half of the vote timeout passes, after which a paused node would otherwise abstain.
+    assert!(votes(&mut world, 1, "rules:2:1", digest));
+    world.run(35_000);
+    assert!(votes(&mut world, 2, "rules:2:1", digest));
+    assert_nothing_is_sent(&mut world);
+    assert!(wait_of(&world, &tx("rules:2:1")).contains("waits for wanted"));
+    three_operate(
+        &mut world,
+        &OperatorAct::GiveUp {
+            tx_id: loot.clone(),
+        },
+    );
+    assert!(operate(&mut world, 0, let_through(digest, &[&loot])).is_err());
+    three_operate(&mut world, &let_through(digest, &[&wanted]));
+    world.until(|world| world.log().rules().epoch() == 2);
+    until_state(&mut world, &wanted, BallotState::Confirmed);
+    until_state(&mut world, &loot, BallotState::Failed);
+    assert!(world.engine(0).paused().is_some());
+}
+
+#[test]
+fn only_the_named_change_passes_and_only_through_this_pause() {
+    let mut world = four();
+    let digest = propose(&mut world, 0, 3);
+    let other = propose(&mut world, 1, 2);
+    let act = let_through(digest, &[]);
+    assert!(operate(&mut world, 0, act.clone()).is_err(), "not paused");
+    let restored = Paused {
+        client: Engine::RESTORER.into(),
+        ..Paused::default()
+    };
+    operate(&mut world, 2, OperatorAct::Pause(Some(restored))).unwrap();
+    assert!(operate(&mut world, 2, act.clone()).is_err(), "restored");
+    pause(&mut world, 0, true);
+    assert!(operate(&mut world, 0, let_through(RulesDigest([7; 32]), &[])).is_err());
+    operate(&mut world, 0, act.clone()).unwrap();
+    assert!(!votes(&mut world, 0, "rules:2:2", other));
+    pause(&mut world, 0, true);
+    assert!(!votes(&mut world, 0, "rules:2:1", digest));
+    operate(&mut world, 0, act).unwrap();
+    assert!(votes(&mut world, 0, "rules:2:1", digest));
+}
+
+#[test]
+fn a_give_up_is_kept_without_a_key_before_the_start_and_in_a_quarantine() {
+    let mut world = four();
+    let id = submitted(&mut world, "invoice");
+    let act = OperatorAct::GiveUp { tx_id: id.clone() };
+    fail_signatures(&mut world, Domain::Act);
+    operate(&mut world, 0, act.clone()).unwrap();
+    world.run(100);
+    world.restart(0);
+    world.store_away(true);
+    world.crash(1, Disk::Lost);
+    world.start(1);
+    assert!(!world.engine(1).is_in_service());
+    operate(&mut world, 1, act.clone()).unwrap();
+    operate(&mut world, 2, act).unwrap();
+    world.store_away(false);
+    world.run(10_000);
+    world.connect_all();
+    assert!(!world.log().ballot(&id).unwrap().given_up);
+    world.meddle(|_, _| Fate::Done);
+    world.until(|world| world.log().ballot(&id).unwrap().given_up);
+    assert!(world.engine(1).is_quarantined(world.now(1)));
+    mine(&mut world);
+    until_state(&mut world, &id, BallotState::Failed);
+    world.run(5_000);
+    assert!(world.journal_mut(0).policy.give_ups.is_empty());
+}
+
+#[test]
+fn one_give_up_does_not_keep_a_node_from_signing_and_sending() {
+    let mut world = four();
+    fail_signatures(&mut world, Domain::Decision);
+    let id = submitted(&mut world, "invoice");
+    world.kill(3);
+    operate(&mut world, 0, OperatorAct::GiveUp { tx_id: id.clone() }).unwrap();
+    world.meddle(|_, _| Fate::Done);
+    world.until(|world| world.seen().delivered.len() == 3);
+}
+
+#[test]
+fn a_pause_keeps_back_a_decision_that_waits_for_the_store() {
+    let world = &mut ByHand::new(Cluster::with(1, 1, Default::default()));
+    let mut has_decided = false;
+    world.meddle(move |_, effect| {
+        has_decided |= signs(effect, Domain::Decision);
+        Fate::Fails(1).when(has_decided && matches!(effect, quorate_engine::Effect::Write { .. }))
+    });
+    let id = tx("a");
+    world.submit(0, &id, quorate_testkit::number(7), Wait::Recorded);
+    until_state(world, &id, BallotState::Submitted);
+    world.run(2_000);
+    pause(world, 0, true);
+    world.meddle(|_, _| Fate::Done);
+    world.run(20_000);
+    assert!(world.log().ballot(&id).unwrap().certificate.is_none());
+    pause(world, 0, false);
+    until_state(world, &id, BallotState::Confirmed);
+}
