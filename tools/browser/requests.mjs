@@ -239,14 +239,14 @@ test("payments on Ethereum", OPTIONS, async (t) => {
   });
 
   await t.test("a trustee that is cut off learns that only its own company has stopped", async () => {
-    await page.goto(`${dev.ui.url}/payment?tx_id=m-1`);
+    await page.goto(`${dev.ui.url}/payment?tx_id=odd-1`);
     await home.run("dev partition node1");
     await press("Decline…");
     await page.getByLabel("Reason").fill(MARKUP);
     await press("Decline 1 payment");
     await sees("h1", "Tell the other trustees");
     await check(page, "unpublished-result");
-    for (const [name, path] of [["unpublished", "payment?tx_id=m-1"], ["unpublished-list", "payments?stage=open"]]) {
+    for (const [name, path] of [["unpublished", "payment?tx_id=odd-1"], ["unpublished-list", "payments?stage=open"]]) {
       await page.goto(`${dev.ui.url}/${path}`);
       await sees(".stops", /Stopped only at your company.*2 of them can still pay/);
       await check(page, name);

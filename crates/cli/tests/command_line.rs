@@ -94,6 +94,7 @@ const COMMANDS: &[&[&str]] = &[
     &["rules", "change"],
     &["rules", "diff"],
     &["rules", "vote"],
+    &["rules", "let-through"],
     &["rules", "export"],
     &["chain"],
     &["chain", "check"],

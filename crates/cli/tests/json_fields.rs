@@ -423,6 +423,7 @@ fn with_ethereum(seen: &mut Seen) {
     let url = url.as_str().expect("a URL").as_bytes();
     quorate_crypto::file::write_new(&path, url, quorate_crypto::file::SECRET).expect("a file");
     seen.run(home, "policy unpaid", &["bridge.toml"]);
+    seen.run(home, "policy continue", &["--dry-run"]);
     let apply = ["policy.toml", "--config", "cluster/node1/config.toml"];
     seen.run(home, "policy apply", &apply);
     crate::policy::until_policy(home, "node1", |it| it["limits"][0].is_object());
@@ -495,7 +496,11 @@ fn with_rules_and_pages(seen: &mut Seen) {
     seen.run(home, "people list", &[]);
     seen.run(home, "people sign-out", &["ann"]);
     seen.run(home, "people remove", &["ann"]);
-    seen.run(home, "rules propose", &["--threshold", "2"]);
+    let proposed = seen.run(home, "rules propose", &["--threshold", "2"]);
+    let digest = proposed["rules"]["digest"].as_str().expect("a digest");
+    home.run(&["pause"]).expect(0);
+    seen.run(home, "rules let-through", &[digest]);
+    home.run(&["resume"]).expect(0);
     seen.run(home, "rules diff", &[]);
     seen.run(home, "rules vote", &["--wait", "confirmed"]);
     for threshold in ["2", "1"] {

@@ -43,4 +43,5 @@ mod setup;
 mod sim;
 mod spreadsheets;
 mod status;
+mod stops;
 mod year;

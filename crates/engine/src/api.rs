@@ -13,15 +13,18 @@ mod clients;
 mod clocks;
 mod destination;
 mod journal;
+mod losses;
 mod operator;
 mod policy;
 mod stops;
 mod stores;
+mod tokens;
 
 pub use clients::{Answer, Handed, Reject, Submit, Wait};
 pub use clocks::{ClockOff, ClockReadings, ClockVerdict, Stopwatch};
 pub use destination::{Destination, Verification};
 pub use journal::{Approval, Durable, JournalEntry, Record};
+pub use losses::Loss;
 pub use operator::{Accepted, MAX_MESSAGE, OperatorAct};
 pub(crate) use policy::{Approver, Consent, is_program};
 pub use policy::{
@@ -31,6 +34,7 @@ pub use quorate_protocol::settlement::Delivery;
 pub(crate) use stops::KeptStop;
 pub use stops::{NODE_WITHDRAWAL, Veto};
 pub use stores::{ChainAnswer, ChainAsk, Conclusion, LookHint, Sighting, Written};
+pub use tokens::{AmountFunction, HeldToken};
 
 /// The two clocks, read by the driver with each event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -380,6 +384,9 @@ pub enum Effect {
         /// run has reported them already.
         replayed: bool,
     },
+    /// Send nothing more for any earlier [`ChainAsk::Deliver`], wherever it waits. The engine repeats
+    /// the deliveries that it still wants.
+    RecallSends,
     /// Record a result of the policy.
     Ruled(Box<Ruled>),
     /// Tell an operator.

@@ -237,3 +237,20 @@ fn a_pause_keeps_back_a_decision_that_waits_for_the_store() {
     pause(world, 0, false);
     until_state(world, &id, BallotState::Confirmed);
 }
+
+#[test]
+fn a_pause_with_many_votes_at_the_signer_does_not_get_the_trustee_banned() {
+    let options = quorate_testkit::Options::default().times(10_000, 100, 1_000);
+    let world = &mut ByHand::new(Cluster::with(3, 2, options.ban_silence()));
+    world.meddle(|node, effect| Fate::Late(3_000).when(node == 0 && signs(effect, Domain::Vote)));
+    for node in [2, 1, 0] {
+        for value in 1..=8 {
+            let id = tx(&format!("invoice-{value}"));
+            world.submit(node, &id, quorate_testkit::number(value), Wait::Recorded);
+        }
+        world.run(500);
+    }
+    pause(world, 0, true);
+    world.run(30_000);
+    assert!(!world.log().is_banned(&world.cluster.node_id(0)));
+}

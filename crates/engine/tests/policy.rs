@@ -10,10 +10,12 @@ use quorate_sim::plan::{Act, Disk};
 use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, NOW, Options, number, tx};
 
+use crate::vetoes::{self, overruling};
+
 const MINUTE: u64 = 60_000;
 
 /// Two of three decide, and the first two have this policy.
-fn three(policy: &Policy) -> ByHand {
+pub(crate) fn three(policy: &Policy) -> ByHand {
     let mut world = ByHand::new(Cluster::with(
         3,
         2,
@@ -55,7 +57,7 @@ pub(crate) fn limited() -> Policy {
 }
 
 /// A client acts on the request for a number, whose id is that number.
-fn say(
+pub(crate) fn say(
     world: &mut ByHand,
     (i, client): (usize, &str),
     act: RequestAct,
@@ -82,11 +84,16 @@ fn say(
     world.seen().operated[&call].clone()
 }
 
+/// A client of node 0 approves the number 7, and overrules the stops of its colleagues.
+fn overrule(world: &mut ByHand, client: &str) -> Result<Accepted, Reject> {
+    vetoes::say(world, 0, overruling(world, client), Approve)
+}
+
 pub(crate) fn answer(world: &ByHand, i: usize, of: u64) -> RequestAct {
     world.log().requested(&tx(&of.to_string())).unwrap().all[0].answer_of(&world.cluster.node_id(i))
 }
 
-fn paid(world: &ByHand) -> usize {
+pub(crate) fn paid(world: &ByHand) -> usize {
     world.mined().filter(|it| it.succeeded).count()
 }
 
@@ -193,7 +200,7 @@ fn a_held_request_needs_two_other_named_people_and_then_its_delay() {
     assert_eq!(answer(&world, 0, 7), Approve);
     say(&mut world, (0, "stranger"), Withdraw, 7).unwrap();
     assert!(matches!(
-        say(&mut world, (0, "cleo"), Approve, 7),
+        overrule(&mut world, "cleo"),
         Ok(Accepted::Held(_))
     ));
     world.run(2 * MINUTE);
@@ -204,7 +211,7 @@ fn a_held_request_needs_two_other_named_people_and_then_its_delay() {
     world.restart(0);
     world.run(20_000);
     for (client, expected) in [("ann", Withdraw), ("ben", Withdraw), ("cleo", Approve)] {
-        say(&mut world, (0, client), Approve, 7).unwrap();
+        overrule(&mut world, client).unwrap();
         world.run(MINUTE + 5_000);
         assert_eq!(answer(&world, 0, 7), expected, "{client}");
     }
@@ -223,7 +230,7 @@ fn a_decline_stays_until_enough_people_that_count_have_approved() {
     say(&mut world, (0, "ann"), Request, 7).unwrap();
     say(&mut world, (0, "cleo"), Decline, 7).unwrap();
     for client in ["dan", "ann"] {
-        let refusal = say(&mut world, (0, client), Approve, 7);
+        let refusal = overrule(&mut world, client);
         let Ok(Accepted::Held(hold)) = refusal else {
             panic!("{refusal:?}")
         };
@@ -236,10 +243,8 @@ fn a_decline_stays_until_enough_people_that_count_have_approved() {
         world.run(2_000);
         assert_eq!(answer(&world, 0, 7), Decline);
     }
-    assert!(matches!(
-        say(&mut world, (0, "ben"), Approve, 7),
-        Ok(Accepted::Held(_))
-    ));
+    say(&mut world, (0, "ben"), Approve, 7).unwrap_err();
+    assert!(matches!(overrule(&mut world, "ben"), Ok(Accepted::Held(_))));
     assert_eq!(answer(&world, 0, 7), Decline);
     say(&mut world, (0, "cleo"), Approve, 7).unwrap();
     assert_eq!(answer(&world, 0, 7), Approve);

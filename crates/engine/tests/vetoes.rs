@@ -5,9 +5,7 @@ use quorate_engine::{Accepted, Caller, OperatorAct, Reject, Wait};
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::rules::digest_of;
 use quorate_protocol::statement::RequestBody;
-use quorate_protocol::wire::RequestAct::{
-    self, Approve, Cancel, Decline, Request, Unspecified, Withdraw,
-};
+use quorate_protocol::wire::RequestAct::{self, Approve, Cancel, Decline, Request, Withdraw};
 use quorate_sim::plan::Disk;
 use quorate_sim::world::hand::ByHand;
 use quorate_testkit::{Cluster, Options, number, tx};
@@ -15,7 +13,7 @@ use quorate_testkit::{Cluster, Options, number, tx};
 use crate::policy::{answer, only, pause};
 
 /// Node 0 approves by itself, and node 2 has requested the number 7 for a minute.
-fn requested() -> ByHand {
+pub(crate) fn requested() -> ByHand {
     let mut world = ByHand::new(Cluster::with(
         3,
         2,
@@ -28,7 +26,7 @@ fn requested() -> ByHand {
     world
 }
 
-fn say(
+pub(crate) fn say(
     world: &mut ByHand,
     node: usize,
     caller: Caller,
@@ -52,8 +50,17 @@ fn say(
     world.seen().operated[&call].clone()
 }
 
+/// A caller of node 0 who has seen the stops that are in force now.
+pub(crate) fn overruling(world: &ByHand, name: &str) -> Caller {
+    let request = &world.log().requested(&tx("7")).unwrap().all[0];
+    Caller {
+        overrules: world.engine(0).stop_ids(&tx("7"), request),
+        ..name.into()
+    }
+}
+
 /// Cancels the request or lets it expire, restarts node 0, and makes the request again.
-fn repeat(world: &mut ByHand, cancels: bool) -> RequestAct {
+pub(crate) fn repeat(world: &mut ByHand, cancels: bool) -> RequestAct {
     match cancels {
         true => drop(say(world, 2, "mallory".into(), Cancel).unwrap()),
         false => world.run(120_000),
@@ -67,15 +74,15 @@ fn repeat(world: &mut ByHand, cancels: bool) -> RequestAct {
 
 #[test]
 fn a_veto_outlasts_its_request_until_a_person_approves() {
-    for (act, repeated) in [(Decline, Decline), (Withdraw, Unspecified)] {
+    for act in [Decline, Withdraw] {
         let world = &mut requested();
         say(world, 0, "ann".into(), act).unwrap();
         for cancels in [true, false, true] {
-            assert_eq!(repeat(world, cancels), repeated);
+            assert_eq!(repeat(world, cancels), act);
             say(world, 0, "callback:erp".into(), Approve).unwrap();
-            assert_eq!(answer(world, 0, 7), repeated);
+            assert_eq!(answer(world, 0, 7), act);
         }
-        say(world, 0, "ben".into(), Approve).unwrap();
+        say(world, 0, overruling(world, "ben"), Approve).unwrap();
         assert_eq!(repeat(world, true), Approve);
     }
 }
@@ -104,7 +111,7 @@ fn a_repeated_decline_keeps_its_reason_and_no_file_overrules_it() {
 fn a_veto_returns_when_a_pause_drops_the_approval_that_ended_it() {
     let world = &mut requested();
     say(world, 0, "ann".into(), Decline).unwrap();
-    say(world, 0, "thief".into(), Approve).unwrap();
+    say(world, 0, overruling(world, "thief"), Approve).unwrap();
     pause(world, 0, true);
     pause(world, 0, false);
     assert_eq!(repeat(world, true), Decline);
@@ -121,7 +128,7 @@ fn a_decline_of_an_open_request_survives_a_lost_disk() {
 }
 
 #[test]
-fn a_declined_request_needs_a_person_after_the_disk_and_the_keys_are_lost() {
+fn a_declined_request_stays_stopped_after_the_disk_and_the_keys_are_lost() {
     let world = &mut requested();
     say(world, 0, "ann".into(), Decline).unwrap();
     world.crash(0, Disk::Lost);
@@ -138,9 +145,11 @@ fn a_declined_request_needs_a_person_after_the_disk_and_the_keys_are_lost() {
     world.restart(0);
     world.until(|it| it.engine(0).is_in_service());
     world.run(2_500);
-    assert_eq!(answer(world, 0, 7), Unspecified);
-    assert_eq!(repeat(world, true), Unspecified);
-    say(world, 0, "ann".into(), Approve).unwrap();
+    assert!(world.engine(0).loss_mark().is_some());
+    assert_eq!(answer(world, 0, 7), Decline);
+    assert_eq!(repeat(world, true), Decline);
+    say(world, 0, "payout".into(), Approve).unwrap_err();
+    say(world, 0, overruling(world, "ann"), Approve).unwrap();
     assert_eq!(answer(world, 0, 7), Approve);
 }
 

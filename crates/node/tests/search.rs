@@ -167,7 +167,10 @@ async fn payments_are_found_summed_and_grouped() {
     let all = search(&cluster, |_| ()).await.payments;
     assert!(all.iter().all(|it| it.requested_by_person == "client"));
     node.shutdown().await;
-    change("journal.db", "DROP TABLE maker; DROP TABLE stopwatch; PRAGMA user_version = 13");
+    change(
+        "journal.db",
+        "DROP TABLE maker; DROP TABLE stopwatch; DROP TABLE give_up; DROP TABLE loss; DROP TABLE quarantine; DROP TABLE ended; PRAGMA user_version = 13",
+    );
     let node = cluster.start(0).await;
     takes_requests(&[&node]).await;
     let open = search(&cluster, |it| it.set_stage(PaymentStage::Open)).await;

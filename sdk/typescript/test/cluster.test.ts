@@ -88,7 +88,8 @@ for (const [name, open, length] of [
 
   test(`${name}: a repeated job does not overrule a colleague`, async (t) => {
     const service = await open(t, "node2");
-    const files = join(cluster.directory, "node2/operator");
+    // `quorate ui` calls with the operator certificate, and the colleague needs another one.
+    const files = join(cluster.directory, "node2", name === "http" ? "client" : "operator");
     const colleague = grpc(t, "node2", { cert: `${files}.crt`, key: `${files}.key` });
     const txId = `${name}-payout`;
     const [payment] = await service.request([{ txId, value: 901n }]);

@@ -265,7 +265,7 @@ fn warnings(name: &str, info: &InfoResponse, short_of: Option<String>, findings:
                 "fund the account that `quorate info` shows, or withdraw the approval (see {page})"
             ),
             "deposits_held" => {
-                "review the list that `quorate policy continue` shows with your colleagues, and then confirm it"
+                "run that command, review its list with your colleagues, and then confirm it"
                     .to_owned()
             }
             "approval_held" => {

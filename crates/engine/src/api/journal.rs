@@ -3,7 +3,7 @@
 use quorate_protocol::wire::{BallotState, Paused, SignedStatement};
 use quorate_protocol::{Choice, Domain, NodeId, TxId};
 
-use super::{Consents, Stopwatch, Veto};
+use super::{Consents, Loss, Stopwatch, Veto};
 
 /// A journal entry. Each kind has one slot per key; a later one replaces the
 /// earlier.
@@ -74,10 +74,27 @@ pub enum Record {
         /// The veto. `None` empties the slot.
         veto: Option<Veto>,
     },
-    /// When the journal was last found to be lost or out of date. There is one slot.
-    Outdated(u64),
+    /// A request has ended unpaid. There is one slot per digest, which is never pruned.
+    Ended {
+        /// The digest of the request.
+        digest: Vec<u8>,
+        /// How many losses had been marked. After a further one, the same request needs a person.
+        marks: u64,
+    },
+    /// The last loss of the journal. There is one slot.
+    Loss(Loss),
+    /// The boot generation in use during a quarantine, which tells a restart from another loss.
+    /// There is one slot, which `None` empties. A backup must leave it out.
+    Quarantine(Option<u64>),
     /// The time by which delays are measured. There is one slot.
     Stopwatch(Stopwatch),
+    /// The operator's wish to give a payment up. There is one slot per transaction.
+    GiveUp {
+        /// The transaction.
+        tx_id: TxId,
+        /// False empties the slot.
+        stands: bool,
+    },
     /// The trustee's pause. There is one slot, which `None` empties.
     Pause(Option<Paused>),
     /// When this node learned of a payment under a rolling limit, if the replicated log dates that

@@ -3,7 +3,7 @@
 use quorate_protocol::state::StoreKind;
 use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::{Paused, PolicyRuling, SignedStatement, Stop};
-use quorate_protocol::{NodeId, TxId};
+use quorate_protocol::{NodeId, RulesDigest, TxId};
 
 use super::policy::Caller;
 
@@ -47,9 +47,16 @@ pub enum OperatorAct {
     ResolveRelated {
         /// The submission.
         tx_id: TxId,
-        /// The related payments to give up too.
+        /// The payments to give up too.
         give_up: Vec<TxId>,
-        /// The related payments for which this node may sign replacements during its pause.
+        /// The related payments that this node may send and replace during its pause.
+        let_pay: Vec<TxId>,
+    },
+    /// Let one proposed change of the rules through the current pause.
+    LetThrough {
+        /// The digest of the proposed rules.
+        digest: RulesDigest,
+        /// The [payments before it](crate::Engine::payments_before_change) that may be paid.
         let_pay: Vec<TxId>,
     },
     /// Put rules for the next epoch up for a vote.
@@ -68,6 +75,13 @@ pub enum OperatorAct {
         digest: [u8; 32],
         /// The caller, the act and the reason. The engine sets the id.
         stop: Stop,
+    },
+    /// Let the policy judge a request from before a loss of the journal as usual. This ends no stop.
+    ContinueAfterLoss {
+        /// The request's id.
+        tx_id: TxId,
+        /// The request's digest.
+        digest: [u8; 32],
     },
     /// Pause the trustee, or resume with `None`.
     Pause(Option<Paused>),

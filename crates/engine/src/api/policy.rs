@@ -1,6 +1,6 @@
 //! What the engine is told about its trustee's policy, and what it stores and reports for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_protocol::message::Message;
@@ -8,7 +8,7 @@ use quorate_protocol::payment::Token;
 use quorate_protocol::wire::{Paused, PolicyRuling, Stop};
 use quorate_protocol::{TxId, Value};
 
-use super::{KeptStop, Stopwatch, Veto};
+use super::{HeldToken, KeptStop, Loss, Stopwatch, Veto};
 use crate::policy::Policy;
 use crate::signals::Known;
 
@@ -20,6 +20,8 @@ pub struct Mandate {
     pub policy: Result<Option<Arc<Policy>>, String>,
     /// The addresses in those files.
     pub known: Arc<Known>,
+    /// The tokens in which the node must approve and vote for nothing.
+    pub held_tokens: Vec<HeldToken>,
 }
 
 impl Default for Mandate {
@@ -27,6 +29,7 @@ impl Default for Mandate {
         Self {
             policy: Ok(None),
             known: Arc::default(),
+            held_tokens: Vec::new(),
         }
     }
 }
@@ -98,11 +101,19 @@ pub struct PolicyRecords {
     pub stopwatch: Option<Stopwatch>,
     /// From [`super::Record::Consents`].
     pub consents: BTreeMap<TxId, Consents>,
+    /// From [`super::Record::GiveUp`].
+    pub give_ups: BTreeSet<TxId>,
     /// From [`super::Record::Learned`].
     pub learned: BTreeMap<u64, u64>,
     /// From [`super::Record::Veto`]. A driver with [`crate::StoredVetoes`] leaves it empty.
     pub vetoes: BTreeMap<Vec<u8>, Option<Veto>>,
-    /// From [`super::Record::Outdated`].
+    /// From [`super::Record::Ended`]. A driver with [`crate::StoredVetoes`] leaves it empty.
+    pub ended: BTreeMap<Vec<u8>, u64>,
+    /// From [`super::Record::Loss`].
+    pub loss: Option<Loss>,
+    /// From [`super::Record::Quarantine`].
+    pub quarantine: Option<u64>,
+    /// When a release before 0.3.0 last found the journal lost or out of date.
     pub outdated_ms: Option<u64>,
 }
 

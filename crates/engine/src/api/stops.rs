@@ -183,3 +183,45 @@ impl Consent {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+
+    fn standing(consent: &Consent) -> Vec<(&str, RequestAct, &str)> {
+        consent
+            .standing_stops()
+            .map(|stop| (&*stop.caller, stop.act(), &*stop.reason))
+            .collect()
+    }
+
+    fn upgraded(stored: &[u8]) -> Consent {
+        let mut consent = Consent::decode(stored).unwrap();
+        consent.upgrade();
+        consent
+    }
+
+    #[test]
+    fn the_vetoes_of_release_0_2_0_become_stops() {
+        let decline = [("ann", RequestAct::Decline, "fraud")];
+        assert_eq!(
+            standing(&upgraded(b"\x28\x01\x3a\x03ann\x42\x05fraud")),
+            decline
+        );
+        assert_eq!(
+            standing(&upgraded(b"\x28\x01")),
+            [("", RequestAct::Withdraw, "")]
+        );
+
+        let approved_since = upgraded(b"\x22\x05\x0a\x03ben\x28\x01\x3a\x03ann\x48\x01");
+        assert!(!approved_since.is_stopped() && !approved_since.needs_person());
+        let doubted = upgraded(b"\x28\x01\x52\x03why");
+        assert!(!doubted.is_stopped() && doubted.needs_person());
+
+        let mut repeated = Consent::default();
+        repeated.inherit(Veto::decode(&b"\x0a\x03ann\x12\x05fraud"[..]).unwrap());
+        assert_eq!(standing(&repeated), decline);
+    }
+}

@@ -54,6 +54,7 @@ pub(crate) struct Gate {
     pub(crate) destinations: Option<crate::engine::settlement::destinations::Checks>,
     pub(crate) screenings: crate::engine::requests::screening::Screenings,
     pub(crate) vetoes: Option<Arc<dyn crate::engine::StoredVetoes>>,
+    pub(crate) pauses_after_loss: bool,
     pub(crate) trust: Trust,
     /// The numbers of the active passkeys.
     pub(crate) passkeys: BTreeSet<u64>,

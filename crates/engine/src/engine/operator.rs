@@ -87,6 +87,7 @@ impl Engine {
                 give_up,
                 let_pay,
             } => self.resolve_related(now, &tx_id, &give_up, &let_pay),
+            OperatorAct::LetThrough { digest, let_pay } => self.let_through(now, digest, &let_pay),
             OperatorAct::Propose { document } => self.operator_propose(now, document),
             OperatorAct::Request(said, client) => {
                 let result = self.client_says(now, said, client);
@@ -97,6 +98,9 @@ impl Engine {
                 digest,
                 stop,
             } => self.accept_stop(now, &tx_id, digest, stop),
+            OperatorAct::ContinueAfterLoss { tx_id, digest } => {
+                self.continue_after_loss(now, &tx_id, &digest)
+            }
             OperatorAct::Pause(paused) => {
                 self.set_paused(now, paused);
                 Ok(())
@@ -256,8 +260,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Verifies an act that this node has signed. If signing has failed, the operator must repeat
-    /// the request.
+    /// Verifies an act that this node has signed.
     pub(crate) fn own_act(
         &self,
         result: Result<SignedStatement, String>,

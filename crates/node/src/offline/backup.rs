@@ -69,7 +69,9 @@ pub fn mark_as_restored(
         return Err(failed("journal.db".as_ref(), &why));
     }
     let earlier = journal.policy_records()?.paused;
-    let kept = earlier.clone().filter(|it| it.client != Engine::RESTORER);
+    let kept = earlier
+        .clone()
+        .filter(|pause| !Engine::is_routine_pause(pause));
     let paused = kept.unwrap_or_else(|| Paused {
         client: Engine::RESTORER.to_owned(),
         reason: restored::why(account),
@@ -104,7 +106,12 @@ fn copy_all(data_dir: &Path, to: &Path) -> Result<Backup, JournalError> {
         let copy = || {
             let file = Connection::open_with_flags(&from, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
             file.execute("VACUUM INTO ?1", [partial.to_string_lossy()])?;
-            Connection::open(&partial)?.execute_batch(mark)
+            let copy = Connection::open(&partial)?;
+            // With this record, a restore would look like a restart during the same quarantine.
+            if copy.table_exists(None, "quarantine")? {
+                copy.execute_batch("DELETE FROM quarantine")?;
+            }
+            copy.execute_batch(mark)
         };
         copy().map_err(|error| failed(&from, &error))?;
         let finish = || {

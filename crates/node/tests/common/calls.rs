@@ -48,7 +48,7 @@ impl Callers {
 
     /// That of somebody who may call this method.
     pub fn who_may(&self, method: &str) -> &Channel {
-        let operates = ["OperatorService/", "PeopleService/", "/Resume"];
+        let operates = ["OperatorService/", "PeopleService/", "/Resume", "Deposits"];
         match operates.iter().any(|it| method.contains(it)) {
             true => &self.operator,
             false if method.ends_with("/ReadLog") || method.ends_with("/RelayUnban") => &self.node,

@@ -86,8 +86,14 @@ impl Journal {
             }
             Record::Veto { digest, veto } => drop(self.policy.vetoes.insert(digest, veto)),
             Record::Stopwatch(stopwatch) => self.policy.stopwatch = Some(stopwatch),
-            Record::Outdated(time_ms) => self.policy.outdated_ms = Some(time_ms),
+            Record::Ended { digest, marks } => drop(self.policy.ended.insert(digest, marks)),
+            Record::Loss(loss) => self.policy.loss = Some(loss),
+            Record::Quarantine(generation) => self.policy.quarantine = generation,
             Record::Pause(paused) => self.policy.paused = paused,
+            Record::GiveUp { tx_id, stands } => {
+                self.policy.give_ups.remove(&tx_id);
+                self.policy.give_ups.extend(stands.then_some(tx_id));
+            }
             Record::Learned { nonce, time_ms } => {
                 self.policy.learned.remove(&nonce);
                 self.policy.learned.extend(time_ms.map(|it| (nonce, it)));

@@ -100,8 +100,7 @@ extension Client {
   private func answer(_ route: String, _ body: some Encodable & Sendable) async throws -> (
     Payment, held: String
   ) {
-    struct Answer: Decodable { let results: [ItemResult] }
-    let results = try await (call(route, body: body) as Answer).results
+    let results = try await (call(route, body: body) as Results).results
     guard let result = results.first, result.error == nil, let payment = result.payment,
       let held = result.held
     else { throw failure(of: results) }
@@ -133,6 +132,8 @@ private struct Answers: Encodable {
   let requests: [RequestName]
   var act, reason: String?
 }
+
+private struct Results: Decodable { let results: [ItemResult] }
 
 private struct ItemResult: Decodable {
   let payment: Payment?

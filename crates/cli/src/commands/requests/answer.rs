@@ -327,7 +327,7 @@ fn finish(client: &Client, report: &Answered, out: Out, (label, done): (&str, &s
          can still pay"
     );
     Err(Failure::unpublished_stop(message).hint(format!(
-        "tell the other trustees yourself. You need not repeat the command. {} says what keeps \
+        "tell the other trustees yourself. You need not repeat the command now. {} says what keeps \
          your node from publishing",
         command!(on client.account(), "quorate doctor")
     )))

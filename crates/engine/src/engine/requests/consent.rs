@@ -11,11 +11,10 @@ use std::collections::BTreeSet;
 use quorate_protocol::message::Message;
 use quorate_protocol::request::{Request, Requested};
 use quorate_protocol::statement::RequestBody;
-use quorate_protocol::wire::{PolicyRuling, RequestAct, Stop};
+use quorate_protocol::wire::{PolicyRuling, RequestAct};
 use quorate_protocol::words::duration;
 use quorate_protocol::{TxId, Value, compose};
 
-use super::losses::LOST;
 use crate::api::{Approver, Consent, Consents, NODE_WITHDRAWAL, Now, Record, is_program};
 use crate::engine::Engine;
 use crate::engine::gate::Deed;
@@ -167,7 +166,6 @@ impl Engine {
         let Some(requested) = self.state.requested(tx_id) else {
             return consents;
         };
-        self.note_losses(requested, &mut consents);
         if requested.counter_of(own) > consents.counter {
             consents.counter = requested.counter_of(own);
             for request in &requested.all {
@@ -175,17 +173,7 @@ impl Engine {
                     continue;
                 };
                 let consent = consents.of(request.digest, request.expires_ms);
-                consent.leave_to_person(LOST);
-                let is_by_node =
-                    answer.act == RequestAct::Withdraw && answer.reason == NODE_WITHDRAWAL;
-                if answer.act != RequestAct::Approve && !is_by_node {
-                    consent.add_stop(Stop {
-                        id: requested.counter_of(own),
-                        caller: String::new(),
-                        act: answer.act.into(),
-                        reason: answer.reason.clone(),
-                    });
-                }
+                consent.recover_answer(requested.counter_of(own), answer.act, &answer.reason);
             }
         }
         consents
@@ -257,6 +245,9 @@ impl Engine {
         consent: &Consent,
     ) -> Option<(Grant, PolicyRuling)> {
         let policy = self.policy()?;
+        if let Some(ruling) = self.held_ruling(action) {
+            return Some((Grant::Wanting, ruling));
+        }
         let rule = |clients| self.with_case(now_ms, action, clients, |case| policy.rulings(case));
         let (clients, best) = (consent.clients(), LazyCell::new(|| rule(None)));
         let is_replacement = self.is_replacement(tx_id);
@@ -408,6 +399,10 @@ impl Engine {
             return;
         }
         for request in &requested.all {
+            // The answer stays as it is, so that the payment continues once the book is corrected.
+            if self.wrong_decimals(tx_id, &request.value).is_some() {
+                continue;
+            }
             let (consent, asked) = (self.consent(tx_id, request), (tx_id, &request.value));
             let Some((grant, ruling)) = self.grant(now.wall_ms, asked, &consent) else {
                 return;

@@ -80,6 +80,7 @@ impl Engine {
         stop.id = now.wall_ms;
         self.drop_approval_of(tx_id, digest);
         let requested = self.state.requested(tx_id).cloned().unwrap_or_default();
+        self.hold_back_direct_vote(tx_id, digest);
         let Some(request) = requested.of_digest(&digest) else {
             let mut unseen = Consent {
                 digest: digest.to_vec(),
@@ -109,6 +110,17 @@ impl Engine {
         // The node obeys the stop even if it cannot sign now. `publish_stops` then tries again.
         let _ = self.say_request(now, said, consents);
         Ok(())
+    }
+
+    /// Holds back a client's vote for a stopped id and value, unless the others have decided already.
+    fn hold_back_direct_vote(&mut self, tx_id: &TxId, digest: [u8; 32]) {
+        if let Some(choice) = self.first_choice(tx_id)
+            && let Some(value) = choice.value()
+            && request_digest(self.state.rules().cluster_id(), tx_id, value) == digest
+            && !self.state.is_used(tx_id)
+        {
+            self.hold_back_vote(tx_id);
+        }
     }
 
     /// The statement that the replicated log still lacks for the standing stops of a request.
@@ -175,9 +187,11 @@ impl Engine {
             None => request_digest(self.state.rules().cluster_id(), &tx_id, value),
         };
         let consent = self.vetoes_of(&tx_id, &digest);
-        refuse_for(
-            &tx_id,
-            consent.standing_stops().filter(|stop| !is_by(stop, client)),
-        )
+        // Clients retry the vote in a try by themselves, so it does not pass their own stops either.
+        let requested = self.state.requested(&tx_id);
+        let request = requested.and_then(|requested| requested.of_digest(&digest));
+        let is_try = request.is_some_and(|request| request.tries.contains(ballot));
+        let stops = consent.standing_stops();
+        refuse_for(&tx_id, stops.filter(|stop| is_try || !is_by(stop, client)))
     }
 }

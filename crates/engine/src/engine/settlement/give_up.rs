@@ -65,7 +65,7 @@ impl Engine {
         }
         for tx_id in command {
             self.revoke_pass(tx_id);
-            self.keep_give_up(tx_id, true);
+            self.keep_give_up(&tx_id.user_id(), true);
         }
         self.pursue_give_ups(now);
         Ok(())
@@ -83,16 +83,21 @@ impl Engine {
         }
     }
 
-    /// Whether the journal has a give-up for this ballot. A node that was out of touch may have kept
-    /// it under the id of an earlier try.
+    /// Whether the journal has a give-up for this ballot. It covers all tries of the payment, because
+    /// a node that is out of touch does not know which try is the current one.
     fn keeps_give_up(&self, ballot: &Ballot) -> bool {
         let kept = &self.gate.kept.give_ups;
-        if kept.is_empty() || ballot.tx_id == ballot.tx_id.user_id() {
-            return kept.contains(&ballot.tx_id);
+        !kept.is_empty() && kept.contains(&ballot.tx_id.user_id())
+    }
+
+    /// Forgets the give-up of a payment once no try is under way, and no request can start another.
+    fn forget_finished_give_up(&mut self, tx_id: &TxId) {
+        let tries = self.state.ballots_of(tx_id);
+        let mut ballots = tries.iter().filter_map(|id| self.state.ballot(id));
+        let may_retry = self.state.requested(tx_id).is_some() && !self.state.is_used(tx_id);
+        if !may_retry && ballots.all(|ballot| is_final(ballot.state)) {
+            self.keep_give_up(tx_id, false);
         }
-        let tries = self.state.ballots_of(&ballot.tx_id.user_id());
-        let mut earlier = tries.iter().filter(|id| !self.has_ended_on_chain(id));
-        kept.contains(&ballot.tx_id) || earlier.any(|id| kept.contains(id))
     }
 
     fn has_own_act(&self, ballot: &Ballot) -> bool {
@@ -227,8 +232,8 @@ impl Engine {
     pub(crate) fn write_give_up(&mut self, now: Now, ballot: &Ballot) {
         if self.owes_give_up(ballot) {
             self.timers.wake_by(Timer::GiveUps, now.mono_ms + RETRY_MS);
-        } else if is_final(ballot.state) {
-            self.keep_give_up(&ballot.tx_id, false);
+        } else if is_final(ballot.state) && self.keeps_give_up(ballot) {
+            self.forget_finished_give_up(&ballot.tx_id.user_id());
         }
         let local = self.locals.get(&ballot.tx_id);
         let is_open = !ballot.given_up && ballot.state == BallotState::Submitted;

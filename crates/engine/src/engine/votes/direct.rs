@@ -1,6 +1,7 @@
 //! Applies the trustee's policy to the votes that clients submit, and abstains in their place.
 
 use quorate_protocol::ballot::{Ballot, is_final};
+use quorate_protocol::proof::rules_value;
 use quorate_protocol::{Choice, TxId};
 
 use super::clients::unavailable;
@@ -83,9 +84,12 @@ impl Engine {
         let is_unverified = self
             .verification(&ballot.tx_id)
             .is_some_and(|it| it.problem().is_some());
-        let is_barred = match ballot.leading() {
+        let proposal = self.state.proposal(&ballot.tx_id);
+        let proposed = proposal.map(|proposal| rules_value(proposal.rules.digest()));
+        let leading = ballot.leading().map(|(value, _)| value);
+        let is_barred = match proposed.as_ref().or(leading) {
             // A node that only waits for its clock or its quarantine may still vote in time.
-            Some((value, _)) => matches!(
+            Some(value) => matches!(
                 self.permit(Deed::Vote(&ballot.tx_id, value)),
                 Err(Reject::Policy { .. })
             ),

@@ -70,10 +70,25 @@ impl Engine {
         }
         self.unspread.forget(tx_id);
         self.admission.vote_failed(tx_id);
-        let why =
-            "this trustee no longer approves the request, so its node has stopped sending the vote";
+        let why = "this trustee has paused or no longer approves, so its node has stopped sending the vote";
         self.reject_waiters(tx_id, &unavailable("VOTE_NOT_DUE", why));
         self.touch(tx_id);
+    }
+
+    /// Holds back every unrecorded vote for a value, including the votes that clients have cast directly.
+    ///
+    /// The sign guard then prevents an abstention, and eight such ballots would get the trustee banned
+    /// under `silence = ban`. There, a pause holds back only the votes whose approvals it drops.
+    pub(crate) fn hold_back_votes(&mut self) {
+        if self.state.rules().silence() == wire::SilencePolicy::Ban {
+            return;
+        }
+        let voting = self.locals.iter().filter(|(_, local)| local.is_voting());
+        for tx_id in Vec::from_iter(voting.map(|(tx_id, _)| tx_id.clone())) {
+            if self.first_choice(&tx_id) != Some(Choice::Abstention) {
+                self.hold_back_vote(&tx_id);
+            }
+        }
     }
 
     /// Checks whether this trustee's pending vote can still be recorded. Returns when to check

@@ -501,14 +501,12 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
             1,
             Some(prost::Message::encode_to_vec(stopwatch)),
         ),
-        Record::Outdated(ms) => {
-            payees::stop_all(
-                transaction,
-                "",
-                "A restore from a backup has stopped it.",
-                *ms,
-            )?;
-            policy::set(transaction, "outdated", 1, Some(column(*ms)))
+        Record::Loss(loss) => policy::set_loss(transaction, loss),
+        Record::Quarantine(generation) => {
+            policy::set(transaction, "quarantine", 1, generation.map(column))
+        }
+        Record::Ended { digest, marks } => {
+            policy::set(transaction, "ended", digest, Some(column(*marks)))
         }
         Record::Pause(paused) => {
             if let Some(it) = paused {
@@ -517,6 +515,9 @@ fn write(transaction: &Transaction<'_>, record: &Record) -> Result<(), JournalEr
             }
             let value = paused.as_ref().map(|it| it.encode_to_vec());
             policy::set(transaction, "pause", 1, value)
+        }
+        Record::GiveUp { tx_id, stands } => {
+            policy::set(transaction, "give_up", tx_id.as_str(), stands.then_some(1))
         }
         Record::Learned { nonce, time_ms } => policy::set(
             transaction,

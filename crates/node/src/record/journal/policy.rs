@@ -7,7 +7,7 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_engine::{Consents, PolicyRecords, StoredVetoes, Veto};
+use quorate_engine::{Consents, Loss, PolicyRecords, StoredVetoes, Veto};
 use quorate_protocol::TxId;
 use quorate_protocol::payment::Address;
 use rusqlite::types::FromSqlError;
@@ -74,6 +74,16 @@ impl VetoReader {
 }
 
 impl StoredVetoes for VetoReader {
+    fn marks_at_end(&self, digest: &[u8]) -> Option<u64> {
+        let connection = self.0.lock();
+        let select = connection.prepare_cached("SELECT * FROM ended WHERE key = ?1");
+        let found = select.and_then(|mut select| select.query_row([digest], number).optional());
+        found.unwrap_or_else(|error| {
+            tracing::error!(%error, "policy.veto_unreadable");
+            Some(0)
+        })
+    }
+
     fn find(&self, digest: &[u8]) -> Option<Veto> {
         let connection = self.0.lock();
         let select = connection.prepare_cached("SELECT * FROM veto WHERE key = ?1");
@@ -85,6 +95,19 @@ impl StoredVetoes for VetoReader {
             Some(Veto::default())
         })
     }
+}
+
+fn number(row: &Row<'_>) -> rusqlite::Result<u64> {
+    row.get(1).map(i64::cast_unsigned)
+}
+
+/// Stores a loss. Finding one also stops the pending payees, because their stops may be lost too.
+pub(super) fn set_loss(transaction: &Transaction<'_>, loss: &Loss) -> Result<(), JournalError> {
+    if loss.segment.is_none() {
+        let why = "A restore from a backup has stopped it.";
+        super::payees::stop_all(transaction, "", why, loss.found_ms)?;
+    }
+    set(transaction, "loss", 1, Some(loss.encode_to_vec()))
 }
 
 pub(super) fn set_veto(
@@ -175,11 +198,15 @@ impl Journal {
     pub(crate) fn policy_records(&self) -> Result<PolicyRecords, JournalError> {
         Ok(PolicyRecords {
             vetoes: BTreeMap::new(),
-            outdated_ms: self
-                .rows::<_, Vec<_>>("outdated", |row| row.get(1).map(i64::cast_unsigned))?
-                .pop(),
+            ended: BTreeMap::new(),
+            loss: self.rows::<_, Vec<_>>("loss", message)?.pop(),
+            quarantine: self.rows::<_, Vec<_>>("quarantine", number)?.pop(),
+            outdated_ms: self.rows::<_, Vec<_>>("outdated", number)?.pop(),
             stopwatch: self.rows::<_, Vec<_>>("stopwatch", message)?.pop(),
             paused: self.rows::<_, Vec<_>>("pause", message)?.pop(),
+            give_ups: self.rows("give_up", |row| {
+                Ok(TxId::new(row.get_ref(0)?.as_str()?).map_err(FromSqlError::other)?)
+            })?,
             consents: self.rows("consent", by_id)?,
             learned: self.rows("learned", |row| {
                 Ok((

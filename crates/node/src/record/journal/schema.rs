@@ -58,5 +58,9 @@ CREATE TABLE last_nonce (tx_id TEXT PRIMARY KEY, nonce INTEGER NOT NULL) WITHOUT
 
 /// What version 15 adds: what the node needs to obey its trustee's stops after a restart.
 pub(super) const V15: &str = "
+CREATE TABLE loss (key INTEGER PRIMARY KEY CHECK (key = 1), value BLOB NOT NULL);
+CREATE TABLE quarantine (key INTEGER PRIMARY KEY CHECK (key = 1), value INTEGER NOT NULL);
+CREATE TABLE ended (key BLOB PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE give_up (key TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE stopwatch (key INTEGER PRIMARY KEY CHECK (key = 1), value BLOB NOT NULL);
 ";

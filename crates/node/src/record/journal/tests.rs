@@ -196,7 +196,7 @@ fn a_journal_of_version_1_is_brought_to_the_newest() {
             "DROP TABLE audit_seen; DROP TABLE address; DROP TABLE segment; DROP TABLE floor;
              DROP TABLE approval; DROP TABLE consent; DROP TABLE learned; DROP TABLE pause;
              DROP TABLE had_policy; DROP TABLE payee; DROP TABLE last_nonce; DROP TABLE approvers;
-             DROP TABLE veto; DROP TABLE outdated; DROP TABLE duty; DROP TABLE maker; DROP TABLE stopwatch;
+             DROP TABLE veto; DROP TABLE outdated; DROP TABLE duty; DROP TABLE maker; DROP TABLE stopwatch; DROP TABLE give_up; DROP TABLE loss; DROP TABLE quarantine; DROP TABLE ended;
              DROP TABLE proposal; DROP TABLE payee_step;
              CREATE TABLE seen (id INTEGER PRIMARY KEY, revision INTEGER NOT NULL);
              PRAGMA user_version = 1",

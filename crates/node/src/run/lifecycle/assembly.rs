@@ -237,7 +237,13 @@ pub(super) async fn assemble(
     }
     let records = journal.run(|journal| journal.policy_records()).await?;
     let mandate = Keeper::start(parts.policy, journal.clone(), common.desk()).await;
+    let pays_on_public_chain = {
+        let chain = engine.state().rules().settlement();
+        chain.is_observed() && !chain.is_immediate()
+    };
+    let needs_policy = !matches!(mandate.policy, Ok(None));
     let engine = engine
+        .pausing_after_loss(pays_on_public_chain || needs_policy)
         .governed(mandate, records)
         .checking_funds()
         .screening()

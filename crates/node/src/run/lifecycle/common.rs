@@ -353,6 +353,7 @@ impl Common {
             messages: self.messages.clone(),
             requests: self.requests.clone(),
         });
+        tokio::spawn(api.clone().obey_marks(self.data_dir.clone()));
         let mut gate = GateRules::new(
             self.node_id.clone(),
             Cluster {

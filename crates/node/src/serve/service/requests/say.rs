@@ -505,10 +505,7 @@ impl<'a> Call<'a> {
             Some(Facts::of_request(engine, tx_id, request))
         });
         let after = after.await?;
-        // Only ended requests need the replica, which falls behind on a full disk.
-        if !is_stop || after.iter().any(Option::is_none) {
-            viewer.catch_up().await?;
-        }
+        viewer.catch_up().await?;
         let mut results = Vec::with_capacity(names.len());
         for (((tx_id, digest), facts), outcome) in names.into_iter().zip(after).zip(outcomes) {
             let AnswerResult {
