@@ -131,7 +131,7 @@ impl Failure {
     }
 
     /// Replaces the message, and keeps the reason and the exit code.
-    pub(crate) fn reworded(mut self, message: String) -> Self {
+    pub fn reworded(mut self, message: String) -> Self {
         self.0.message = message;
         self
     }

@@ -154,6 +154,9 @@ fn a_trustee_is_removed_during_a_pause_once_the_earlier_payments_have_ended() {
     until_state(&mut world, &wanted, BallotState::Confirmed);
     until_state(&mut world, &loot, BallotState::Failed);
     assert!(world.engine(0).paused().is_some());
+    world.until(|world| world.engine(0).state().rules().epoch() == 2);
+    let late = operate(&mut world, 0, let_through(digest, &[]));
+    assert!(format!("{late:?}").contains("already in force"));
 }
 
 #[test]

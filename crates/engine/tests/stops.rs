@@ -54,7 +54,10 @@ fn each_caller_ends_its_own_stop() {
     let world = &mut requested();
     say(world, 0, "ann".into(), Decline).unwrap();
     say(world, 0, "ben".into(), Withdraw).unwrap();
-    assert_declined(say(world, 0, "ann".into(), Approve), "ben has withdrawn");
+    assert_declined(say(world, 0, "ann".into(), Approve), "own stop has ended");
+    let repeated = say(world, 0, "ann".into(), Approve);
+    assert!(!format!("{repeated:?}").contains("own stop"));
+    assert_declined(repeated, "ben has withdrawn");
     assert_eq!(answer(world, 0, 7), Withdraw);
     say(world, 0, "ben".into(), Approve).unwrap();
     assert_eq!(answer(world, 0, 7), Approve);

@@ -15,7 +15,7 @@ use quorate_protocol::wire::{
 };
 use tonic::Code;
 
-use crate::stops::is_declined;
+use crate::stops::{is_declined, one_line};
 
 /// The most items that the node takes in one call, and so the most that one use of a passkey approves.
 pub const CHUNK: usize = 1_000;
@@ -414,7 +414,7 @@ impl Session<'_> {
         let request = AnswerRequestsRequest {
             act: act.into(),
             requests,
-            reason: reason.to_owned(),
+            reason: one_line(reason),
         };
         Ok(self.client.answer_requests(request).await?.results)
     }

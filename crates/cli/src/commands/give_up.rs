@@ -57,6 +57,14 @@ fn advice_for_old_node(account: Option<&str>) -> String {
     )
 }
 
+fn advice_for_unpublished(account: Option<&str>) -> String {
+    format!(
+        "tell the other trustees yourself. You need not repeat the give-up. {} says what keeps \
+         the node from publishing",
+        command!(on account, "quorate doctor")
+    )
+}
+
 /// Ask to cancel a submitted payment. It takes t trustees, and the payment may still be made first
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -145,10 +153,15 @@ async fn resolve(args: &GiveUpArgs, target: &Target) -> Outcome<ResolveRelatedRe
 }
 
 pub(super) fn show_related<'a>(out: Out, all: impl Iterator<Item = &'a RelatedPayment>) {
-    let rows = BTreeMap::from_iter(all.map(|it| ((it.nonce, it.choice), it)));
-    let mut table = out.table(&["related", "payment", "relation", "your choice"]);
+    let all = Vec::from_iter(all);
+    let rows = BTreeMap::from_iter(all.iter().map(|row| ((row.nonce, &row.tx_id), *row)));
+    let mut table = out.table(&["related", "value", "relation", "your choice"]);
     for it in rows.values() {
+        let differs = all
+            .iter()
+            .any(|other| other.tx_id == it.tx_id && other.choice != it.choice);
         let choice = match it.choice() {
+            _ if differs => "differs between the nodes",
             RelatedChoice::Unspecified => "none",
             RelatedChoice::GiveUp => "give it up",
             RelatedChoice::LetPay => "let it be paid",
@@ -236,7 +249,10 @@ pub(crate) async fn run(args: GiveUpArgs, out: Out) -> Outcome {
         {
             unknown.get_or_init(|| ());
         }
-        answer
+        answer.map_err(|failure| match failure.reason() {
+            Some(reasons::NOT_RECORDED) => failure.hint(advice_for_unpublished(account)),
+            _ => failure,
+        })
     };
     let round = each(targets, act).await;
     out.json_pretty(&json!({

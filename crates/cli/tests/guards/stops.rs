@@ -36,6 +36,23 @@ pub(super) fn steps(stage: &Stage) {
     stage.step(a_page_overrules_what_it_has_shown);
     stage.step(a_program_overrules_what_it_names);
     stage.step(a_stop_of_a_cancelled_request_is_sent);
+    stage.step(neither_a_wrong_id_nor_a_reason_prevents_a_stop);
+}
+
+fn neither_a_wrong_id_nor_a_reason_prevents_a_stop(stage: &Stage) {
+    request(stage, "known", 907);
+    has(
+        &stage.says("approve known mistyped -y"),
+        &["nothing was changed"],
+    );
+    assert!(!stage.has_approved("known"));
+    let reason = format!("two\r\nlines {}", "€".repeat(100));
+    let decline = ["decline", "mistyped", "known", "--reason", reason.as_str()];
+    has(
+        &stage.home.run(&decline).expect(4).stderr,
+        &["has stopped known, but not mistyped"],
+    );
+    has(&stage.says("status known"), &["two lines €"]);
 }
 
 fn a_repeated_job_overrules_nobody(stage: &Stage) {
@@ -174,7 +191,7 @@ fn a_stop_of_a_cancelled_request_is_sent(stage: &Stage) {
     assert_eq!(callers(stage, "evasive").len(), 2);
     has(
         &stage.says("decline unheard-of"),
-        &["nothing was stopped", "quorate pause"],
+        &["nothing was stopped", "inbox --all", "quorate pause"],
     );
 }
 
@@ -202,4 +219,10 @@ fn an_unpublished_stop_is_reported_and_shown() {
         );
         assert!(!said.contains("error:"), "{said}");
     }
+    assert!(
+        !stage
+            .ui
+            .page("/payment?tx_id=cut-off")
+            .contains("more colleague")
+    );
 }

@@ -57,7 +57,7 @@ fn a_lone_node_keeps_a_give_up(stage: &mut Stage<'_>) {
     stage.club.nodes[CAROL] = None;
     stage.until("the node to miss its peers", || {
         let said = stage.trustee(ALICE).try_run("give-up inv-2 --also inv-3");
-        said.stderr.contains("has kept the give-up")
+        said.stderr.contains("has kept the give-up") && said.stderr.contains("need not repeat")
     });
     stage.club.nodes[ALICE] = None;
     for at in [ALICE, BOB, CAROL] {

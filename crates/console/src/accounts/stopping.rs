@@ -61,7 +61,7 @@ impl<A> Reach<A> {
             format!("other accounts may still pay, because your context does not reach {names}");
         Err(Failure::failed(why).hint(
             "call your operator now, or repeat the command with a context that has all accounts. \
-             If you mean only one account, name it with --account or --cluster-id",
+             The flag --account can name only an account that your context has",
         ))
     }
 

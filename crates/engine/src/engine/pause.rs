@@ -206,6 +206,10 @@ impl Engine {
             field: "digest",
             detail,
         };
+        if self.state.rules().digest() == digest {
+            let detail = "these rules are already in force, so nothing was let through";
+            return Err(invalid(detail.to_owned()));
+        }
         let Some(refusal) = self.pause_refusal() else {
             let detail = "this trustee is not paused, so it can vote for the change as usual";
             return Err(invalid(detail.to_owned()));

@@ -167,6 +167,9 @@ pub(super) fn waiting(view: &View, payment: &Payment) -> Option<String> {
     let missing = (request.threshold as usize)
         .checked_sub(request.approved_by.len())
         .filter(|it| *it > 0)?;
+    if payment.stop_unpublished {
+        return Some("Your company has stopped this payment.".to_owned());
+    }
     let own = &view.rules.node_id;
     let mut others = Vec::from_iter(payment.awaited_trustees.iter().map(String::as_str));
     let (needed, people) = (payment.needed_people as usize, &payment.awaited_people);

@@ -199,6 +199,7 @@ pub(crate) async fn assess(
         duplicates::add(viewer, (rows, &known), &pending, purpose == Purpose::Vote).await?;
         if purpose != Purpose::Request {
             add_history(viewer, rows, purpose).await?;
+            add_give_ups(viewer, rows).await?;
             summed = totals::add(viewer, (rows, &known), &pending, purpose, earlier).await?;
             let waits = limits::waits(viewer, &known, &pending, earlier, &mut summed.0).await?;
             for (row, waits) in rows.iter_mut().zip(waits) {
@@ -236,6 +237,30 @@ async fn add_obstacles(
                 .as_ref()
                 .map(|it| Finding::AccountBlocked.warning(it)),
         );
+    }
+    Ok(())
+}
+
+/// Extends the warning about a repetition, if the trustees have given the earlier payment up.
+async fn add_give_ups(viewer: &Viewer<'_>, rows: &mut [&mut Row]) -> Result<(), ApiError> {
+    let mut items = Vec::new();
+    let mut repetitions = Vec::new();
+    for row in rows {
+        for found in &mut row.payment.warnings {
+            if found.reason == Finding::SharedMarker || found.reason == Finding::Replacement {
+                items.push(row.item.clone());
+                repetitions.push(found);
+            }
+        }
+    }
+    let given_up = viewer.look_up::<Item, _>(&items, |engine, item| {
+        engine.repeated_give_up(&item.tx_id, &item.action(engine.state().rules()))
+    });
+    for (repetition, stopped) in repetitions.into_iter().zip(given_up.await?) {
+        if let Some(stopped) = stopped {
+            repetition.message +=
+                &format!(". The trustees have given {stopped} up, so ask why before you approve");
+        }
     }
     Ok(())
 }

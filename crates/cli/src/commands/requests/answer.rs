@@ -58,6 +58,9 @@ const WITHDRAW: &str = "\
 Examples:
   quorate withdraw inv-17
 
+A withdrawal stops the payment at this trustee, even if it takes back your decline. The stop lasts
+until you approve, or until a colleague overrules it.
+
 Once enough trustees have approved a request, their nodes vote, and a vote cannot be taken back.
 Run `quorate status ID` afterwards to see whether the request was paid.
 
@@ -155,17 +158,15 @@ fn digest(text: &str) -> Result<[u8; 32], String> {
         .ok_or_else(|| "give the 64 hexadecimal digits that `quorate status ID` shows".into())
 }
 
-/// Explains that the node does not know an id. Any other failure stays as it is.
+/// Explains that the node does not know an id.
 fn explain_unknown(client: &Client, failure: Failure, id: &TxId, act: RequestAct) -> Failure {
-    if failure.exit() != Exit::NotFound {
-        return failure;
-    }
-    let check = "check the id. `quorate inbox` lists the open requests";
+    let check =
+        "check the id, and repeat the command. `quorate inbox --all` lists the open requests";
     if act == RequestAct::Approve {
         let message = format!("nothing was changed, because the node knows no request {id}");
         return client.if_unknown(failure, &message).hint(check);
     }
-    let message = format!("nothing was stopped, because the node knows no request {id}");
+    let message = format!("the node knows no request {id}");
     client.if_unknown(failure, &message).hint(format!(
         "{check}. If the id is right, the node may be cut off from the other trustees, and its \
          policy may approve the request when it arrives. To prevent that, run {}",
@@ -173,21 +174,59 @@ fn explain_unknown(client: &Client, failure: Failure, id: &TxId, act: RequestAct
     ))
 }
 
+/// What the ids of a command mean.
+#[derive(Default)]
+struct Found {
+    payments: Vec<Payment>,
+    /// The ids that name no request or several, each with its failure.
+    missed: Vec<(TxId, Failure)>,
+}
+
+impl Found {
+    /// Fails like the first missed id, and says what was and was not stopped.
+    fn check_complete(&self, report: &Answered) -> Outcome {
+        let Some((_, first)) = self.missed.first() else {
+            return Ok(());
+        };
+        let stopped = report.recorded.iter().chain(&report.unpublished);
+        let stopped = Vec::from_iter(stopped.map(|payment| payment.tx_id.as_str())).join(", ");
+        let missed = Vec::from_iter(self.missed.iter().map(|(id, _)| id.as_str())).join(", ");
+        let causes = self.missed.iter().map(|(_, failure)| failure.message());
+        let causes = Vec::from_iter(causes).join(", and ");
+        let message = if self.payments.is_empty() {
+            format!("nothing was stopped, because {causes}")
+        } else if stopped.is_empty() {
+            format!("your node has not stopped {missed}, because {causes}")
+        } else {
+            format!("your node has stopped {stopped}, but not {missed}, because {causes}")
+        };
+        Err(first.clone().reworded(message))
+    }
+}
+
 impl Which {
-    /// Finds the one request that each id means.
-    async fn find(&self, client: &Client, act: RequestAct) -> Outcome<Vec<Payment>> {
+    /// Finds the one request that each id means. A wrong id prevents all approvals, but no other stop.
+    async fn find(&self, client: &Client, act: RequestAct) -> Outcome<Found> {
         if self.digest.is_some() && self.ids.len() > 1 {
             return Err(Failure::usage(
                 "--digest names one request, so give only one id with it",
             ));
         }
-        let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut found = Found::default();
+        let mut seen = BTreeSet::new();
         for id in &self.ids {
-            let known = client.get_payment(id.as_str()).await;
-            let known = known.map_err(|failure| explain_unknown(client, failure, id, act))?;
-            let payment = self.choose(id, known.payments, act, client.account())?;
-            if seen.insert(payment.tx_id.clone()) {
-                found.push(payment);
+            let chosen = match client.get_payment(id.as_str()).await {
+                Ok(known) => self.choose(id, known.payments, act, client.account()),
+                Err(failure) if failure.exit() == Exit::NotFound => {
+                    Err(explain_unknown(client, failure, id, act))
+                }
+                Err(failure) => return Err(failure),
+            };
+            match chosen {
+                Ok(payment) if seen.insert(payment.tx_id.clone()) => found.payments.push(payment),
+                Ok(_) => {}
+                Err(failure) if act == RequestAct::Approve => return Err(failure),
+                Err(failure) => found.missed.push((id.clone(), failure)),
             }
         }
         Ok(found)
@@ -369,6 +408,7 @@ pub(crate) async fn approve(args: ApproveArgs, out: Out) -> Outcome {
                     args.which
                         .find(&client, act)
                         .await?
+                        .payments
                         .iter()
                         .map(|it| exact(it, "")),
                 ),
@@ -475,7 +515,11 @@ async fn answer(
     out: Out,
 ) -> Outcome {
     let client = Client::connect(target)?;
-    let payments = which.find(&client, act.0).await?;
+    let found = which.find(&client, act.0).await?;
+    let payments = &found.payments;
+    if payments.is_empty() {
+        return found.check_complete(&Answered::default());
+    }
     // The name of the network is only a heading, and its lack must not prevent a stop.
     let _ = client.announce(out).await;
     let report = send(&client, act, payments.iter().map(Pick::from).collect(), out).await?;
@@ -484,7 +528,13 @@ async fn answer(
     let mut json = to_json(&report, out);
     json["stop_unpublished"] = (!report.unpublished.is_empty()).into();
     out.json_pretty(&json);
-    finish(&client, &report, out, ("", done))
+    let finished = finish(&client, &report, out, ("", done));
+    if let Err(failure) = &finished
+        && !found.missed.is_empty()
+    {
+        out.note(format!("warning: {failure}"));
+    }
+    found.check_complete(&report).and(finished)
 }
 
 #[cfg(test)]

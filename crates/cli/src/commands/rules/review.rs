@@ -203,12 +203,15 @@ impl Review {
                 } else {
                     command!(on account, "quorate rules vote {}", tx_id)
                 };
+                let digest = next.digest().to_string();
+                let let_through = command!(on account, "quorate rules let-through {}", digest);
                 // A node whose policy refuses the change abstains after half of the timeout.
                 let share = if self.needs_allow { 2 } else { 1 };
                 format!(
                     "each of {} runs {vote}, or declines with --abstain, \
                      within {} s of each other. The change needs {} of them, and a trustee that \
-                     does neither counts as silent",
+                     does neither counts as silent. Before anybody votes, each paused trustee that \
+                     wants the change runs {let_through}",
                     others.join(", "),
                     now.vote_timeout_ms().div_ceil(1000 * share),
                     now.threshold().saturating_sub(proposal.voters.len()),

@@ -53,15 +53,23 @@ impl Engine {
                     self.check_undeclined(&said, consent)?;
                 }
                 let approver = self.approver_for(now, &client);
+                let had_own_stop = consent
+                    .standing_stops()
+                    .any(|stop| is_by(stop, &client.name));
                 consent.end_stops(&approver, |stop| is_by(stop, &client.name));
                 let unseen = consent
                     .standing_stops()
                     .filter(|stop| !client.overrules.contains(&stop.id));
-                if let Err(stopped) = refuse_for(&said.tx_id, unseen) {
+                if let Err(mut stopped) = refuse_for(&said.tx_id, unseen) {
                     // The caller's own stop has ended even so. Otherwise two callers who have both
                     // changed their minds would block each other.
                     self.keep_consents(&said.tx_id, Some(consents));
                     self.revisit(now, &said.tx_id);
+                    if had_own_stop && let Reject::Policy { why, .. } = &mut stopped {
+                        why.push_str(
+                            ". Your own stop has ended, so repeat it if you still want it",
+                        );
+                    }
                     return Err(stopped);
                 }
                 if let Some(hold) = self.admit_approval(now, &said, consent, approver)? {
@@ -185,6 +193,9 @@ impl Engine {
         if is_enforced
             && self.gate.screenings.hold(&said.tx_id, consent).is_none()
             && !self.is_replacement(&said.tx_id)
+            && self
+                .repeated_give_up(&said.tx_id, &self.state.action(&said.tx_id, &said.value))
+                .is_none()
             && self.ignores(now.wall_ms, said, consent, &client)
         {
             *consent = before;

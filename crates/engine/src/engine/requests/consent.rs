@@ -141,7 +141,7 @@ impl Consent {
                 (Grant::Yes, words + ". The hold has ended")
             }
             Some(at_ms) => {
-                let left = duration(at_ms - elapsed_ms);
+                let left = duration((at_ms - elapsed_ms).div_ceil(1_000).saturating_mul(1_000));
                 (
                     Grant::From(at_ms),
                     format!("{words}. The delay ends in {left}"),
@@ -298,6 +298,14 @@ impl Engine {
         }
         if is_replacement && !consent.has_person() && grant < Grant::No {
             view.message += ". It replaces a failed payment, so a person must approve it";
+            return Some((Grant::Wanting, view));
+        }
+        if !consent.has_person()
+            && grant < Grant::No
+            && let Some(stopped) = self.repeated_give_up(tx_id, action)
+        {
+            view.message +=
+                &format!(". It repeats {stopped}, which was given up, so a person must approve it");
             return Some((Grant::Wanting, view));
         }
         if let Some(why) = consent.open_doubt().filter(|_| grant < Grant::No) {

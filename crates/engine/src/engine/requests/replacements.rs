@@ -11,6 +11,7 @@ use quorate_protocol::{Rules, TxId, Value, command, compose, reasons};
 
 use crate::api::Reject;
 use crate::engine::Engine;
+use crate::policy::Action;
 
 /// The one id under which a payment can be replaced.
 pub fn successor(failed: &TxId) -> String {
@@ -39,6 +40,26 @@ pub fn failed_value(state: &LogState, tx_id: &TxId) -> Option<Value> {
 impl Engine {
     pub(crate) fn is_replacement(&self, tx_id: &TxId) -> bool {
         predecessors(self.state.rules(), tx_id).next().is_some()
+    }
+
+    /// The given-up payment that a request repeats, if there is one. A payment marker names only the
+    /// first attempt, so the later ones are found by their usual ids, such as `inv-17.2`.
+    pub fn repeated_give_up(&self, tx_id: &TxId, action: &Action) -> Option<TxId> {
+        let is_given_up = |id: &TxId| {
+            let last = self.state.ballots_of(id).pop();
+            last.and_then(|ballot| self.state.view_of_any_age(&ballot)?.submission)
+                .is_some_and(|submission| submission.given_up)
+        };
+        let Some(first) = &action.again else {
+            return predecessors(self.state.rules(), tx_id).find(is_given_up);
+        };
+        let later = (2..u32::MAX)
+            .map(|number| format!("{first}.{number}"))
+            .map_while(|id| TxId::new(id.as_str()).ok())
+            .take_while(|id| id != tx_id && !self.state.ballots_of(id).is_empty());
+        std::iter::once(first.clone())
+            .chain(later)
+            .find(is_given_up)
     }
 
     /// Checks that every payment which an id replaces has this value, and is still FAILED.

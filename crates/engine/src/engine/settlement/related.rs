@@ -84,7 +84,12 @@ impl Engine {
                 description: ballot
                     .value
                     .iter()
-                    .map(|value| ballot.rules.words(value))
+                    .map(|value| match self.state.proposal(&ballot.tx_id) {
+                        Some(change) => {
+                            format!("a change of the rules: {}", change.rules.changes_in_words())
+                        }
+                        None => ballot.rules.words(value),
+                    })
                     .collect(),
             })
         };

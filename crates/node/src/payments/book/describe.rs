@@ -142,7 +142,8 @@ impl Book {
                 payment.description += &format!(", in the place of {first}");
             }
             let message = format!(
-                "it uses the payment marker of {first}, so only one of the two can be paid"
+                "it uses the payment marker of {first}, so only one of the two can be paid. \
+                 A rule that approves payments automatically skips it"
             );
             payment
                 .warnings

@@ -83,9 +83,12 @@ pub(super) fn check(
     book.format.encode(&trial).map_err(bad_address)?;
     (new.address, new.warnings) = (address.to_string(), Vec::new());
 
-    let stops = Vec::from_iter(others.iter().filter(|other| {
+    let mut stops = Vec::from_iter(others.iter().filter(|other| {
         other.is_stopped() && other.view.address == new.address && other.view.id != new.id
     }));
+    // A pause or a restore is not about this address. It does not count, and only the latest is shown.
+    let general = stops.iter().copied().find(|stop| stop.was_stopped_with_all);
+    stops.retain(|stop| !stop.was_stopped_with_all);
     let others = others
         .iter()
         .filter(|it| it.view.id != new.id && (it.is_pending() || it.was_added));
@@ -98,6 +101,7 @@ pub(super) fn check(
         let each = Vec::from_iter(stops.iter().map(|stop| stop.stop_words()));
         return refuse(format!("this address was {}", each.join(", and ")));
     }
+    stops.extend(general);
     new.warnings.extend(stops.iter().map(|stop| {
         Finding::FormerAddress.warning(format!(
             "this address was {}. Find out why before it is added",

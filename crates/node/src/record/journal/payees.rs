@@ -38,6 +38,9 @@ pub(crate) struct Proposal {
     /// For a stopped payee, since when the address book has its address all the same.
     #[prost(uint64, optional, tag = "7")]
     pub(crate) readmitted_ms: Option<u64>,
+    /// Whether a pause or a restore has stopped it, together with all other pending payees.
+    #[prost(bool, tag = "8")]
+    pub(crate) was_stopped_with_all: bool,
 }
 
 impl Proposal {
@@ -126,6 +129,7 @@ pub(super) fn stop_all(
     {
         let mut step = it.enter(PayeeState::Stopped, why, now_ms);
         step.actor = actor.to_owned();
+        it.was_stopped_with_all = true;
         save(file, &it, Some(step))?;
     }
     Ok(())

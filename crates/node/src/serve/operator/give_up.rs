@@ -229,12 +229,17 @@ fn given_up(engine: &Engine, tx_id: &TxId, next_nonce: u64) -> GiveUpResponse {
     }
 }
 
+/// A later handover needs no choice, and giving it up would keep a removed key in force.
+fn is_later_handover(related: &RelatedPayment) -> bool {
+    !related.comes_before && TxId::new(&related.tx_id).is_ok_and(|id| id.is_rules())
+}
+
 /// Says what the operator still has to choose.
 fn warning(related: &[RelatedPayment], is_paused: bool) -> String {
     let names = |applies: fn(&RelatedPayment) -> bool| {
         let mut all = related
             .iter()
-            .filter(|it| applies(it))
+            .filter(|it| applies(it) && !is_later_handover(it))
             .map(|it| it.tx_id.as_str());
         let first = Vec::from_iter(all.by_ref().take(NAMED)).join(", ");
         match all.count() {
