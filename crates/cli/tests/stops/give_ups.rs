@@ -32,6 +32,7 @@ fn until_stuck(stage: &mut Stage, row: Payment, id: &str) {
         account,
         id: id.into(),
         cell: row.id,
+        is_given_up: false,
     });
 }
 
@@ -41,15 +42,22 @@ fn command(stuck: &Stuck) -> String {
 
 /// The operators of Bob and Alice give up what is stuck on an account.
 pub(super) fn give(stage: &mut Stage, account: Account) {
-    for stuck in stage.stuck.clone() {
-        if stuck.account == account {
-            stage.stop(stuck.cell, &command(&stuck));
-            stage.cluster.alice.try_run(&command(&stuck));
-        }
-    }
+    // A change of keys has had to end the give-ups already.
+    let Some(stuck) = stage
+        .stuck
+        .iter_mut()
+        .find(|stuck| stuck.account == account)
+    else {
+        return;
+    };
+    stuck.is_given_up = true;
+    let stuck = stuck.clone();
+    stage.stop(stuck.cell, &command(&stuck));
+    stage.cluster.alice.try_run(&command(&stuck));
 }
 
-/// Repeats a give-up, as the manual advises, until no running node may send the transaction.
+/// Waits until no running node may send the transaction. The operators repeat their command only
+/// after a loss, as the manual advises.
 fn until_given_up(stage: &Stage, stuck: &Stuck) {
     let cluster = &stage.cluster;
     let running = Vec::from_iter(
@@ -66,6 +74,9 @@ fn until_given_up(stage: &Stage, stuck: &Stuck) {
         if running.iter().all(knows) {
             return true;
         }
+        if stuck.is_given_up && stage.resume_flags.is_none() {
+            return false;
+        }
         // Carol's operator acts only in place of a Bob who is down.
         for server in &running[..2] {
             server.try_run(&command(stuck));
@@ -81,7 +92,10 @@ pub(super) fn end(stage: &mut Stage) {
         until_given_up(stage, stuck);
         stage.cluster.refuse_sends(stuck.account, false);
     }
-    for Stuck { account, id, cell } in all {
+    for Stuck {
+        account, id, cell, ..
+    } in all
+    {
         let cluster = &stage.cluster;
         cluster.until_state(&cluster.alice, account, &id, &["FAILED", "CONFIRMED"]);
         if cluster.alice.status(account, &id)["state"] != "FAILED" {

@@ -50,10 +50,7 @@ pub(super) const MISHAPS: &[Mishap] = &[
     // The second kill follows the stops that were given during the mishap.
     Mishap {
         strike: |stage| stage.cluster.bob.kill(),
-        repair: |stage| {
-            stage.cluster.bob.kill();
-            start_bob(stage);
-        },
+        repair: restart_bob,
         ..named("kill")
     },
     Mishap {
@@ -91,7 +88,13 @@ pub(super) const MISHAPS: &[Mishap] = &[
     Mishap {
         strike: |stage| stage.cluster.bob.machine.set_clock(13 * 3600),
         strike_running: until_clock_is_doubted,
-        repair: correct_clock,
+        repair: |stage| {
+            correct_clock(stage);
+            // A quarantine that began by the fast clock would last for as long as the clock was ahead.
+            if stage.resume_flags.is_some() {
+                restart_bob(stage);
+            }
+        },
         ..named("clock-ahead")
     },
     Mishap {
@@ -135,6 +138,11 @@ pub(super) fn start_bob(stage: &mut Stage) {
     stage.cluster.until_caught_up(&stage.cluster.bob);
 }
 
+fn restart_bob(stage: &mut Stage) {
+    stage.cluster.bob.kill();
+    start_bob(stage);
+}
+
 fn until_bob_reports(stage: &Stage, words: &str) {
     let node = &stage.cluster.bob.nodes[MAIN.index];
     stage
@@ -165,6 +173,7 @@ fn abort_first_tries(stage: &mut Stage) {
 /// Bob loses his machine with its keys. A handover waits for all that is stuck.
 fn replace_keys(stage: &mut Stage) {
     stage.cluster.bob.kill();
+    stage.resume_flags = Some("");
     give_ups::end(stage);
     stage.cluster.bob = stage.cluster.enrol("bob");
     stage
@@ -176,7 +185,6 @@ fn replace_keys(stage: &mut Stage) {
         .admit(&stage.cluster.bob, "--replace-key bob.enrolment");
     stage.issue_certificates();
     stage.write_bobs_files();
-    stage.resume_flags = Some("");
 }
 
 /// Dave takes Carol's place. Her nodes keep running until his are ready.

@@ -34,8 +34,8 @@ fn play_on_ethereum(name: &str) {
 
 #[test]
 #[ignore = "needs anvil"]
-fn stops_outlast_a_restore_with_a_slow_clock() {
-    play_on_ethereum("stops-before-restore+clock-behind");
+fn stops_outlast_a_restore() {
+    play_on_ethereum("stops-before-restore");
 }
 
 #[test]

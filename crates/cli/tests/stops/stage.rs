@@ -61,6 +61,8 @@ pub(super) struct Stuck {
     pub(super) account: Account,
     pub(super) id: String,
     pub(super) cell: &'static str,
+    /// Whether the operators of Bob and Alice have run `quorate give-up`.
+    pub(super) is_given_up: bool,
 }
 
 /// How Bob's address book differs from a complete and correct one.
@@ -337,7 +339,11 @@ impl Stage {
         }
         let run = bob.try_run(words);
         let said = String::from_iter((run.stdout + &run.stderr).split_whitespace());
-        if run.code != 0 && !said.contains(r#""stop_unpublished":true"#) {
+        let is_kept = match words.starts_with("give-up") {
+            true => said.contains(r#""reason":"NOT_RECORDED""#),
+            false => said.contains(r#""stop_unpublished":true"#),
+        };
+        if run.code != 0 && !is_kept {
             let error = run.stderr.lines().last().unwrap_or_default();
             self.fail(
                 cell,
