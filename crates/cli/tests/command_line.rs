@@ -54,6 +54,7 @@ const COMMANDS: &[&[&str]] = &[
     &["policy", "explain"],
     &["policy", "replay"],
     &["policy", "unpaid"],
+    &["policy", "continue"],
     &["pause"],
     &["resume"],
     &["vote"],

@@ -343,6 +343,7 @@ fn no_secret_is_in_the_clear_and_no_bad_restore_changes_anything() {
 fn confirm(trustee: &Trustee, printed: &str) -> String {
     let (_, check) = printed.split_once("Check `quorate ").unwrap();
     trustee.run(check.split('`').next().unwrap());
+    assert!(printed.contains("repeat each decline or withdrawal"));
     let (_, line) = printed.split_once("Confirm: quorate ").unwrap();
     trustee.run(line).to_string()
 }

@@ -237,10 +237,10 @@ fn continuing_ends_only_the_doubt_of_the_named_request() {
     assert_eq!(answers, [Withdraw, Approve, Withdraw]);
 }
 
-/// Nodes 1 and 2 pay so many wei.
+/// Nodes 1 and 2 pay so many wei. The invariants tell payments apart by their payees.
 fn pay(world: &mut ByHand, wei: u128) {
     let call = Call {
-        to: ChainAddress([1; 20]),
+        to: ChainAddress([wei.to_le_bytes()[0]; 20]),
         amount: Amount(wei),
         data: Vec::new(),
         again: None,

@@ -1,9 +1,11 @@
 //! Tests what a paused node sends, what its operator can let through, and that a give-up is a stop.
 
+use quorate_engine::policy::{Policy, Rule, Verdict};
 use quorate_engine::{Accepted, Engine, OperatorAct, Reject, Wait};
 use quorate_protocol::proof::rules_value;
 use quorate_protocol::rules::digest_of;
-use quorate_protocol::wire::{BallotState, Paused};
+use quorate_protocol::statement::RequestBody;
+use quorate_protocol::wire::{BallotState, Paused, RequestAct};
 use quorate_protocol::{Domain, RulesDigest, TxId};
 use quorate_sim::plan::Disk;
 use quorate_sim::world::hand::{ByHand, Fate};
@@ -256,4 +258,46 @@ fn a_pause_with_many_votes_at_the_signer_does_not_get_the_trustee_banned() {
     pause(world, 0, true);
     world.run(30_000);
     assert!(!world.log().is_banned(&world.cluster.node_id(0)));
+}
+
+#[test]
+fn only_a_person_approves_the_repetition_of_a_given_up_payment() {
+    let world = &mut four();
+    fail_signatures(world, Domain::Decision);
+    let id = submitted(world, "invoice");
+    three_operate(world, &OperatorAct::GiveUp { tx_id: id.clone() });
+    mine(world);
+    until_state(world, &id, BallotState::Failed);
+    let rules = vec![Rule {
+        verdict: Verdict::Allow,
+        ..Rule::default()
+    }];
+    world.set_policy(
+        0,
+        Policy {
+            rules,
+            ..Policy::default()
+        },
+    );
+    let repetition = world
+        .log()
+        .rules()
+        .settlement()
+        .retried(&id, &payment())
+        .unwrap();
+    let expires_ms = world.wall() + 60_000;
+    for (act, caller, is_held) in [
+        (RequestAct::Request, "ann", false),
+        (RequestAct::Approve, "callback:erp", true),
+        (RequestAct::Approve, "ben", false),
+    ] {
+        let said = RequestBody::new(act, tx("invoice.2"), repetition.clone(), expires_ms);
+        let accepted = operate(world, 0, OperatorAct::Request(said, caller.into())).unwrap();
+        assert_eq!(
+            accepted != Accepted::Done,
+            is_held,
+            "{caller}: {accepted:?}"
+        );
+        world.run(2_000);
+    }
 }

@@ -115,7 +115,7 @@ async fn only_this_nodes_operators_may() {
         Code::Ok
     );
     assert!(nodes[0].is_in_service());
-    assert_eq!(nodes[0].counts().calls_forbidden, 22);
+    assert_eq!(nodes[0].counts().calls_forbidden, 24);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -149,7 +149,9 @@ fn next_steps(chosen: &[Staged], is_whole: bool) -> String {
          2. Add any secret that is listed as missing, and start with {start}. A restored node is \
          in quarantine, for 7 minutes by default. Do not restart it, because the wait would begin again.\n  \
          3. Check `quorate addresses --proposed --all-accounts`, because payees that were removed \
-         since the backup are back. If `quorate status` shows that somebody has paused an account, \
+         since the backup are back. Have your colleagues repeat each decline or withdrawal that \
+         `quorate inbox --all` no longer shows, because a program could approve that payment. \
+         If `quorate status` shows that somebody has paused an account, \
          wait until their reason is gone, because this ends their pause too. Confirm: {}",
         if is_whole { "trustee" } else { "account" },
         resume.line(),

@@ -12,6 +12,9 @@ use super::{Approver, Consent, is_program};
 /// no colleague has stopped the request. It is in replicated logs, so it must not change.
 pub const NODE_WITHDRAWAL: &str = "by the node";
 
+/// The id of a stop that a release before 0.3.0 has stored. Newer ids are greater.
+const OLD_STOP_ID: u64 = 1;
+
 /// A caller's stop.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct KeptStop {
@@ -48,13 +51,13 @@ fn lasts(stop: &Stop) -> bool {
 fn old_stop(decliner: Option<String>, reason: String) -> Stop {
     match decliner {
         Some(caller) => Stop {
-            id: 1,
+            id: OLD_STOP_ID,
             caller,
             act: RequestAct::Decline.into(),
             reason,
         },
         None => Stop {
-            id: 1,
+            id: OLD_STOP_ID,
             act: RequestAct::Withdraw.into(),
             ..Stop::default()
         },
@@ -77,6 +80,18 @@ impl Consent {
                     .find(|approver| !is_program(&approver.name))
                     .cloned(),
             });
+        }
+    }
+
+    /// Completes an old stop with the decline that the replicated log shows. Releases before 0.2.0
+    /// stored no reason, and some did not store that the stop was a decline.
+    pub(crate) fn complete_old_decline(&mut self, reason: &str) {
+        if let [KeptStop { stop, .. }] = &mut self.stops[..]
+            && stop.id == OLD_STOP_ID
+            && stop.reason.is_empty()
+        {
+            stop.set_act(RequestAct::Decline);
+            stop.reason = reason.to_owned();
         }
     }
 

@@ -40,7 +40,8 @@ impl Engine {
         self.held_token(action).map(|held| PolicyRuling {
             result: "hold".into(),
             message: format!(
-                "the policy cannot be applied until the chain has confirmed the decimals of the token {}",
+                "the policy cannot be applied until the address book and the chain agree on the \
+                 decimals of the token {}",
                 held.address
             ),
             enforced: true,

@@ -47,7 +47,6 @@ pub use requests::accounts::{ClaimedIds, Holder};
 pub use requests::approvals::Holding;
 pub use requests::funds::Claims;
 pub use requests::replacements;
-pub use requests::stops::stop_words;
 pub use requests::vetoes::StoredVetoes;
 use tickets::{Asked, Pending};
 use timers::Timer;

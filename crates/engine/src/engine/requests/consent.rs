@@ -166,6 +166,14 @@ impl Engine {
         let Some(requested) = self.state.requested(tx_id) else {
             return consents;
         };
+        for consent in &mut consents.each {
+            if let Some(request) = requested.of_digest(&consent.digest)
+                && let Some(answer) = request.answers.get(own)
+                && answer.act == RequestAct::Decline
+            {
+                consent.complete_old_decline(&answer.reason);
+            }
+        }
         if requested.counter_of(own) > consents.counter {
             consents.counter = requested.counter_of(own);
             for request in &requested.all {

@@ -12,7 +12,7 @@ use crate::api::{Consent, Now, Reject, is_program};
 use crate::engine::Engine;
 
 /// Says who has stopped a payment, and why.
-pub fn stop_words(stop: &Stop) -> String {
+pub(super) fn stop_words(stop: &Stop) -> String {
     let who = match stop.caller.as_str() {
         "" => "somebody at this trustee",
         caller => caller,

@@ -362,7 +362,7 @@ fn reach_of_stops(staff: &quorate_engine::Staff, threshold: u32) -> Option<Strin
     if !staff.is_unpublished && !staff.has_voted {
         return None;
     }
-    let mut text = quorate_engine::stop_words(staff.stops.last()?) + ", and your node obeys that";
+    let mut text = "it is stopped here, and your node obeys that".to_owned();
     if staff.is_unpublished {
         text += &format!(
             ". The other trustees have not heard of it yet, and {threshold} of them can still pay, \

@@ -150,11 +150,11 @@ fn a_newer_journal_and_a_bad_directory_are_refused() {
     let journal = open(dir.path());
     journal
         .connection
-        .pragma_update(None, "user_version", 15)
+        .pragma_update(None, "user_version", 16)
         .unwrap();
     drop(journal);
     let newer = Journal::open(dir.path(), &node(), &CLUSTER);
-    assert!(matches!(newer, Err(JournalError::NewerSchema(15))));
+    assert!(matches!(newer, Err(JournalError::NewerSchema(16))));
     let file = dir.path().join("file");
     std::fs::write(&file, b"").unwrap();
     let bad = Journal::open(&file, &node(), &CLUSTER);
