@@ -15,6 +15,15 @@ use crate::common::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_are_told_when_to_retry_and_the_operator_is_answered() {
+    overload(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_overloaded_node_pauses_and_its_clients_can_repeat_their_votes() {
+    overload(true).await;
+}
+
+async fn overload(pauses: bool) {
     let mut cluster = Cluster::new(1, 1);
     let freezer = Freezer::default();
     let faults = Faults {
@@ -49,7 +58,9 @@ async fn clients_are_told_when_to_retry_and_the_operator_is_answered() {
     client.status(StatusRequest { tx_id }).await.unwrap();
     let operator = cluster.channel(0, &cluster.person(0, "operator"));
     let mut operator = PolicyServiceClient::new(operator);
-    operator.pause(PauseRequest::default()).await.unwrap();
+    if pauses {
+        operator.pause(PauseRequest::default()).await.unwrap();
+    }
     operator.resume(ResumeRequest {}).await.unwrap();
     let metrics = scrape::Samples::of(&node).await;
     assert!(metrics.value("rate_limited_total{what=\"overload\"}") >= 1.0);
@@ -58,6 +69,24 @@ async fn clients_are_told_when_to_retry_and_the_operator_is_answered() {
     let warned = node.until_found(|it| it.warnings.iter().any(|it| it.0 == "overloaded"));
     soon("the warning", warned).await.unwrap();
     let rest: Vec<_> = calls.collect().await;
+    if pauses {
+        // The pause has held back the votes that the log had not recorded.
+        let held = rest.iter().filter(|(answer, _)| {
+            answer
+                .as_ref()
+                .is_err_and(|status| reason(status) == "VOTE_NOT_DUE")
+        });
+        let held = Vec::from_iter(held.map(|(_, tx_id)| tx_id.clone()));
+        assert!(held.len() >= 255, "{}", held.len());
+        for (_, tx_id) in rest.iter().filter(|(answer, _)| answer.is_ok()) {
+            ballot_in(&node, tx_id, &[BallotState::Confirmed]).await;
+        }
+        for tx_id in held.iter().step_by(64) {
+            vote_at(&cluster, [0], tx_id, 1).await;
+            ballot_in(&node, tx_id, &[BallotState::Confirmed]).await;
+        }
+        return;
+    }
     accepted.extend(rest.into_iter().filter(|it| it.0.is_ok()).map(|it| it.1));
     assert!(accepted.len() >= 255, "{}", accepted.len());
     vote_at(&cluster, [0], &turned_away[0], 1).await;
