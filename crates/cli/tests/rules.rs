@@ -61,7 +61,11 @@ fn only_the_reviewed_change_gets_past_a_policy() {
     let let_through = format!("rules let-through {digest}");
     has(&paused, &["PAUSED", "SUBMITTED", &let_through]);
     has(
-        &says(home, 2, &format!("{let_through} --let-pay typo")),
+        &says(
+            home,
+            2,
+            &format!("rules let-through {digest} --let-pay typo"),
+        ),
         &["typo"],
     );
     has(
@@ -69,6 +73,11 @@ fn only_the_reviewed_change_gets_past_a_policy() {
         &["stays paused", "t goes from 2 to 1"],
     );
     has(&says(home, 1, change), &["POLICY_REFUSED"]);
+    let everywhere = home.run(&["rules", "let-through", digest, "--all"]);
+    has(
+        &(everywhere.stdout + &everywhere.stderr),
+        &["stays paused", "is not paused"],
+    );
     // A new pause ends the exception.
     run(home, "pause");
 

@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_crypto::file;
 use quorate_grpc::v1::policy_service_client::PolicyServiceClient;
+use quorate_grpc::v1::request_service_client::RequestServiceClient;
 use quorate_protocol::wire::{self, BallotState, PolicyMode};
 use quorate_testkit::tx;
 use serde_json::{Value, json};
@@ -179,4 +180,25 @@ async fn a_named_policy_must_exist_and_only_an_operator_resumes() {
             .was_paused
     );
     warned(&node, "paused", false).await;
+
+    // Only an operator continues deposits, and only those that the node would list.
+    takes_requests(&[&node]).await;
+    let unlisted = wire::ContinueDepositsRequest {
+        digests: vec![vec![7; 32]],
+    };
+    let refused = at("client").continue_deposits(unlisted.clone()).await;
+    assert_eq!(refused.unwrap_err().code(), Code::PermissionDenied);
+    let listed = at("operator")
+        .list_held_deposits(wire::ListHeldDepositsRequest {})
+        .await;
+    assert!(listed.unwrap().get_ref().deposits.is_empty());
+    let continued = at("operator").continue_deposits(unlisted).await;
+    assert!(continued.unwrap().get_ref().tx_ids.is_empty());
+
+    let mut approver = RequestServiceClient::new(cluster.channel(0, &cluster.person(0, "client")));
+    let unnamed = wire::OverruleStopsRequest {
+        overrules: vec![wire::Overrule::default()],
+    };
+    let refused = approver.overrule_stops(unnamed).await;
+    assert_eq!(refused.unwrap_err().code(), Code::InvalidArgument);
 }
