@@ -72,6 +72,8 @@ fn only_the_reviewed_change_gets_past_a_policy() {
         &says(home, 0, &let_through),
         &["stays paused", "t goes from 2 to 1"],
     );
+    // The new fingerprint shows that the node has also seen the removal of the permit.
+    crate::policy::install(home, &dev, &format!("{cautious}# without a permit"));
     has(&says(home, 1, change), &["POLICY_REFUSED"]);
     let everywhere = home.run(&["rules", "let-through", digest, "--all"]);
     has(
