@@ -330,7 +330,7 @@ async fn a_stop_on_a_full_disk_overtakes_what_was_waiting() {
     assert_eq!(unknown.code(), Code::NotFound);
     resume(&cluster).await.unwrap();
 
-    // Every stop was written in the end, and a refused vote is no stop.
+    // Every stop was written in the end, and a refused vote is not a stop.
     node.limit_files("0");
     refused(
         confirmed(&cluster, "full").await,
