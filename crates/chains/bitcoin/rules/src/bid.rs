@@ -146,8 +146,8 @@ impl<'a> Bid<'a> {
         let mut bid = Self {
             rate,
             // The endpoint may not pass transactions on, so waiting justifies only 2.5 times the
-            // target, or what the latest block has really paid.
-            reach: (rate * 5 / 2).max(terms.block_rate.min(HIGHEST_RATE)),
+            // target, or the replacement of a rival that pays less than the latest block has paid.
+            reach: (rate * 5 / 2).max(terms.block_rate.min(HIGHEST_RATE) * 5 / 4),
             sent: current.first().copied(),
             is_settled: false,
             unaffordable: too_dear.map(|rival| rival.outbid(rival.size)).max(),

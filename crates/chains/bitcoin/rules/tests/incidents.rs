@@ -93,6 +93,21 @@ fn fees_rise_up_to_the_ceiling_although_the_estimate_stays_too_low() {
     assert_eq!(rig.send().built.fee, (last * 5).div_ceil(4));
 }
 
+#[test]
+fn fees_do_not_stop_just_below_the_rate_of_the_latest_block() {
+    let mut rig = Rig::new(BTC);
+    rig.terms.rate = Some(2_000);
+    rig.terms.block_rate = 10_000;
+    rig.pay(1_000);
+    let mut rate = 0;
+    while !rig.plan().propose.is_empty() {
+        let sent = rig.send();
+        rate = sent.built.fee * 1_000 / vsize(&sent);
+        rig.run(4, |_| Sent::Held);
+    }
+    assert!((10_000..=12_510).contains(&rate), "{rate}");
+}
+
 /// ckBTC 6260.
 #[test]
 fn a_payment_that_needs_too_many_coins_gathers_them_first() {
