@@ -188,6 +188,11 @@ fn check(
         assert_eq!(reason(&status), "DEADLINE_EXCEEDED");
         return;
     }
+    // Other bytes have become a pause or a decline, while this vote was on its way.
+    if method.ends_with("/Submit") && status.code() == Code::Unavailable {
+        assert_eq!(reason(&status), "VOTE_NOT_DUE");
+        return;
+    }
     let fine = [
         Code::InvalidArgument,
         Code::NotFound,
