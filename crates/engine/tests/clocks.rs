@@ -3,7 +3,7 @@
 use quorate_engine::policy::{Hold, Policy, Verdict};
 use quorate_engine::{ClockReadings, Event, Now, Reject};
 use quorate_protocol::wire::RequestAct::{Approve, Decline, Request};
-use quorate_sim::plan::Act;
+use quorate_sim::plan::{Act, Disk};
 use quorate_sim::world::hand::ByHand;
 use quorate_testkit::Cluster;
 
@@ -160,4 +160,24 @@ fn an_unconfirmed_clock_does_not_empty_a_limit() {
     assert!(waits.is_some());
     set_clock(world, 0);
     world.until(|world| paid(world) == 2);
+}
+
+#[test]
+fn a_quarantine_that_a_fast_clock_has_lengthened_begins_again_once_the_clock_is_confirmed() {
+    let world = &mut three(&only(Verdict::Allow));
+    let is_quarantined_after = |world: &mut ByHand, ms| {
+        world.run(ms);
+        world.engine(0).signing_stopped(world.now(0)).is_some()
+    };
+    world.crash(0, Disk::Lost);
+    set_clock(world, 13 * HOUR_MS);
+    world.restart(0);
+    world.feed(0, Event::Clocks(ClockReadings::default()));
+    assert!(is_quarantined_after(world, 3_000));
+    set_clock(world, 0);
+    assert!(is_quarantined_after(world, 60_000));
+    read_clocks(world);
+    // The usual wait is the vote timeout of 10 s plus four times the skew of 1 s.
+    assert!(is_quarantined_after(world, 13_000));
+    assert!(!is_quarantined_after(world, 2_000));
 }

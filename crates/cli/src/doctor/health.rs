@@ -79,8 +79,7 @@ pub(crate) fn examine(
         let (cause, advice) = match is_quarantined {
             true => (
                 restore(info),
-                "wait. A quarantine ends by itself, and a restart would make it begin again. \
-                 Restart only after you have corrected a wrong clock that has made it longer",
+                "wait. A quarantine ends by itself, and a restart would make it begin again",
             ),
             false => (
                 stopped.clone(),

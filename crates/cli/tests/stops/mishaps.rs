@@ -88,13 +88,7 @@ pub(super) const MISHAPS: &[Mishap] = &[
     Mishap {
         strike: |stage| stage.cluster.bob.machine.set_clock(13 * 3600),
         strike_running: until_clock_is_doubted,
-        repair: |stage| {
-            correct_clock(stage);
-            // A quarantine that began by the fast clock would last for as long as the clock was ahead.
-            if stage.resume_flags.is_some() {
-                restart_bob(stage);
-            }
-        },
+        repair: correct_clock,
         ..named("clock-ahead")
     },
     Mishap {

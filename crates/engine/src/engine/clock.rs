@@ -137,6 +137,9 @@ impl Engine {
         let ClockVerdict::Confirmed { ahead_ms } = self.clock.verdict else {
             return;
         };
+        if self.clock.readings.is_some() {
+            self.correct_quarantine(self.clock.now);
+        }
         if std::mem::take(&mut self.clock.lacks_downtime) {
             let earliest_ms = self
                 .clock

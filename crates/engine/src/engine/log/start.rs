@@ -238,16 +238,36 @@ impl Engine {
     /// Stops signing votes and outcomes until a second choice could no longer count as double
     /// voting.
     fn wait_in_quarantine(&mut self, now: Now) {
-        // With a clock that was ahead it may have dated a vote ahead.
-        let own = self.state.member(&self.config.node_id);
-        let ahead = own.map_or(0, |own| own.latest_vote_ms.saturating_sub(now.wall_ms));
-        let ahead = if ahead > MOST_AHEAD_MS { 0 } else { ahead };
-        let wait = self.quarantine_ms() + ahead;
+        let wait = self.quarantine_ms_from(now);
         let (wall_ms, mono_ms) = (now.wall_ms + wait, now.mono_ms + wait);
         self.signing = Signing::Quarantined { wall_ms, mono_ms };
         self.mark_journal_as_old();
         self.alert(Alert::Quarantine { until_ms: wall_ms });
         self.timers.wake_at(Timer::Quarantine, mono_ms);
+    }
+
+    /// The length of a quarantine that begins now.
+    fn quarantine_ms_from(&self, now: Now) -> u64 {
+        // With a clock that was ahead, this node may have dated a vote ahead.
+        let own = self.state.member(&self.config.node_id);
+        let ahead_ms = own.map_or(0, |own| own.latest_vote_ms.saturating_sub(now.wall_ms));
+        self.quarantine_ms()
+            + if ahead_ms > MOST_AHEAD_MS {
+                0
+            } else {
+                ahead_ms
+            }
+    }
+
+    /// Begins a quarantine again if a wrong clock has made its rest longer than a whole new one. This
+    /// is what a restart would do. The peers must have confirmed the clock.
+    pub(crate) fn correct_quarantine(&mut self, now: Now) {
+        let longest_ms = self.quarantine_ms_from(now) + 2 * self.state.rules().clock_skew_ms();
+        if let Signing::Quarantined { wall_ms, mono_ms } = self.signing
+            && (wall_ms > now.wall_ms + longest_ms || mono_ms > now.mono_ms + longest_ms)
+        {
+            self.wait_in_quarantine(now);
+        }
     }
 
     /// Makes a quarantine durable. After a restart the log may no longer show its reason, for
