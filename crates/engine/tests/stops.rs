@@ -6,7 +6,7 @@ use quorate_protocol::statement::RequestBody;
 use quorate_protocol::wire::RequestAct::{Approve, Cancel, Decline, Request, Withdraw};
 use quorate_sim::plan::Disk;
 use quorate_sim::world::hand::{ByHand, Fate};
-use quorate_testkit::{number, tx};
+use quorate_testkit::{Cluster, Options, number, tx};
 
 use crate::policy::{answer, paid, pause};
 use crate::signs;
@@ -212,4 +212,23 @@ fn a_retried_vote_for_a_released_request_does_not_pass_its_own_callers_stop() {
     world.run(5_000);
     assert!(world.answer(call).is_err());
     assert_eq!(paid(world), 0);
+}
+
+#[test]
+fn declines_of_unsent_direct_votes_do_not_get_a_trustee_banned_for_silence() {
+    let options = Options::default().times(10_000, 100, 1_000).ban_silence();
+    let mut world = ByHand::new(Cluster::with(4, 3, options));
+    world.run(2_000);
+    world.meddle(|_, effect| Fate::Late(500).when(signs(effect, Domain::Vote)));
+    for count in 0..10 {
+        let tx_id = tx(&format!("direct_{count}"));
+        for node in 0..4 {
+            world.submit(node, &tx_id, number(7), Wait::Recorded);
+        }
+        world.run(100);
+        let said = RequestBody::new(Decline, tx_id, number(7), 0);
+        world.operate(0, OperatorAct::Request(said, "ann".into()));
+        world.run(20_000);
+    }
+    assert!(!world.log().is_banned(&world.cluster.node_id(0)));
 }

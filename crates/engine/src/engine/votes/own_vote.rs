@@ -59,7 +59,14 @@ impl Engine {
 
     /// Stops sending a vote that the log has not recorded, because its approval is gone. A peer or a
     /// store that has received the vote can still record it. The sign guard keeps the choice.
+    ///
+    /// The guard then prevents an abstention, and eight such direct ballots would get the trustee
+    /// banned under `silence = ban`. There, only the votes for requests are held back.
     pub(crate) fn hold_back_vote(&mut self, tx_id: &TxId) {
+        let is_direct = self.state.release_of(tx_id).is_none();
+        if is_direct && self.state.rules().silence() == wire::SilencePolicy::Ban {
+            return;
+        }
         let Some(local) = self.locals.get_mut(tx_id).filter(|local| local.is_voting()) else {
             return;
         };
@@ -76,13 +83,7 @@ impl Engine {
     }
 
     /// Holds back every unrecorded vote for a value, including the votes that clients have cast directly.
-    ///
-    /// The sign guard then prevents an abstention, and eight such ballots would get the trustee banned
-    /// under `silence = ban`. There, a pause holds back only the votes whose approvals it drops.
     pub(crate) fn hold_back_votes(&mut self) {
-        if self.state.rules().silence() == wire::SilencePolicy::Ban {
-            return;
-        }
         let voting = self.locals.iter().filter(|(_, local)| local.is_voting());
         for tx_id in Vec::from_iter(voting.map(|(tx_id, _)| tx_id.clone())) {
             if self.first_choice(&tx_id) != Some(Choice::Abstention) {
