@@ -32,7 +32,9 @@ pub use bodies::{
 pub use checkpoint::CheckpointBody;
 pub use log::{BatchBody, HeadBody, PbftVoteBody};
 pub use report::{MAX_REPORTED, ReportBody};
-pub use request::{MAX_MEMO_LEN, RequestBody, check_memo, check_request_id, request_digest};
+pub use request::{
+    MAX_MEMO_LEN, RequestBody, check_memo, check_request_id, request_digest, to_memo,
+};
 
 /// The most bytes a statement may have: a payload of a value of 1 KiB fits well.
 pub const MAX_STATEMENT_LEN: usize = 16 * 1024;

@@ -5,6 +5,7 @@ use quorate_invoice::Status;
 use quorate_invoice::warning::item_error;
 use quorate_protocol::message::Message;
 use quorate_protocol::reasons;
+use quorate_protocol::statement::to_memo;
 use quorate_protocol::wire::request_item::What;
 use quorate_protocol::wire::{
     AnswerRequestsRequest, AnswerResult, ApproveUnlessDeclinedRequest, ApproveWithPasskeyRequest,
@@ -15,7 +16,7 @@ use quorate_protocol::wire::{
 };
 use tonic::Code;
 
-use crate::stops::{is_declined, one_line};
+use crate::stops::is_declined;
 
 /// The most items that the node takes in one call, and so the most that one use of a passkey approves.
 pub const CHUNK: usize = 1_000;
@@ -414,7 +415,7 @@ impl Session<'_> {
         let request = AnswerRequestsRequest {
             act: act.into(),
             requests,
-            reason: one_line(reason),
+            reason: to_memo(reason),
         };
         Ok(self.client.answer_requests(request).await?.results)
     }

@@ -1,19 +1,6 @@
 //! Reads the declines, withdrawals and cancellations of a trustee's own callers.
 
-use quorate_protocol::statement::{MAX_MEMO_LEN, check_memo};
 use quorate_protocol::wire::{Payment, RequestAct, Stop};
-
-/// Whether a stop is this caller's own. A stop whose caller is unknown is nobody's.
-pub fn is_by(stop: &Stop, caller: &str) -> bool {
-    !caller.is_empty() && stop.caller == caller
-}
-
-/// Makes one short line of a reason, because a stop must not fail for how its reason is written.
-pub(crate) fn one_line(reason: &str) -> String {
-    let parts = reason.split(|letter: char| check_memo(&letter.to_string()).is_err());
-    let line = Vec::from_iter(parts.filter(|part| !part.is_empty())).join(" ");
-    line[..line.floor_char_boundary(MAX_MEMO_LEN)].to_owned()
-}
 
 /// Who has made a stop.
 pub fn author(stop: &Stop) -> &str {
@@ -49,7 +36,7 @@ pub fn is_declined(payment: &Payment) -> bool {
 /// Whether a caller's approval would undo a decline or a colleague's stop. A file or a run is
 /// approved again and again, so it leaves such a row out.
 pub fn needs_own_review(payment: &Payment, caller: &str) -> bool {
-    is_declined(payment) || payment.stops.iter().any(|stop| !is_by(stop, caller))
+    is_declined(payment) || payment.stops.iter().any(|stop| !stop.is_by(caller))
 }
 
 /// The node's sentence about a stop that is unpublished, or that may have come after its vote.

@@ -7,6 +7,13 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/quorate.v1.rs"));
 }
 
+impl v1::Stop {
+    /// Whether this stop is the caller's own. A stop whose caller is unknown is nobody's.
+    pub fn is_by(&self, caller: &str) -> bool {
+        !caller.is_empty() && self.caller == caller
+    }
+}
+
 impl v1::Ballot {
     /// Whether the ballot was collected. A day after a ballot ends, only its final state is kept.
     pub fn is_collected(&self) -> bool {

@@ -3,7 +3,6 @@
 use maud::{Markup, html};
 use quorate_invoice::{Finding, Status};
 use quorate_protocol::wire::{Payment, PolicyRuling, RequestAct};
-use quorate_review::stops::is_by;
 use quorate_review::{has_threshold, is_open};
 
 use super::View;
@@ -25,7 +24,7 @@ pub(super) fn own(view: &View, payment: &Payment) -> RequestAct {
 /// Whether a decline of the person is in force.
 fn has_own_decline(view: &View, payment: &Payment) -> bool {
     let mut stops = payment.stops.iter();
-    stops.any(|stop| is_by(stop, &view.me.name) && stop.act() == RequestAct::Decline)
+    stops.any(|stop| stop.is_by(&view.me.name) && stop.act() == RequestAct::Decline)
 }
 
 /// The person's own answer as a badge, or else that of their trustee.

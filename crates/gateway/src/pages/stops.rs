@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use quorate_protocol::reasons;
 use quorate_protocol::wire::{PasskeyChallenge, Payment, Stop};
 use quorate_review::Pick;
-use quorate_review::stops::{author, caveat, deed, is_by, is_declined};
+use quorate_review::stops::{author, caveat, deed, is_declined};
 use serde::Deserialize;
 
 use super::View;
@@ -16,7 +16,7 @@ use crate::error::Problem;
 
 fn line(view: &View, stop: &Stop) -> Markup {
     html! {
-        @if is_by(stop, &view.me.name) { "You" } @else { bdi { (author(stop)) } }
+        @if stop.is_by(&view.me.name) { "You" } @else { bdi { (author(stop)) } }
         " " (deed(stop))
         @if stop.reason.is_empty() { "." } @else { ": " q { bdi { (stop.reason) } } }
     }
@@ -58,8 +58,8 @@ pub(super) fn in_row(view: &View, payment: &Payment) -> Markup {
 /// Says whose stops an approval of these payments ends.
 pub(super) fn overruled(view: &View, payments: &[&Payment]) -> Markup {
     let stops = payments.iter().flat_map(|payment| &payment.stops);
-    let has_own = stops.clone().any(|stop| is_by(stop, &view.me.name));
-    let foreign = stops.filter(|stop| !is_by(stop, &view.me.name));
+    let has_own = stops.clone().any(|stop| stop.is_by(&view.me.name));
+    let foreign = stops.filter(|stop| !stop.is_by(&view.me.name));
     let colleagues = Vec::from_iter(BTreeSet::from_iter(foreign.map(author)));
     // Neither a policy's decline nor a decline on an older node has a stop.
     let has_other_decline = payments

@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use quorate_engine::Record;
-use quorate_protocol::statement::{MAX_MEMO_LEN, check_memo};
+use quorate_protocol::statement::{MAX_MEMO_LEN, to_memo};
 use quorate_protocol::wire::Paused;
 use rustix::fs::{Mode, OFlags};
 
@@ -84,7 +84,7 @@ impl Mark {
         // Root must not follow a link that the node's user has put there.
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let mut spare = File::from(rustix::fs::open(&path, flags, Mode::RUSR | Mode::WUSR)?);
-        let mut line = as_reason(reason).into_bytes();
+        let mut line = to_memo(reason).into_bytes();
         line.resize(MAX_MEMO_LEN, b' ');
         spare.write_all(&line)
     }
@@ -99,7 +99,7 @@ impl Mark {
                 let line = fs::read_to_string(self.path(data_dir)).unwrap_or_default();
                 Paused {
                     client: LOCAL_OPERATOR.to_owned(),
-                    reason: as_reason(line.trim_end()),
+                    reason: to_memo(line.trim_end()),
                     since_ms: now_ms,
                 }
             }
@@ -124,12 +124,6 @@ pub(crate) fn pause_at_start(data_dir: &Path, now_ms: u64) -> Option<Paused> {
 fn with_lost_stop(mut paused: Paused) -> Paused {
     paused.reason = format!("{} ({LOST_STOP})", paused.reason);
     paused
-}
-
-/// Shortens a text to one line, because a badly written reason must not delay a stop.
-pub(crate) fn as_reason(text: &str) -> String {
-    text[..text.floor_char_boundary(MAX_MEMO_LEN)]
-        .replace(|letter: char| check_memo(&letter.to_string()).is_err(), " ")
 }
 
 /// Creates the spare files at a node's start, and reports a stop that its last run may have lost.

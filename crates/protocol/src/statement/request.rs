@@ -99,15 +99,26 @@ pub fn check_memo(memo: &str) -> Result<(), String> {
         let len = memo.len();
         return Err(format!("a memo may have {MAX_MEMO_LEN} bytes, not {len}"));
     }
-    let controls =
-        |c: &char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    match memo.chars().find(controls) {
+    match memo.chars().find(|letter| is_control(*letter)) {
         None => Ok(()),
         Some(found) => Err(format!(
             "a memo cannot contain the control character U+{:04X}",
             u32::from(found)
         )),
     }
+}
+
+/// Makes a valid memo of any text, because a stop must not fail for how its reason is written.
+pub fn to_memo(text: &str) -> String {
+    let parts = text.split(is_control).filter(|part| !part.is_empty());
+    let mut line = Vec::from_iter(parts).join(" ");
+    line.truncate(line.floor_char_boundary(MAX_MEMO_LEN));
+    line
+}
+
+/// Whether a character can break a line, or change the order in which text is shown.
+fn is_control(letter: char) -> bool {
+    letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 impl Body for RequestBody {

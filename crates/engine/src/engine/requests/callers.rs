@@ -5,7 +5,7 @@ use quorate_protocol::statement::{RequestBody, request_digest};
 use quorate_protocol::wire::{PolicyRuling, RequestAct, Stop};
 
 use super::consent::{Grant, counts_people};
-use super::stops::{is_by, refuse_for};
+use super::stops::refuse_for;
 use crate::api::{Accepted, Approver, Caller, Consent, Now, Reject, is_program};
 use crate::engine::Engine;
 use crate::engine::gate::Deed;
@@ -55,8 +55,8 @@ impl Engine {
                 let approver = self.approver_for(now, &client);
                 let had_own_stop = consent
                     .standing_stops()
-                    .any(|stop| is_by(stop, &client.name));
-                consent.end_stops(&approver, |stop| is_by(stop, &client.name));
+                    .any(|stop| stop.is_by(&client.name));
+                consent.end_stops(&approver, |stop| stop.is_by(&client.name));
                 let unseen = consent
                     .standing_stops()
                     .filter(|stop| !client.overrules.contains(&stop.id));

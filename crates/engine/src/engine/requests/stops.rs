@@ -25,11 +25,6 @@ pub(super) fn stop_words(stop: &Stop) -> String {
     }
 }
 
-/// Whether a stop is this caller's own. A stop whose caller is unknown is nobody's.
-pub(super) fn is_by(stop: &Stop, caller: &str) -> bool {
-    !caller.is_empty() && stop.caller == caller
-}
-
 /// Refuses an approval or a vote if any of these stops is in its way.
 pub(super) fn refuse_for<'a>(
     tx_id: &TxId,
@@ -192,6 +187,6 @@ impl Engine {
         let request = requested.and_then(|requested| requested.of_digest(&digest));
         let is_try = request.is_some_and(|request| request.tries.contains(ballot));
         let stops = consent.standing_stops();
-        refuse_for(&tx_id, stops.filter(|stop| is_try || !is_by(stop, client)))
+        refuse_for(&tx_id, stops.filter(|stop| is_try || !stop.is_by(client)))
     }
 }

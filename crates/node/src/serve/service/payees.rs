@@ -1,5 +1,6 @@
 //! The methods of `PeopleService` with which people add payees.
 
+use quorate_protocol::statement::to_memo;
 use quorate_protocol::wire::{
     CreatePayeeChallengeRequest, CreatePayeeChallengeResponse, ListPayeeProposalsRequest,
     ListPayeeProposalsResponse, PayeeProposal, SignPayeeRequest, SignPayeeResponse,
@@ -12,7 +13,6 @@ use super::sessions::signed_in;
 use super::{Api, name_of};
 use crate::people::challenges::{Action, SignedPayee, Subject};
 use crate::policy::payees::Payees;
-use crate::record::pause_marks::as_reason;
 use crate::shared::status::ApiError;
 
 fn proposal(SignedPayee { id, name, address }: SignedPayee) -> PayeeProposal {
@@ -83,8 +83,8 @@ pub(super) async fn stop(
         peer.ok_or(ApiError::NoIdentity)?.identity.role,
     );
     let StopPayeeRequest { id, reason } = request.into_inner();
-    let reason = as_reason(&reason);
-    let stop = format!("the stop of the payee {}", as_reason(&id));
+    let reason = to_memo(&reason);
+    let stop = format!("the stop of the payee {}", to_memo(&id));
     let stopped = api
         .payees
         .with(move |it| it.stop(caller, id.trim(), &reason));

@@ -4,6 +4,7 @@ use quorate_engine::Engine;
 use quorate_engine::policy::Usage;
 use quorate_grpc::v1::policy_service_server::PolicyService;
 use quorate_invoice::amount;
+use quorate_protocol::statement::to_memo;
 use quorate_protocol::wire::{
     ContinueDepositsRequest, ContinueDepositsResponse, DescribePolicyRequest,
     DescribePolicyResponse, ExplainPolicyRequest, ExplainPolicyResponse, GetPolicyRequest,
@@ -17,7 +18,6 @@ use crate::payments::facts::Viewer;
 use crate::payments::item::read_item;
 use crate::payments::limits::{overcount, unit_of};
 use crate::policy::permit;
-use crate::record::pause_marks::as_reason;
 use crate::serve::service::{Api, name_of};
 use crate::shared::status::{ApiError, invalid};
 
@@ -163,7 +163,7 @@ impl PolicyService for Api {
     ) -> Result<Response<PauseResponse>, Status> {
         let paused = Paused {
             client: name_of(request.extensions().get()),
-            reason: as_reason(&request.get_ref().reason),
+            reason: to_memo(&request.get_ref().reason),
             since_ms: self.clock.wall_ms(),
         };
         self.begin_pause(paused).await?;
