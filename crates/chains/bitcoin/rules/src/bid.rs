@@ -122,6 +122,10 @@ pub(crate) struct Bid<'a> {
     pub(crate) waited: Vec<Rival<'a>>,
     /// What it would cost to replace a given-up payment, if that is above the ceiling.
     unaffordable: Option<u64>,
+    /// Whether the mempool may have refused the rival to send for a given-up payment that the log
+    /// shows as unsigned. The log drops the signatures that arrive after a give-up, but whoever has
+    /// seen them can still send that payment.
+    meets_hidden_payment: bool,
 }
 
 impl<'a> Bid<'a> {
@@ -153,6 +157,7 @@ impl<'a> Bid<'a> {
             unaffordable: too_dear.map(|rival| rival.outbid(rival.size)).max(),
             forced: outdated.clone(),
             waited: Vec::new(),
+            meets_hidden_payment: false,
         };
         let mut last: Option<JudgedRival<'a>> = None;
         for rival in current {
@@ -177,6 +182,12 @@ impl<'a> Bid<'a> {
                     None
                 }
                 _ => {
+                    bid.meets_hidden_payment = matches!(answer, Some(Sent::RivalHeld(_)))
+                        && rivals.iter().any(|other| {
+                            other.is_outdated
+                                && !other.attempt.is_complete()
+                                && !rival.replaces(other)
+                        });
                     let evidence = bid.judge(&rival, rivals, sends);
                     bid.sent = Some(rival);
                     bid.is_settled = evidence.is_none();
@@ -210,8 +221,9 @@ impl<'a> Bid<'a> {
         };
         // A payee's child transaction raises the price of a replacement by an unknown amount. But the
         // mempool may also hold a twin that liars have completed, and they could do that at every step.
-        let is_pinned =
-            !self.forced.is_empty() && self.unaffordable.is_none() && !all.iter().any(is_twin);
+        let is_pinned = (self.cancels() || !self.forced.is_empty())
+            && self.unaffordable.is_none()
+            && !all.iter().any(is_twin);
         match sends.last(id) {
             // The target is a quarter above the rival's rate, which is the least step of a replacement.
             _ if rival.fee <= self.rate * rival.size / 1_250 => Some(Evidence::Underpriced),
@@ -224,9 +236,9 @@ impl<'a> Bid<'a> {
         }
     }
 
-    /// Whether a signed rival makes a payment that was given up.
+    /// Whether a signed rival may make a payment that was given up.
     pub(crate) fn cancels(&self) -> bool {
-        self.forced.iter().any(|rival| rival.is_outdated)
+        self.meets_hidden_payment || self.forced.iter().any(|rival| rival.is_outdated)
     }
 
     /// If a rival forces an unusual rate, the fee of a replacement with that rival's size. Nothing forces

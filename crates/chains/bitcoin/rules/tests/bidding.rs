@@ -226,3 +226,21 @@ fn a_cancellation_leaves_a_transaction_that_the_pause_withholds() {
     rig.pause = Some([].into());
     assert_eq!(rig.plan().propose[0].nonces, 0..1);
 }
+
+#[test]
+fn a_cancellation_outbids_a_payment_whose_signatures_came_after_the_give_up() {
+    const HIDDEN_FEE: u64 = 15_000;
+    for is_in_mempool in [true, false] {
+        let mut rig = Rig::new(BTC);
+        rig.pay(10_000);
+        rig.propose(draft(0..1, &[(coin(0), BTC)], HIDDEN_FEE))
+            .unwrap();
+        rig.give_up(0);
+        let fee = rig.run(20, |fee| match is_in_mempool && fee <= HIDDEN_FEE {
+            true => rival_held(),
+            false => Sent::Held,
+        });
+        assert_eq!(fee > HIDDEN_FEE, is_in_mempool, "{fee}");
+        assert!(fee < HIDDEN_FEE * 3 / 2, "{fee}");
+    }
+}
