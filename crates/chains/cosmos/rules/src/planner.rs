@@ -136,7 +136,7 @@ pub fn account_trouble(work: &Work, view: &View) -> Option<String> {
 /// mempools, so it considers the replacements that others propose.
 fn is_open(work: &Work, demand: Demand<'_>, rivals: &[&Attempt]) -> bool {
     let replaces = |rival: &&Attempt| {
-        !rival.is_complete() && Some(price_of(rival)) > demand.best.map(price_of)
+        !rival.is_complete() && Some(price_of(rival)) > demand.price_to_beat(work)
     };
     !demand.is_met() || (!work.submits && rivals.iter().any(replaces))
 }

@@ -86,9 +86,20 @@ pub(super) struct Demand<'a> {
     pub(super) target: u64,
     /// The cheapest complete rival that will do, or else the one with the best chance.
     pub(super) best: Option<&'a Attempt>,
+    /// The price of the cheapest complete rival.
+    lowest_price: Option<u64>,
 }
 
 impl Demand<'_> {
+    /// The price that a further attempt must exceed. A node that sends nothing cannot count on its
+    /// best rival, because the nodes that do send may find that one too dear.
+    pub(super) fn price_to_beat(&self, work: &Work) -> Option<u64> {
+        match work.submits {
+            true => self.best.map(price_of),
+            false => self.lowest_price,
+        }
+    }
+
     /// Whether a complete rival will do.
     pub(super) fn is_met(&self) -> bool {
         self.best.is_some_and(|best| price_of(best) >= self.needed)
@@ -204,8 +215,8 @@ impl Evidence {
             needed = needed.max(refusal.price.saturating_add(1));
         }
         // A rival from a time of higher prices costs more than a new attempt.
-        let lowest_price = complete().map(price_of).min().unwrap_or(0);
-        let most = percent(base, MOST_SENT_PERCENT).max(lowest_price);
+        let lowest_price = complete().map(price_of).min();
+        let most = percent(base, MOST_SENT_PERCENT).max(lowest_price.unwrap_or(0));
         let sendable =
             || complete().filter(|rival| price_of(rival) <= most || self.is_held(&rival.built.id));
         let cheapest = sendable()
@@ -221,6 +232,7 @@ impl Evidence {
             needed,
             target,
             best,
+            lowest_price,
         }
     }
 }

@@ -192,7 +192,7 @@ impl Conditions<'_> {
         let is_enough = price >= self.terms.least.min(self.terms.price);
         // A rival that pays no more than a complete attempt has no better chance.
         require(
-            is_enough && Some(price) > best.map(price_of),
+            is_enough && Some(price) > self.demand.price_to_beat(self.work),
             "its fee is too low",
         )?;
         let tolerance = if best.is_some() {

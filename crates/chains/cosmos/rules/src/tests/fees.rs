@@ -257,3 +257,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_node_that_sends_nothing_does_not_count_on_a_rival_that_the_senders_find_too_dear() {
+    let mut node = Node::new(&["1 ATOM"]);
+    add(&mut node.work, &attempt(150_000, 750), 3).unwrap();
+    add(&mut node.work, &attempt(150_000, 6_750), 3).unwrap();
+    node.terms.price = 22_500;
+    assert!(!node.signs(150_000, 3_500));
+    node.work.submits = false;
+    assert!(node.signs(150_000, 3_500));
+}
