@@ -1,4 +1,4 @@
-//! Tests how a change of the vote timeout affects the quarantine after a lost disk.
+//! Tests when a lost disk leads to a quarantine, and how a change of the vote timeout affects it.
 
 use quorate_engine::{OperatorAct, Wait};
 use quorate_protocol::proof::rules_value;
@@ -65,4 +65,21 @@ fn a_longer_timeout_extends_a_quarantine_that_has_begun() {
     change_timeout(&mut world, 60_000);
     assert!(is_quarantined_after(&mut world, 55_000));
     assert!(!is_quarantined_after(&mut world, 10_000));
+}
+
+#[test]
+fn a_new_journal_that_has_taken_the_generation_of_the_lost_one_is_quarantined() {
+    for has_voted in [true, false] {
+        let mut world = with_timeout(5_000);
+        if has_voted {
+            world.submit(0, &tx("old"), quorate_testkit::number(1), Wait::Recorded);
+            world.run(60_000);
+        }
+        // Without a vote, this is a first start that has crashed before it read its own boot.
+        world.crash(0, Disk::Lost);
+        world.journal_mut(0).durable.generation = 1;
+        world.restart(0);
+        assert_eq!(is_quarantined_after(&mut world, 1_000), has_voted);
+        assert!(!is_quarantined_after(&mut world, 10_000));
+    }
 }

@@ -6,6 +6,7 @@
 //! | The store ends before this node's copy of the log. | The store was rolled back. | Raise STORE_ROLLBACK and restore the missing segments. |
 //! | The log has a higher generation than the journal. | The journal was lost or restored. | Quarantine: sign no votes or outcomes for the longest vote timeout + 4 × skew, adopt the votes in the log, and withdraw all approvals. |
 //! | The journal's acknowledged generation is higher than the one in use. | The node stopped during a quarantine, or the journal is a backup. | Quarantine, whatever the log shows. |
+//! | The log has a vote of these keys, but the journal has never been in service. | The journal was lost. | Quarantine. |
 //! | The journal is new, and the trustee had other keys before. | The journal was lost with those keys. | Start without waiting. |
 //! | None of these. | This is a normal restart. | Start without waiting. |
 //!
@@ -146,6 +147,17 @@ impl Engine {
         self.learn_habits();
         self.timers.wake_by(Timer::Members, now.mono_ms);
         self.follow_ballots(now);
+    }
+
+    /// Whether the log has a vote of these keys, although this journal has never been in service. The
+    /// generations can hide that loss: a first start on a log that lagged takes the lost journal's
+    /// generation, and after a crash the node mistakes that journal's boot for its own.
+    fn has_voted_with_another_journal(&self) -> bool {
+        let own = self.state.member(&self.config.node_id);
+        self.durable.generation > 0
+            && self.durable.acknowledged == 0
+            && own.is_some_and(|own| own.latest_vote_ms > 0)
+            && !self.has_rejoined()
     }
 
     /// Whether this trustee was a member before its present keys joined the rules.
@@ -313,7 +325,10 @@ impl Engine {
         if self.phase == Phase::Booting && ours {
             self.phase = Phase::InService;
             self.timers.unset(Timer::Start);
-            self.mark_loss(now);
+            match self.signing == Signing::Open && self.has_voted_with_another_journal() {
+                true => self.quarantine(now),
+                false => self.mark_loss(now),
+            }
             self.honour_old_loss();
             // What could not be done before it was in service is done now.
             self.touched.extend(self.locals.keys().cloned());
