@@ -180,3 +180,24 @@ fn a_person_can_end_a_veto_although_the_hold_names_only_a_program() {
     say(world, 0, "callback:erp".into(), Approve).unwrap();
     assert_eq!(answer(world, 0, 7), Approve);
 }
+
+#[test]
+fn a_cancelled_request_that_a_rollback_brings_back_is_not_approved() {
+    let mut world = ByHand::watched_by(Cluster::new(3, 2), Vec::new());
+    (0..3).for_each(|node| world.restart(node));
+    world.set_policy(0, only(Verdict::Approve));
+    world.run(2_000);
+    say(&mut world, 0, "ann".into(), Request).unwrap();
+    assert_eq!(answer(&world, 0, 7), Approve);
+    let before = world.segments().len();
+    say(&mut world, 0, "ann".into(), Cancel).unwrap();
+    for node in 0..3 {
+        world.kill(node);
+        world.journal_mut(node).segments.truncate(before);
+    }
+    world.put_back_store(before);
+    (0..3).for_each(|node| world.restart(node));
+    world.run(5_000);
+    assert!(world.engine(0).is_in_service());
+    assert!(world.engine(0).state().requested(&tx("7")).is_none());
+}

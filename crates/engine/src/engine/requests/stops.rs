@@ -95,9 +95,10 @@ impl Engine {
             return Ok(());
         }
         let is_cancellation = stop.act() == RequestAct::Cancel;
-        consent.add_stop(stop);
+        consent.add_stop(stop.clone());
         let mut said = answer_for(tx_id, request, consent);
         if is_cancellation {
+            self.store_cancellation(request, stop);
             said.act = RequestAct::Cancel;
             said.memo.clear();
         }

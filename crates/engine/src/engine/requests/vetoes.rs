@@ -7,6 +7,8 @@
 use std::sync::Arc;
 
 use quorate_protocol::TxId;
+use quorate_protocol::request::Request;
+use quorate_protocol::wire::Stop;
 
 use crate::api::{Consent, Record, Veto};
 use crate::engine::Engine;
@@ -19,6 +21,14 @@ pub trait StoredVetoes: Send + Sync {
 
     /// The same for [`Record::Ended`]. If the journal cannot be read, the answer must be 0.
     fn marks_at_end(&self, digest: &[u8]) -> Option<u64>;
+}
+
+/// Where the veto is stored that covers only this request, and no later one for its id and value.
+fn key_of_one(request: &Request) -> Vec<u8> {
+    let mut hasher = blake3::Hasher::new_derive_key("quorate veto of one request");
+    hasher.update(&request.digest);
+    hasher.update(&request.expires_ms.to_be_bytes());
+    hasher.finalize().as_bytes().to_vec()
 }
 
 impl Engine {
@@ -106,12 +116,36 @@ impl Engine {
         }
     }
 
+    /// Remembers a cancellation beyond the end of its request, because a store that is rolled back
+    /// can bring that very request back.
+    pub(super) fn store_cancellation(&mut self, request: &Request, stop: Stop) {
+        let veto = Veto {
+            stops: vec![stop],
+            ..Veto::default()
+        };
+        self.keep_veto(key_of_one(request), Some(veto));
+    }
+
+    fn recall_cancellation(&mut self, tx_id: &TxId, request: &Request) {
+        let mut consents = self.consents(tx_id);
+        let is_known = consents.each.iter().any(|consent| {
+            consent.digest == request.digest && consent.expires_ms == request.expires_ms
+        });
+        if !is_known && let Some(veto) = self.stored_veto(&key_of_one(request)) {
+            consents
+                .of(request.digest, request.expires_ms)
+                .inherit(veto);
+            self.keep_consents(tx_id, Some(consents));
+        }
+    }
+
     /// Brings the vetoes for the open requests of an id into their consents.
     pub(crate) fn recall_vetoes(&mut self, tx_id: &TxId) {
         let Some(requested) = self.state.requested(tx_id).cloned() else {
             return;
         };
         for request in &requested.all {
+            self.recall_cancellation(tx_id, request);
             self.doubt_repetition(tx_id, request);
             let mut consents = self.consents(tx_id);
             let consent = consents.of(request.digest, request.expires_ms);
