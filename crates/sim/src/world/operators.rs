@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::{Event, OperatorAct};
-use quorate_protocol::TxId;
 use quorate_protocol::ballot::Ballot;
 use quorate_protocol::state::LogState;
 use quorate_protocol::wire::{BallotState, Paused, RelatedChoice};
+use quorate_protocol::{RulesDigest, TxId};
 
 use super::multisig::GENEROUS;
 use super::{Due, World};
@@ -32,6 +32,8 @@ pub(super) struct Operators {
     unwanted: BTreeMap<TxId, Related>,
     /// Whether they will give up the next handover.
     regret_handover: bool,
+    /// The rules of the handovers that they have given up.
+    regretted: Vec<RulesDigest>,
     /// Whether they have begun to remove the last obstacles.
     are_helping: bool,
 }
@@ -145,10 +147,17 @@ impl World {
         let state = self.store.views[self.largest_view()].state();
         let tx_id = &state.changing()?.tx_id;
         let nonce = state.ballot(tx_id)?.reservation.as_ref()?.nonce;
+        let digest = state.changing()?.rules.digest();
+        // A node that stood still can propose such rules again. Their marker is frozen, and the
+        // operators follow the status, which says to give that handover up.
+        if self.plan.chain == ChainKind::Solana && self.operators.regretted.contains(&digest) {
+            self.operators.unwanted.insert(tx_id.clone(), Related::None);
+        }
         if self.operators.regret_handover
             && state.attempts().iter().any(|attempt| attempt.pays(nonce))
         {
             self.operators.regret_handover = false;
+            self.operators.regretted.push(digest);
             self.operators.unwanted.insert(tx_id.clone(), Related::None);
             self.epochs.change_salt();
         }
@@ -233,7 +242,13 @@ impl World {
                 }
             };
             if is_ordered {
-                (is_resolved && suffice(&able)).then_some(())?;
+                // An operator who has given a payment up does not let it through as well.
+                let mut willing = able;
+                willing.retain(|member| {
+                    let given_up = &self.places[*member].journal.policy.give_ups;
+                    !given_up.contains(&ballot.tx_id.user_id())
+                });
+                (is_resolved && suffice(&willing)).then_some(())?;
                 ahead.push(ballot);
             }
         }
