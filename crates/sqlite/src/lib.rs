@@ -13,6 +13,11 @@ pub const BUSY_WAIT: Duration = Duration::from_secs(5);
 pub enum Durability {
     /// A commit is on the disk when it returns.
     Full,
+    /// Like `Full`, for a store whose rows need another page size than SQLite's 4 KiB.
+    FullWithPages {
+        /// The page size of a new file, which cannot change once the file has a WAL.
+        page_bytes: u32,
+    },
     /// A power failure can undo the latest commits, unless the store has synced the WAL itself.
     Deferred,
     /// Like `Deferred`, for data that can be fetched again. macOS does not flush the drive's cache.
@@ -30,14 +35,14 @@ impl Durability {
     /// # Errors
     /// Fails if the file is locked, cannot be written, or is not a database.
     pub fn apply(self, db: &Connection) -> Result<()> {
+        if let Self::FullWithPages { page_bytes } | Self::Replaceable { page_bytes } = self {
+            db.pragma_update(None, "page_size", page_bytes)?;
+        }
         // On macOS, only `fullfsync` gets the data out of the drive's cache.
         let (synchronous, fullfsync) = match self {
-            Self::Full => ("FULL", true),
+            Self::Full | Self::FullWithPages { .. } => ("FULL", true),
             Self::Deferred => ("NORMAL", true),
-            Self::Replaceable { page_bytes } => {
-                db.pragma_update(None, "page_size", page_bytes)?;
-                ("NORMAL", false)
-            }
+            Self::Replaceable { .. } => ("NORMAL", false),
             Self::Rollback => return db.pragma_update(None, "fullfsync", true),
         };
         db.pragma_update(None, "journal_mode", "WAL")?;
@@ -63,6 +68,16 @@ pub fn open(path: &Path, durability: Durability, busy_wait: Duration) -> Result<
 pub fn open_shared(path: &Path, durability: Durability) -> Result<Connection> {
     let once = || open(path, durability, BUSY_WAIT);
     while_busy(BUSY_WAIT, Duration::from_millis(10), is_busy, once)
+}
+
+/// Makes the connection move its WAL into the file at `wal_bytes`. SQLite counts that limit in
+/// pages, and an older file can have smaller pages than a new one.
+///
+/// # Errors
+/// Fails if SQLite refuses a pragma.
+pub fn checkpoint_at(db: &Connection, wal_bytes: u32) -> Result<()> {
+    let page_bytes: u32 = db.pragma_query_value(None, "page_size", |row| row.get(0))?;
+    db.pragma_update(None, "wal_autocheckpoint", wal_bytes / page_bytes)
 }
 
 /// Whether a call failed because another connection has locked the file.
@@ -95,6 +110,11 @@ mod tests {
     fn each_durability_sets_its_pragmas() {
         for (durability, mode, expected) in [
             (Durability::Full, "wal", [2, 1, 4096, 7]),
+            (
+                Durability::FullWithPages { page_bytes: 8192 },
+                "wal",
+                [2, 1, 8192, 7],
+            ),
             (Durability::Deferred, "wal", [1, 1, 4096, 7]),
             (
                 Durability::Replaceable { page_bytes: 8192 },

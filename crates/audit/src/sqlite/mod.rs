@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use quorate_protocol::settlement::ChainTransaction;
 use quorate_protocol::wire::{BallotState, BoardEntry};
 use quorate_protocol::{NodeId, TxId};
-use quorate_sqlite::{Durability, open_shared};
+use quorate_sqlite::{Durability, checkpoint_at, open_shared};
 use rusqlite::{Connection, ErrorCode, OptionalExtension, params};
 use tokio::sync::Mutex;
 
@@ -41,6 +41,19 @@ mod schema;
 mod tests;
 mod write;
 
+/// The page size of a new file. With SQLite's 4 KiB, each decision certificate would take one whole
+/// page in `decisions` and another one in `projected_entries`.
+const PAGE_BYTES: u32 = 16 << 10;
+
+/// The size at which the write-ahead log is moved into the file.
+const WAL_BYTES: u32 = 4 << 20;
+
+/// A new file goes without these indexes. No query of Quorate uses them, and they save other queries
+/// little, because every page of votes holds votes of most trustees. An older file keeps them, because
+/// dropping a large index would delay the node's start.
+const DROP_UNUSED_INDEXES: &str =
+    "DROP INDEX IF EXISTS vote_history_node_id; DROP INDEX IF EXISTS vote_history_peer_id";
+
 /// A handle on the SQLite audit store.
 #[derive(Clone)]
 pub struct SqliteAudit {
@@ -63,11 +76,15 @@ impl SqliteAudit {
     /// [`AuditError::Unavailable`].
     pub fn open(path: impl AsRef<Path>, lineage: impl Into<Lineage>) -> Result<Self, AuditError> {
         let (path, lineage) = (path.as_ref(), lineage.into());
-        let mut connection = open_shared(path, Durability::Full).map_err(|error| {
+        let durability = Durability::FullWithPages {
+            page_bytes: PAGE_BYTES,
+        };
+        let mut connection = open_shared(path, durability).map_err(|error| {
             AuditError::Unavailable(format!("{} cannot be opened: {error}", path.display()))
         })?;
         schema::migrate(&mut connection)
             .and_then(|_| enrol(&mut connection, &lineage))
+            .and_then(|()| checkpoint_at(&connection, WAL_BYTES).map_err(away))
             .map_err(|error| in_file(path, error))?;
         Ok(Self {
             connection: Arc::new(Mutex::new(connection)),
@@ -123,6 +140,7 @@ fn enrol(connection: &mut Connection, lineage: &Lineage) -> Result<(), AuditErro
         .map_err(away)?;
     match found {
         None => {
+            all.execute_batch(DROP_UNUSED_INDEXES).map_err(away)?;
             all.execute(
                 "INSERT INTO audit_cursor (only_row, revision, cluster_id, violations,
                      violations_hash, digest)

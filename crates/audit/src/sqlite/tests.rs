@@ -197,6 +197,49 @@ fn commits_reach_the_disk() {
     assert_eq!(ask("synchronous").unwrap(), 2.into(), "FULL");
 }
 
+fn pragma(connection: &Connection, name: &str) -> u32 {
+    connection
+        .pragma_query_value(None, name, |row| row.get(0))
+        .unwrap()
+}
+
+#[test]
+fn the_large_rows_of_a_ballot_take_about_nine_kilobytes() {
+    let directory = tempfile::tempdir().unwrap();
+    let rules = Arc::clone(Cluster::new(5, 4).rules());
+    let store = SqliteAudit::open(directory.path().join("audit.db"), rules).unwrap();
+    let connection = store.connection.try_lock().unwrap();
+    let used_pages = || pragma(&connection, "page_count") - pragma(&connection, "freelist_count");
+    let empty = used_pages();
+    connection
+        .execute_batch(include_str!("ballots_for_tests.sql"))
+        .unwrap();
+    let bytes = (used_pages() - empty) * pragma(&connection, "page_size") / 1_200;
+    // They take 9,000 bytes. With the unused indexes they take 9,300, and 13,300 in pages of 4 KiB.
+    assert!(bytes <= 9_200, "a ballot takes {bytes} bytes");
+}
+
+#[tokio::test]
+async fn a_file_keeps_its_page_size_and_its_wal_has_the_same_limit_in_bytes() {
+    let cluster = Cluster::new(5, 4);
+    for page_bytes in [4_096, PAGE_BYTES] {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit.db");
+        let mut earlier = open_shared(&path, Durability::FullWithPages { page_bytes }).unwrap();
+        schema::migrate(&mut earlier).unwrap();
+        drop(earlier);
+        let store = SqliteAudit::open(&path, Arc::clone(cluster.rules())).unwrap();
+        let entries = votes(&cluster, 3);
+        assert_eq!(store.project(Mark::at(0), &entries).await.unwrap(), 3);
+        let connection = store.connection.lock().await;
+        assert_eq!(pragma(&connection, "page_size"), page_bytes);
+        assert_eq!(
+            pragma(&connection, "wal_autocheckpoint") * page_bytes,
+            WAL_BYTES
+        );
+    }
+}
+
 #[test]
 fn a_violation_cannot_be_replaced_either() {
     let directory = tempfile::tempdir().unwrap();
@@ -253,6 +296,7 @@ async fn a_store_in_a_place_that_is_not_there_says_which() {
 fn what_is_archived_is_found_without_reading_what_is_young() {
     let mut connection = Connection::open_in_memory().unwrap();
     schema::migrate(&mut connection).unwrap();
+    connection.execute_batch(DROP_UNUSED_INDEXES).unwrap();
     for (sql, time) in [
         (archive::next_submissions(), "(confirmed_at<?)"),
         (archive::next_votes(), "(received_at<?)"),
