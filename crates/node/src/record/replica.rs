@@ -34,7 +34,7 @@ pub(crate) use copy::ReplicaCopy;
 pub(crate) use keeper::keep;
 
 /// The version of the tables.
-const SCHEMA: i64 = 8;
+const SCHEMA: i64 = 9;
 
 /// Revisions that share a row of `mentions`: a ballot has about three rows, not one an entry.
 const BLOCK: u64 = 1024;
@@ -50,7 +50,7 @@ const CHUNK: usize = 1024;
 /// `begins` says after which entry the segments go on, and `entries` holds the operations up to
 /// there, which no segment gives. `mentions` says in which blocks of revisions a transaction has
 /// events.
-const STEPS: [&str; 8] = [
+const STEPS: [&str; 9] = [
     "CREATE TABLE entries (revision INTEGER PRIMARY KEY, time_ms INTEGER NOT NULL, op BLOB NOT NULL);
      CREATE TABLE given_up (at_ms INTEGER NOT NULL, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL, op BLOB NOT NULL);",
     "ALTER TABLE entries ADD COLUMN events BLOB;
@@ -80,6 +80,8 @@ const STEPS: [&str; 8] = [
      CREATE TABLE decided (key BLOB, revision INTEGER, tx_id TEXT NOT NULL, PRIMARY KEY (key, revision)) WITHOUT ROWID;
      DELETE FROM snapshot;",
     search::TABLES,
+    // No table changes, but earlier versions would misread the shortened digests in `pages`.
+    "",
 ];
 
 /// An entry, and the digest of the log up to it.
@@ -127,8 +129,7 @@ impl Replica {
             page_bytes: PAGE_BYTES,
         };
         let mut connection = quorate_sqlite::open(path, durability, BUSY_WAIT)?;
-        let page_bytes: u32 = connection.pragma_query_value(None, "page_size", |r| r.get(0))?;
-        connection.pragma_update(None, "wal_autocheckpoint", WAL_BYTES / page_bytes)?;
+        quorate_sqlite::checkpoint_at(&connection, WAL_BYTES)?;
         connection.pragma_update(None, "trusted_schema", false)?;
         let transaction = connection.transaction()?;
         let version: i64 = transaction.pragma_query_value(None, "user_version", |r| r.get(0))?;

@@ -169,6 +169,7 @@ mod tests {
     use quorate_testkit::{Cluster, FakeVerifier, NOW, Options, number, tx};
 
     use super::*;
+    use crate::record::replica::pages::tests::chained;
 
     /// Six ballots, two at a time, up to CONFIRMED; then a late vote, roll calls, collection,
     /// and a vote on what was collected.
@@ -241,11 +242,7 @@ mod tests {
     fn damage_is_told_and_a_snapshot_of_another_log_is_discarded() {
         let cluster = cluster();
         let (_dir, kept, _) = stored(&a_day(&cluster)[..6], 6);
-        let entry = |revision| quorate_protocol::wire::BoardEntry {
-            revision,
-            ..Default::default()
-        };
-        let entries: Vec<_> = (1..99).map(|at| (Arc::new(entry(at)), [0; 32])).collect();
+        let entries = chained(98);
         kept.keep(&entries).unwrap();
         let damage = "UPDATE ballots SET ballot = substr(ballot, 2) WHERE tx_id = 'a'";
         kept.connection.lock().execute(damage, []).unwrap();
