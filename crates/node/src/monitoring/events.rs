@@ -1,7 +1,7 @@
 //! Writes a log event for each event of the replicated log that the node applies. Events of
 //! a transaction carry its trace id, which is the same on every trustee's node.
 
-use quorate_protocol::ballot::state_name;
+use quorate_protocol::ballot::{is_final, state_name};
 use quorate_protocol::wire::{self, BoardEntry, board_event};
 use quorate_protocol::words::{request_change, shown_reason, violation_word};
 use quorate_protocol::{ClusterId, Rules, TxId, Value};
@@ -26,9 +26,17 @@ pub(crate) fn tell(rules: &Rules, values: bool, entry: &BoardEntry) {
         // Derived only if the event is wanted.
         let trace = || trace_of(cluster_id, tx_id);
         match &event.event {
+            Some(E::StateChanged(change)) if !is_final(change.from()) && !is_final(change.to()) => {
+                tracing::debug!(
+                    revision, %tx_id, trace_id = trace(), from = state_name(change.from()),
+                    to = state_name(change.to()), row = change.row,
+                    reason = shown_reason(&change.reason), "ballot.state_changed"
+                );
+            }
             // Manual: A ballot changed its state. The event gives the old state, the new state, the
             // reason, and the row in the [table of
-            // states](docs/design/protocol.md#states-of-a-ballot).
+            // states](docs/design/protocol.md#states-of-a-ballot). The level is `info` if the old
+            // or the new state is final, and otherwise `debug`.
             Some(E::StateChanged(change)) => tracing::info!(
                 revision, %tx_id, trace_id = trace(), from = state_name(change.from()),
                 to = state_name(change.to()), row = change.row, reason = shown_reason(&change.reason),
