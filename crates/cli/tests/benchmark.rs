@@ -71,7 +71,14 @@ fn ballots_are_confirmed_and_counted() {
 fn a_rate_that_the_cluster_cannot_hold_is_reported() {
     let home = Home::new();
     let _dev = Dev::start(&home, &["--nodes", "1"]);
-    let told = home.run(&["benchmark", "--seconds", "1", "--rate", "1000000"]);
+    // So many ballots need a second stream.
+    let told = home.run(&[
+        "benchmark",
+        "--seconds=1",
+        "--rate=1000000",
+        "--in-flight=1100",
+    ]);
+    assert!(!told.stderr.contains("single calls"), "{}", told.stderr);
     let warning = "of the 1000000 ballots that were due have started";
     assert!(told.stderr.contains(warning), "{}", told.stderr);
 }

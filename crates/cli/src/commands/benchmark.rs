@@ -5,6 +5,7 @@ mod load;
 mod serialisation;
 mod voter;
 
+use clap::builder::ArgPredicate;
 use clap::{Args, value_parser};
 use tokio::runtime::Builder;
 
@@ -26,7 +27,7 @@ context. The ballots are real: they are named bench-…, use nonces, and stay in
 Use a separate cluster, such as one from `quorate dev`. A cluster that pays real money is
 refused. A trustee that is left out, or whose node is down, is marked as silent in every ballot.
 
-At most 1,024 ballots run at once, and a vote is repeated when a node says that it is too busy.
+At most 4,096 ballots run at once, and a vote is repeated when a node says that it is too busy.
 \"p50 by quarter\" is the median latency in each quarter of the run. If it keeps rising, the cluster
 cannot hold the rate. After Ctrl-C, the ballots that have started are finished and reported. The
 exit code is 1 if any ballot fails, and otherwise 130 after Ctrl-C.
@@ -42,13 +43,14 @@ pub(crate) struct BenchmarkArgs {
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = value_parser!(u32).range(1..=10_000_000))]
     ballots: u32,
 
-    /// The number of ballots that run at the same time. A new one starts when one ends
-    #[arg(long, value_name = "N", default_value_t = 64, value_parser = value_parser!(u32).range(1..=i64::from(load::MOST_IN_FLIGHT)))]
+    /// The number of ballots that run at the same time. A new one starts when one ends. With
+    /// --rate, this is only an upper limit, and its default is 4096
+    #[arg(long, value_name = "N", default_value_t = 64, default_value_if("rate", ArgPredicate::IsPresent, "4096"), value_parser = value_parser!(u32).range(1..=i64::from(voter::MOST_IN_FLIGHT)))]
     in_flight: u32,
 
     /// Start this many ballots per second instead (open loop). Latency is measured from the time at
     /// which each ballot was due. N may be a fraction, such as 0.5
-    #[arg(long, value_name = "N", conflicts_with = "in_flight", value_parser = parse_rate)]
+    #[arg(long, value_name = "N", value_parser = parse_rate)]
     rate: Option<f64>,
 
     /// Start ballots for this many seconds, instead of a fixed number of ballots

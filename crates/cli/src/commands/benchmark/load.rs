@@ -20,9 +20,6 @@ use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{Out, Tone};
 
-/// The number of concurrent requests that a node accepts on one connection.
-pub(super) const MOST_IN_FLIGHT: u32 = 1_024;
-
 /// At a high rate, ballots start in so many groups a second. Sending each one alone would double
 /// the CPU time of this client, which often shares its machine with the nodes. The wait for the
 /// group counts as latency.
@@ -63,8 +60,8 @@ pub(super) async fn run(args: &BenchmarkArgs, out: Out) -> Outcome {
                 let ended = ballot(clients, tx_id, args.wait).await;
                 ended.map(|()| due.elapsed())
             });
-    let in_flight = args.rate.map_or(args.in_flight, |_| MOST_IN_FLIGHT);
-    let mut ballots = std::pin::pin!(ballots.buffer_unordered(in_flight as usize).enumerate());
+    let in_flight = args.in_flight as usize;
+    let mut ballots = std::pin::pin!(ballots.buffer_unordered(in_flight).enumerate());
     let length = args.seconds.unwrap_or(args.ballots);
     let bar = out.is_live().then(|| ProgressBar::new(length.into()));
     let (mut succeeded, mut errors, mut told) = (Vec::new(), BTreeMap::new(), began);
@@ -164,7 +161,7 @@ async fn connect(args: &BenchmarkArgs, out: Out) -> Outcome<Vec<Voter>> {
     }
     let voters = clients.into_iter().zip(&all);
     Ok(voters
-        .map(|(client, rules)| Voter::start(client, rules.node_id.clone(), out))
+        .map(|(client, rules)| Voter::new(client, rules.node_id.clone(), out))
         .collect())
 }
 

@@ -1,7 +1,9 @@
-//! Sends the benchmark's votes to one node on one stream. If the node is too old for that, or the
-//! stream breaks, the votes go by single calls instead. Repeating a vote is always safe.
+//! Sends the benchmark's votes to one node on as few streams as possible. If the node is too old
+//! for streams, or a stream breaks, the votes go by single calls instead. Repeating a vote is always
+//! safe.
 
 use std::collections::HashMap;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -9,13 +11,20 @@ use quorate_client::GRACE;
 use quorate_console::busy;
 use quorate_wire::v1::submit_stream_response::Result as Outcome;
 use quorate_wire::v1::{SubmitRequest, SubmitResponse, SubmitStreamRequest};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use tonic::Status;
 
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::Out;
 use crate::reasons;
+
+/// The most ballots that run at once. It allows 1,000 ballots a second at a latency of 4 s.
+pub(super) const MOST_IN_FLIGHT: u32 = 4_096;
+
+/// A node works on so many votes of one stream at once, and allows a client eight streams.
+const VOTES_PER_STREAM: usize = 1_024;
+const STREAMS: usize = (MOST_IN_FLIGHT as usize).div_ceil(VOTES_PER_STREAM);
 
 /// The reasons for which a vote is repeated. Any other error is a result of the benchmark.
 const BUSY: [&str; 4] = [
@@ -28,19 +37,43 @@ const BUSY: [&str; 4] = [
 /// A vote, the time that it may take, and where its result goes.
 type Job = (SubmitRequest, Duration, oneshot::Sender<Outcome>);
 
+/// One of the streams to a node. It is opened for its first vote.
+struct Stream {
+    jobs: OnceLock<mpsc::UnboundedSender<Job>>,
+    /// Each unanswered vote holds one permit.
+    room: Semaphore,
+}
+
 /// Votes at one node.
 pub(super) struct Voter {
     client: Client,
-    jobs: mpsc::UnboundedSender<Job>,
+    node_id: String,
+    out: Out,
+    streams: [Stream; STREAMS],
     retries: AtomicU64,
 }
 
 impl Voter {
-    pub(super) fn start(client: Client, node_id: String, out: Out) -> Self {
+    pub(super) fn new(client: Client, node_id: String, out: Out) -> Self {
+        Self {
+            client,
+            node_id,
+            out,
+            streams: std::array::from_fn(|_| Stream {
+                jobs: OnceLock::new(),
+                room: Semaphore::new(VOTES_PER_STREAM),
+            }),
+            retries: AtomicU64::new(0),
+        }
+    }
+
+    fn open_stream(&self) -> mpsc::UnboundedSender<Job> {
         let (jobs, queue) = mpsc::unbounded_channel();
-        let streaming = client.clone();
+        let client = self.client.clone();
+        let node_id = self.node_id.clone();
+        let out = self.out;
         tokio::spawn(async move {
-            if let Err(status) = carry(&streaming, queue).await {
+            if let Err(status) = carry(&client, queue).await {
                 let why = status.code();
                 out.note(format!(
                     "warning: the stream to {node_id} failed ({why:?}), so it gets single calls. If \
@@ -48,12 +81,19 @@ impl Voter {
                 ));
             }
         });
-        let retries = AtomicU64::new(0);
-        Self {
-            client,
-            jobs,
-            retries,
+        jobs
+    }
+
+    /// Puts a job on the first stream that has room, and returns its place there. The job is
+    /// dropped if no stream has room, or if that stream has ended.
+    fn send(&self, job: Job) -> Option<SemaphorePermit<'_>> {
+        for stream in &self.streams {
+            if let Ok(place) = stream.room.try_acquire() {
+                let _ = stream.jobs.get_or_init(|| self.open_stream()).send(job);
+                return Some(place);
+            }
         }
+        None
     }
 
     /// How many votes were repeated because the node was too busy.
@@ -80,8 +120,8 @@ impl Voter {
         left: Duration,
     ) -> Result<SubmitResponse, Failure> {
         let (answer, answered) = oneshot::channel();
-        // If the stream has ended, the sender is dropped with the job.
-        let _ = self.jobs.send((request.clone(), left, answer));
+        // A job that is dropped closes `answered`, and its vote then goes by a single call.
+        let _place = self.send((request.clone(), left, answer));
         match tokio::time::timeout(left + GRACE, answered).await {
             Ok(Ok(Outcome::Submitted(answer))) => Ok(answer),
             Ok(Ok(Outcome::Error(error))) => {
