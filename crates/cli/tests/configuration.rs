@@ -75,7 +75,7 @@ fn each_value_says_where_it_comes_from() {
             "flag",
             Some("flag for logging.level"),
         ),
-        ("network.rate_limit_burst", "1000", "default", None),
+        ("network.rate_limit_burst", "5000", "default", None),
         ("storage.embedded_dir", "data", "default", None),
         (
             "storage.postgres_url",

@@ -24,7 +24,7 @@ pub(super) fn config(mut settings: Settings) -> Result<Config, ConfigError> {
     ] {
         settings.set_default(name, path.to_string_lossy());
     }
-    settings.set_default("network.rate_limit_votes_per_sec", 1000);
+    settings.set_default("network.rate_limit_votes_per_sec", 5000);
     let rate = settings.get("network.rate_limit_votes_per_sec").cloned();
     settings.set_default("network.rate_limit_burst", rate);
 

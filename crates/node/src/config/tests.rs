@@ -85,7 +85,7 @@ fn the_default_file_names_every_key_and_shows_the_defaults() {
         )
     };
     assert_eq!(limits(&set), limits(&unset));
-    assert_eq!(limits(&set), (1000, 1000, 10_000, 2500));
+    assert_eq!(limits(&set), (5000, 5000, 10_000, 2500));
 }
 
 #[test]

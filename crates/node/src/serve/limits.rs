@@ -22,8 +22,8 @@ impl Default for Limits {
     fn default() -> Self {
         let limit = |n| NonZeroU32::new(n).unwrap_or(NonZeroU32::MIN);
         Self {
-            calls_per_sec: limit(1000),
-            burst: limit(1000),
+            calls_per_sec: limit(5_000),
+            burst: limit(5_000),
             frames_per_sec: limit(10_000),
             unstarted_per_client: limit(2_500),
             request_time: Duration::from_secs(10),
