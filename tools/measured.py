@@ -27,6 +27,10 @@ class Cluster:
         command = [str(word) for word in words]
         return subprocess.check_output(command, env=self.env, input=stdin, text=True, timeout=900)
 
+    def setting(self, node: str, key: str) -> str:
+        """A text value from a node's configuration file."""
+        return (self.state / f"keys/{node}.toml").read_text().partition(f'\n{key} = "')[2].partition('"')[0]
+
     def move_to_pbft(self, build: Path) -> None:
         """The nodes refuse the move until their streams are up, which takes a while over long links."""
         deadline = time.monotonic() + 60

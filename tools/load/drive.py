@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -16,11 +17,17 @@ from measured import Cluster
 
 from load.liars import as_dev_directory
 from load.samples import Sample, take
+from load.strain import Strain
 
 # A slow ballot should count as latency and not as a failure. The vote timeout is 300 s.
 TIMEOUT_SECONDS = 240
 PROGRESS_SECONDS = 30
 LEAST_FREE_GB = 2
+# The nodes work on each ballot again at its deadline. That has begun after the vote timeout and the
+# allowed clock skew.
+DEADLINE_SECONDS = 330
+# For how long the peak is measured from then on.
+SUSTAINED_SECONDS = 120
 
 
 def say(words: str) -> None:
@@ -66,9 +73,24 @@ class Driver:
             client.wait()
         return float(self.result("peak")["ballots_per_second"])
 
+    def sustained_peak(self) -> float:
+        """Keeps the cluster at its peak, and counts only the ballots that compete with the work at deadlines."""
+        end = DEADLINE_SECONDS + SUSTAINED_SECONDS
+        say(f"That takes {end} s, because the peak must include the work at the ballots' deadlines.")
+        self.peak(end)
+        ballots = seconds = 0
+        for interval, following in pairwise(self.result("peak")["timeline"]):
+            if interval["from_second"] >= DEADLINE_SECONDS and following["from_second"] <= end:
+                ballots += interval["ballots"]
+                seconds += following["from_second"] - interval["from_second"]
+        if not ballots:
+            raise RuntimeError(f"No ballot of the peak succeeded after second {DEADLINE_SECONDS}.")
+        return ballots / seconds
+
     def load(self, rate: float, seconds: int) -> list[Sample]:
         state = self.cluster.state
         directory = as_dev_directory(self.cluster, self.honest, list(self.liars))
+        strain = Strain(state, {node: self.cluster.setting(node, "health_addr") for node in self.honest})
         samples: list[Sample] = []
         lying: list[subprocess.Popen[bytes]] = []
         with contextlib.ExitStack() as stack, (self.raw / "samples.jsonl").open("w") as file:
@@ -76,7 +98,7 @@ class Driver:
             began, next_line = time.monotonic(), PROGRESS_SECONDS
             try:
                 while client.poll() is None:
-                    now = take(state, time.monotonic() - began)
+                    now = take(state, time.monotonic() - began, strain)
                     samples.append(now)
                     print(json.dumps(asdict(now)), file=file, flush=True)
                     free = shutil.disk_usage(state).free / 1e9

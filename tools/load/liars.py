@@ -17,14 +17,11 @@ def as_dev_directory(cluster: Cluster, honest: list[str], liars: list[str]) -> P
     for name in ("ca", *liars):
         (directory / name).symlink_to(keys)
 
-    def setting(node: str, key: str) -> str:
-        return (keys / f"{node}.toml").read_text().partition(f'\n{key} = "')[2].partition('"')[0]
-
     nodes = [
         {
             "node_id": node,
-            "endpoint": setting(node, "advertise_addr"),
-            "health": setting(node, "health_addr"),
+            "endpoint": cluster.setting(node, "advertise_addr"),
+            "health": cluster.setting(node, "health_addr"),
             "cacert": keys / "ca.crt",
             "cert": keys / f"{node}-client.crt",
             "key": keys / f"{node}-client.key",
@@ -37,6 +34,6 @@ def as_dev_directory(cluster: Cluster, honest: list[str], liars: list[str]) -> P
         }
         for node in honest
     ]
-    ready = {"cluster_id": setting(honest[0], "cluster_id"), "data_dir": directory, "nodes": nodes}
+    ready = {"cluster_id": cluster.setting(honest[0], "cluster_id"), "data_dir": directory, "nodes": nodes}
     (directory / "ready.json").write_text(json.dumps(ready, default=str))
     return directory

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import cpu
 
+from load.strain import Sign, Strain
+
 
 @dataclass
 class Sample:
@@ -16,6 +18,7 @@ class Sample:
     paid: int | None
     memory_mb: dict[str, float]
     disk_mb: dict[str, float]
+    strain: dict[str, Sign]
 
 
 def ledger(state: Path) -> contextlib.closing[sqlite3.Connection]:
@@ -31,7 +34,7 @@ def size_mb(directory: Path) -> float:
     return round(blocks * 512 / 1e6, 1)
 
 
-def take(state: Path, second: float) -> Sample:
+def take(state: Path, second: float, strain: Strain) -> Sample:
     paid = None
     with contextlib.suppress(sqlite3.OperationalError), ledger(state) as database:
         paid = database.execute("SELECT coalesce(max(rowid), 0) FROM transactions").fetchone()[0]
@@ -42,4 +45,4 @@ def take(state: Path, second: float) -> Sample:
         "PostgreSQL": size_mb(Path(moved.read_text().strip()) if moved.exists() else state / "postgres"),
     }
     memory = {node: round(size / 1e6, 1) for node, size in cpu.memory(state).items()}
-    return Sample(round(second, 1), paid, memory, disk)
+    return Sample(round(second, 1), paid, memory, disk, strain.take())
