@@ -119,6 +119,12 @@ bench-load: ## Run and check a load SCENARIO: steady (1 hour), liars (5 minutes,
 	cargo build --locked --profile measure -p quorate-cli
 	tools/bench-load $(TARGET)/measure/quorate $(or $(SCENARIO),liars) --out $(TARGET)/load
 
+.PHONY: bench-pipeline
+bench-pipeline: ## Compare PBFT clusters with their targets, in all or one SCENARIO: distant, burst, start, hundred or disk
+	@tools/setup build
+	cargo build --locked --profile measure -p quorate-cli
+	tools/bench-pipeline $(TARGET)/measure/quorate $(SCENARIO)
+
 .PHONY: bench-list
 bench-list:
 	@sed -En 's/^bench-([a-z]+):.*## /\1:/p' tools/benchmarks.mk | while IFS=: read -r name text; do printf '  %-9s %s\n' "$$name" "$$text"; done

@@ -9,10 +9,23 @@ TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 NICE = 10
 
 
+def _of_stat(stat: Path) -> float:
+    fields = stat.read_text().rpartition(") ")[2].split()
+    return sum(map(int, fields[11:13])) / TICKS_PER_SECOND
+
+
 def of_process(pid: int) -> float:
     """The CPU seconds that one process has used so far."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
-    return sum(map(int, fields[11:13])) / TICKS_PER_SECOND
+    return _of_stat(Path(f"/proc/{pid}/stat"))
+
+
+def of_threads(pid: int) -> dict[int, float]:
+    """The CPU seconds that each running thread of a process has used so far, by the thread's id."""
+    found = {}
+    for thread in Path(f"/proc/{pid}/task").iterdir():
+        with contextlib.suppress(OSError):
+            found[int(thread.name)] = _of_stat(thread / "stat")
+    return found
 
 
 def seconds(state: Path) -> dict[str, float]:
