@@ -46,7 +46,7 @@ impl Members {
             .filter(|(from, to)| from != to)
         {
             let (mut outbox, other, from) = (
-                all[from].connect(&cluster.node_id(to), 0),
+                all[from].connect(&cluster.node_id(to), quorate_log::pbft::Process::default()),
                 all[to].clone(),
                 cluster.node_id(from),
             );

@@ -13,6 +13,7 @@ use quorate_grpc::v1::note_service_server::{NoteService, NoteServiceServer};
 use quorate_log::StoreError;
 use quorate_log::pbft::{Options, Pbft};
 use quorate_node::config::PeerAddress;
+use quorate_node::peers::dialler::Dialler;
 use quorate_node::peers::pbft::{Streams, Surroundings};
 use quorate_protocol::Address;
 use quorate_protocol::segment::{Head, MAX_BATCH_LEN, MAX_MESSAGES};
@@ -109,8 +110,7 @@ pub(super) async fn run(args: StartArgs, out: Out) -> Outcome {
     let surroundings = Surroundings {
         rules: tokio::sync::watch::channel(rules).1,
         address: Address::new(&address).ok(),
-        tls: tls.client(),
-        registry: registry.clone(),
+        dialler: Arc::new(Dialler::new(tls.client(), registry.clone())),
         addresses: Box::new(move || Some(args.bootstrap.clone())),
         network: None,
         ending: ending.clone(),

@@ -235,9 +235,7 @@ impl Host {
                 To::All => &self.members[..],
                 To::Member(member) => &self.members[member..=member],
             };
-            peers
-                .iter()
-                .for_each(|peer| self.ports.links.send(peer, self.base, message.clone()));
+            self.ports.links.send(peers, self.base, message);
         }
     }
 

@@ -15,6 +15,12 @@ use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{PbftFrame, PbftMessage};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use super::MAX_FRAME;
+use crate::packed::{pack, unpack_up_to};
+
+/// A smaller batch fits into a packet or two anyway.
+const COMPRESSED_FROM: usize = 2_048;
+
 /// Bytes that may wait for one stream: of batches, and of all else.
 const ROOM: [usize; 2] = [12 << 20, 2 << 20];
 
@@ -23,8 +29,17 @@ const OVERHEAD: usize = 1_024;
 
 type Queued = (PbftFrame, OwnedSemaphorePermit);
 
+/// The process at the other end of a stream.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Process {
+    /// The random number that it has drawn at its start.
+    pub id: u64,
+    /// Whether it reads compressed batches. Releases before 0.3.0 do not.
+    pub accepts_compression: bool,
+}
+
 struct Queue {
-    process: u64,
+    process: Process,
     sender: mpsc::UnboundedSender<Queued>,
     room: [Arc<Semaphore>; 2],
 }
@@ -54,8 +69,34 @@ pub(super) fn frame(base: Head, message: Option<Message>) -> PbftFrame {
     }
 }
 
+/// The frame with a compressed batch, if the message is a batch that gets smaller.
+fn compressed(base: Head, message: &Message) -> Option<PbftFrame> {
+    let batch = match message {
+        Message::Batch(batch) if batch.len() >= COMPRESSED_FROM => batch,
+        _ => return None,
+    };
+    let packed = pack(batch);
+    (packed.len() < batch.len()).then(|| PbftFrame {
+        // The copy has no spare capacity, which a queue would hold without counting it.
+        compressed_batch: Bytes::copy_from_slice(&packed),
+        ..frame(base, None)
+    })
+}
+
+/// The message in a frame. It shares no memory with the frame, which one kept vote would hold whole.
+pub(super) fn message_in(frame: PbftFrame) -> Option<Message> {
+    let Some(message) = frame.message else {
+        let batch = unpack_up_to(&frame.compressed_batch, MAX_FRAME)?;
+        return Some(Message::Batch(batch.into()));
+    };
+    match message.kind {
+        Some(Message::Batch(batch)) if batch.len() > MAX_FRAME / 32 => Some(Message::Batch(batch)),
+        _ => PbftMessage::decode(&*message.encode_to_vec()).ok()?.kind,
+    }
+}
+
 impl Links {
-    pub(super) fn add(&self, peer: &NodeId, process: u64) -> Outbox {
+    pub(super) fn add(&self, peer: &NodeId, process: Process) -> Outbox {
         let (sender, receiver) = mpsc::unbounded_channel();
         let mut links = self.0.lock();
         let queues = links.entry(peer.clone()).or_default();
@@ -81,24 +122,68 @@ impl Links {
             .any(|it| !it.sender.is_closed())
     }
 
-    pub(super) fn send(&self, peer: &NodeId, base: Head, message: Message) {
+    /// Sends a message to these peers. A batch is compressed once for all of them.
+    pub(super) fn send(&self, peers: &[NodeId], base: Head, message: Message) {
         let kind = usize::from(!matches!(message, Message::Batch(_)));
-        let (frame, links) = (frame(base, Some(message)), self.0.lock());
-        let mut queues = links
-            .get(peer)
-            .into_iter()
-            .flatten()
-            .filter(|it| !it.sender.is_closed());
-        let Some(latest) = queues.next() else { return };
-        let len = (frame.encoded_len() + OVERHEAD) as u32;
-        for queue in queues
-            .find(|it| it.process != latest.process)
-            .into_iter()
-            .chain([latest])
-        {
-            if let Ok(room) = queue.room[kind].clone().try_acquire_many_owned(len) {
-                let _ = queue.sender.send((frame.clone(), room));
+        let compressed = compressed(base, &message);
+        let plain = frame(base, Some(message));
+        let links = self.0.lock();
+        for queues in peers.iter().filter_map(|peer| links.get(peer)) {
+            let mut open = queues.iter().filter(|queue| !queue.sender.is_closed());
+            let Some(latest) = open.next() else { continue };
+            let older = open.find(|queue| queue.process.id != latest.process.id);
+            for queue in older.into_iter().chain([latest]) {
+                let frame = match &compressed {
+                    Some(compressed) if queue.process.accepts_compression => compressed,
+                    _ => &plain,
+                };
+                let len = (frame.encoded_len() + OVERHEAD) as u32;
+                if let Ok(room) = queue.room[kind].clone().try_acquire_many_owned(len) {
+                    let _ = queue.sender.send((frame.clone(), room));
+                }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The frame in which a batch of so many equal bytes reaches a peer.
+    fn sent(len: usize, accepts_compression: bool) -> PbftFrame {
+        let links = Links::default();
+        let peer = NodeId::new("peer").unwrap();
+        let mut outbox = links.add(
+            &peer,
+            Process {
+                id: 1,
+                accepts_compression,
+            },
+        );
+        links.send(
+            &[peer],
+            Head::behind(&[0; 32]),
+            Message::Batch(vec![7; len].into()),
+        );
+        outbox.0.try_recv().unwrap().0
+    }
+
+    #[test]
+    fn a_batch_is_compressed_only_for_a_peer_that_accepts_that() {
+        for accepts_compression in [true, false] {
+            let frame = sent(100_000, accepts_compression);
+            assert_eq!(frame.encoded_len() < 1_000, accepts_compression);
+            assert_eq!(
+                message_in(frame),
+                Some(Message::Batch(vec![7; 100_000].into()))
+            );
+        }
+    }
+
+    #[test]
+    fn a_compressed_batch_may_be_no_larger_than_a_frame() {
+        assert!(message_in(sent(MAX_FRAME, true)).is_some());
+        assert!(message_in(sent(MAX_FRAME + 1, true)).is_none());
     }
 }

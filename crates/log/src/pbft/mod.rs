@@ -19,13 +19,13 @@ use prost::Message as _;
 use quorate_engine::Written;
 use quorate_pbft::{Config, MAX_MEMBERS, Message, Notice, fetch_after_the_end};
 use quorate_protocol::segment::{Head, MAX_SEGMENT_LEN};
-use quorate_protocol::wire::{BoardEntry, PbftFetch, PbftFrame, PbftMessage, PbftStatus, Segment};
+use quorate_protocol::wire::{BoardEntry, PbftFetch, PbftFrame, PbftStatus, Segment};
 use quorate_protocol::{Domain, NodeId, Rules, Verifier};
 use tokio::sync::{oneshot, watch};
 
 use crate::{Derived, LogStore, StoreError};
 use instance::{Input, Instance, Ports, patient};
-pub use links::Outbox;
+pub use links::{Outbox, Process};
 pub use quorate_pbft::Role;
 use wal::Reader;
 
@@ -262,7 +262,7 @@ impl Pbft {
     }
 
     /// A stream to a process of another member has come up.
-    pub fn connect(&self, peer: &NodeId, process: u64) -> Outbox {
+    pub fn connect(&self, peer: &NodeId, process: Process) -> Outbox {
         let outbox = self.ports.links.add(peer, process);
         if let Ok(instance) = self.instance()
             && let Some(member) = instance.place(peer)
@@ -287,8 +287,7 @@ impl Pbft {
 
     /// Handles a frame from a peer. Waits while too many of that peer's messages are unprocessed.
     pub async fn receive(&self, peer: &NodeId, frame: PbftFrame) {
-        let (Some(base), Some(message)) = (base_of(&frame), frame.message.and_then(detached))
-        else {
+        let (Some(base), Some(message)) = (base_of(&frame), links::message_in(frame)) else {
             return;
         };
         let Some(instance) = self.instance().ok().filter(|it| it.base == base) else {
@@ -334,7 +333,7 @@ impl Pbft {
         match blocking(reader, move |reader| reader.serve(&fetch)).await {
             Ok(messages) => messages
                 .into_iter()
-                .for_each(|it| self.ports.links.send(peer, base, it)),
+                .for_each(|it| self.ports.links.send(std::slice::from_ref(peer), base, it)),
             // Manual: A peer asked for data that it is missing, and this node could not read the
             // data from `data_dir/pbft`.
             Err(error) => tracing::warn!(%error, %peer, "pbft.not_served"),
@@ -343,14 +342,6 @@ impl Pbft {
         if began.elapsed() > Duration::from_millis(10) {
             tokio::time::sleep(began.elapsed()).await;
         }
-    }
-}
-
-/// A message that shares no memory with its frame, which one kept vote would hold whole.
-fn detached(message: PbftMessage) -> Option<Message> {
-    match message.kind {
-        Some(Message::Batch(batch)) if batch.len() > MAX_FRAME / 32 => Some(Message::Batch(batch)),
-        _ => PbftMessage::decode(&*message.encode_to_vec()).ok()?.kind,
     }
 }
 

@@ -7,13 +7,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_engine::{ClockOff, ClockReadings, ClockVerdict, Event, Now};
 use quorate_protocol::NodeId;
-use quorate_tls::{ClientTls, DialOptions, Dialled, ExpectedPeer, Registry, dial};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
 use crate::config::PeerAddress;
+use crate::peers::backoff::Backoff;
+use crate::peers::dialler::Dialler;
 use crate::peers::exchange::Roster;
 use crate::shared::clock::Clock;
 use crate::shared::mailbox::{Gone, Mailbox};
@@ -33,13 +35,10 @@ const EVERY: Duration = Duration::from_secs(60);
 /// time. It notices a jump of its own clock without any reading.
 const READINGS: usize = 12;
 
-/// How soon a clock that could not be read is tried again when somebody has moved.
-const SOON: Duration = Duration::from_millis(200);
-
 /// How long one reading may take.
 const READING: Duration = Duration::from_secs(5);
 
-/// Where the peers are.
+/// Where the peers are, and what they are dialled with.
 #[derive(Clone)]
 pub(crate) struct Whereabouts {
     pub(crate) own: NodeId,
@@ -48,6 +47,7 @@ pub(crate) struct Whereabouts {
     pub(crate) bootstrap: Vec<PeerAddress>,
     /// As learned.
     pub(crate) roster: Arc<Roster>,
+    pub(crate) dialler: Arc<Dialler>,
 }
 
 impl Whereabouts {
@@ -77,7 +77,6 @@ impl PeerClocks {
     /// Begins to read the clocks of these peers.
     pub(crate) fn start(
         clock: Clock,
-        tls: &Arc<ClientTls>,
         peers: Whereabouts,
         stopping: &CancellationToken,
     ) -> Arc<Self> {
@@ -86,19 +85,20 @@ impl PeerClocks {
             rules,
             bootstrap,
             roster,
+            dialler,
         } = peers;
         let clocks = Arc::new(Self::new(clock, own.clone(), rules.clone()));
         for peer in bootstrap.iter().filter(|peer| peer.node_id.is_none()) {
-            let reads = clocks.clone().ask(tls.clone(), peer.clone());
+            let reads = clocks.clone().ask(dialler.clone(), peer.clone());
             tokio::spawn(stopping.clone().run_until_cancelled_owned(reads));
         }
-        let (shared, tls, stopping) = (clocks.clone(), tls.clone(), stopping.clone());
+        let (shared, dialler, stopping) = (clocks.clone(), dialler.clone(), stopping.clone());
         tokio::spawn(rules.for_each_peer(own, move |member| {
             let of_member = |peer: &&PeerAddress| peer.node_id.as_ref() == Some(&member);
             let configured = bootstrap.iter().find(of_member).cloned();
             let reads = shared
                 .clone()
-                .follow(tls.clone(), member, configured, roster.clone());
+                .follow(dialler.clone(), member, configured, roster.clone());
             tokio::spawn(stopping.clone().run_until_cancelled_owned(reads));
         }));
         clocks
@@ -117,22 +117,25 @@ impl PeerClocks {
     /// Reads a member's clock again and again, wherever it is.
     async fn follow(
         self: Arc<Self>,
-        tls: Arc<ClientTls>,
+        dialler: Arc<Dialler>,
         member: NodeId,
         configured: Option<PeerAddress>,
         roster: Arc<Roster>,
     ) {
         let mut changes = roster.changes();
+        let mut backoff = Backoff::default();
         loop {
             changes.borrow_and_update();
-            let learned = roster.learned(&member);
-            let learned = learned.map(|at| PeerAddress::at(&member, &at));
+            let began = Instant::now();
+            let announced = roster.learned(&member);
+            let learned = announced.as_ref().map(|at| PeerAddress::at(&member, at));
             let address = learned.as_ref().or(configured.as_ref());
             let is_read = match address.filter(|_| self.rules.get().is_member(&member)) {
-                Some(address) => self.look(&tls, address).await,
+                Some(address) => self.look(&dialler, address).await,
                 None => false,
             };
             if is_read {
+                backoff = Backoff::default();
                 // A peer whose stream breaks may return with another clock or version.
                 let leaves = async {
                     for is_up in [false, true] {
@@ -154,10 +157,18 @@ impl PeerClocks {
                     () = differs => continue,
                 }
             }
+            // Only news about this member makes an early attempt worth a handshake.
+            let may_answer = async {
+                while roster.learned(&member) == announced {
+                    let is_up = roster.is_connected(&member) && address.is_some();
+                    if is_up || changes.changed().await.is_err() {
+                        return tokio::time::sleep_until(backoff.next_attempt(began, false)).await;
+                    }
+                }
+            };
             tokio::select! {
                 () = tokio::time::sleep(EVERY) => {}
-                // The roster outlives whoever reads it.
-                _ = changes.changed(), if !is_read => tokio::time::sleep(SOON).await,
+                () = may_answer, if !is_read => {}
             }
         }
     }
@@ -170,34 +181,33 @@ impl PeerClocks {
     }
 
     /// Reads the clock of whoever answers at an address, again and again.
-    async fn ask(self: Arc<Self>, tls: Arc<ClientTls>, address: PeerAddress) {
+    async fn ask(self: Arc<Self>, dialler: Arc<Dialler>, address: PeerAddress) {
         loop {
-            self.look(&tls, &address).await;
+            self.look(&dialler, &address).await;
             tokio::time::sleep(EVERY).await;
         }
     }
 
     /// Reads one peer's clock; one that cannot be read says nothing.
-    async fn look(&self, tls: &Arc<ClientTls>, peer: &PeerAddress) -> bool {
-        match tokio::time::timeout(READING, self.read(tls, peer)).await {
-            Ok(Ok(())) => return true,
-            // Manual: The node could not read a peer's clock. The event gives the reason, unless
-            // the request timed out.
-            Ok(Err(why)) => tracing::debug!(%peer, why, "peer.clock_unread"),
-            Err(_) => tracing::debug!(%peer, "peer.clock_unread"),
+    async fn look(&self, dialler: &Dialler, peer: &PeerAddress) -> bool {
+        let read = self.read(dialler, peer).await;
+        if let Err(why) = &read {
+            // Manual: The node could not read a peer's clock. The event gives the reason.
+            tracing::debug!(%peer, why, "peer.clock_unread");
         }
-        false
+        read.is_ok()
     }
 
-    async fn read(&self, tls: &Arc<ClientTls>, peer: &PeerAddress) -> Result<(), String> {
-        let dialled = call(tls, peer).await?;
+    async fn read(&self, dialler: &Dialler, peer: &PeerAddress) -> Result<(), String> {
+        let dialled = dialler.connect_once(peer).await?;
         let node_id = dialled.peer.identity.node_id.clone();
         let asked = self.clock.now().mono_ms;
-        let answer = HealthClient::new(dialled.channel)
-            .check(HealthCheckRequest::default())
-            .await;
+        let mut client = HealthClient::new(dialled.channel);
+        let answer =
+            tokio::time::timeout(READING, client.check(HealthCheckRequest::default())).await;
         let answered = self.clock.now().mono_ms;
         dialled.peer.cancel.cancel();
+        let answer = answer.map_err(|_| "the peer did not answer in time")?;
         // Also a refusal says what time it is.
         let metadata = match &answer {
             Ok(answer) => answer.metadata(),
@@ -267,22 +277,6 @@ impl PeerClocks {
         let ahead_ms = self.off().map_or(0, |off| off.ahead_ms);
         self.clock.wall_ms().saturating_add_signed(-ahead_ms)
     }
-}
-
-/// A connection to a peer for one call, beside the stream.
-pub(crate) async fn call(tls: &Arc<ClientTls>, peer: &PeerAddress) -> Result<Dialled, String> {
-    let host_port = PeerAddress {
-        node_id: None,
-        ..peer.clone()
-    };
-    let expected = ExpectedPeer {
-        node_id: peer.node_id.clone(),
-        server_name: None,
-    };
-    let (registry, options) = (Registry::new(), DialOptions::default());
-    let host_port = host_port.to_string();
-    let dialled = dial(tls, &host_port, expected, &registry, options).await;
-    dialled.map_err(|e| e.to_string())
 }
 
 #[cfg(test)]

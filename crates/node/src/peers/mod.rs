@@ -1,7 +1,9 @@
 //! Handles communication with other nodes: Exchange and PBFT streams, TLS certificates, and
 //! the comparison of clocks.
 
+mod backoff;
 pub(crate) mod certificates;
 pub(crate) mod clocks;
+pub mod dialler;
 pub mod exchange;
 pub mod pbft;

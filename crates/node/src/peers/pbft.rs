@@ -4,39 +4,36 @@
 //! an Exchange stream ends with its epoch and excludes banned members. PBFT must keep
 //! running through both.
 
+mod calls;
 mod hello;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use parking_lot::Mutex;
-use quorate_grpc::v1::pbft_service_client::PbftServiceClient;
 use quorate_grpc::v1::pbft_service_server::{PbftService, PbftServiceServer};
 use quorate_log::Pbft;
-use quorate_log::pbft::{MAX_FRAME, base_of};
+use quorate_log::pbft::{MAX_FRAME, Process, base_of};
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{PbftFrame, PbftStatus};
 use quorate_protocol::{Address, NodeId, Rules, command};
-use quorate_tls::{ClientTls, DialOptions, ExpectedPeer, PeerInfo, Registry, Role, dial};
+use quorate_tls::{PeerInfo, Role};
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
-use tokio::time::{MissedTickBehavior, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::config::PeerAddress;
+use crate::peers::dialler::Dialler;
 use crate::shared::network::Network;
 use crate::shared::status::ApiError;
-use crate::shared::ticks;
 
-/// Between two heartbeats, and two calls to one address.
-const EVERY: Duration = Duration::from_millis(500);
-
-/// How often the node checks which peers it has to dial.
-const LOOK: Duration = Duration::from_millis(200);
+/// A heartbeat that has not changed is repeated after this time for each address in it, so that
+/// the bytes a second to one peer do not grow with the cluster.
+const REPEAT_PER_ADDRESS: Duration = Duration::from_secs(1);
 
 /// How long a peer may take to show its key.
 const GREETING: Duration = Duration::from_secs(10);
@@ -53,9 +50,7 @@ pub struct Surroundings {
     /// Where the others reach it.
     pub address: Option<Address>,
     /// What it dials with.
-    pub tls: Arc<ClientTls>,
-    /// Ends the connections of revoked certificates.
-    pub registry: Registry,
+    pub dialler: Arc<Dialler>,
     /// Returns the possible addresses of peers, or `None` while this node should not dial.
     pub addresses: Box<dyn Fn() -> Option<Vec<PeerAddress>> + Send + Sync>,
     /// A simulated network. A production node has none.
@@ -71,6 +66,12 @@ struct Heartbeat {
     addresses: BTreeMap<NodeId, PeerAddress>,
 }
 
+/// A stream that a peer has opened.
+struct Accepted {
+    process: u64,
+    over: CancellationToken,
+}
+
 /// Carries the frames of a [`Pbft`] replica. Clones share the same streams.
 #[derive(Clone)]
 pub struct Streams {
@@ -82,6 +83,12 @@ pub struct Streams {
     /// The latest rules that a peer has proven.
     proven: watch::Sender<Arc<Rules>>,
     heard: Arc<Mutex<BTreeMap<NodeId, Heartbeat>>>,
+    /// What this node tells its peers.
+    heartbeat: watch::Sender<PbftFrame>,
+    /// The addresses that may lead to a missing peer.
+    wanted: Arc<Mutex<BTreeSet<String>>>,
+    /// The latest stream that each peer has opened.
+    accepted: Arc<Mutex<BTreeMap<NodeId, Accepted>>>,
 }
 
 impl Streams {
@@ -95,6 +102,9 @@ impl Streams {
             node: node.into(),
             process: rand::random(),
             heard: Arc::default(),
+            heartbeat: watch::Sender::default(),
+            wanted: Arc::default(),
+            accepted: Arc::default(),
         };
         tokio::spawn(streams.clone().keep());
         streams
@@ -188,74 +198,14 @@ impl Streams {
         *peer != self.pbft.options().own && !is_cut && self.rules_of(peer).is_some()
     }
 
-    fn lacks(&self, peer: &NodeId) -> bool {
-        self.admits(peer) && !self.pbft.is_connected(peer)
-    }
-
-    async fn keep(self) {
-        let mut calls = BTreeMap::<String, JoinHandle<()>>::new();
-        while !self.node.ending.is_cancelled() {
-            calls.retain(|_, call| !call.is_finished());
-            if let Some(mut addresses) = (self.node.addresses)() {
-                addresses.extend(
-                    self.heard
-                        .lock()
-                        .values()
-                        .flat_map(|it| it.addresses.values().cloned()),
-                );
-                for address in addresses
-                    .into_iter()
-                    .filter(|it| it.node_id.as_ref().is_none_or(|peer| self.lacks(peer)))
-                {
-                    let this = self.clone();
-                    calls.entry(address.to_string()).or_insert_with(|| {
-                        tokio::spawn(async move {
-                            if let Err(error) = this.call(address.clone()).await {
-                                // Manual: The node could not reach a PBFT peer at this address.
-                                tracing::debug!(%address, %error, "pbft.not_reached");
-                            }
-                            tokio::time::sleep(EVERY).await;
-                        })
-                    });
-                }
-            }
-            tokio::time::sleep(ticks::until_next(LOOK)).await;
-        }
-    }
-
-    /// Returns when it may be of use to call there again.
-    async fn call(&self, mut address: PeerAddress) -> Result<(), Error> {
-        let expected = ExpectedPeer {
-            node_id: address.node_id.take(),
-            server_name: None,
-        };
-        let dialled = dial(
-            &self.node.tls,
-            &address.to_string(),
-            expected,
-            &self.node.registry,
-            DialOptions::default(),
-        )
-        .await?;
-        let (peer, hang_up) = (
-            &dialled.peer.identity.node_id,
-            dialled.peer.cancel.clone().drop_guard(),
-        );
-        let is_there = || *peer == self.pbft.options().own || self.pbft.is_connected(peer);
-        if !is_there() {
-            let (say, outgoing) = outgoing();
-            let mut client =
-                PbftServiceClient::new(dialled.channel).max_decoding_message_size(MAX_FRAME);
-            let incoming = timeout(GREETING, client.replicate(outgoing)).await??;
-            self.clone()
-                .converse(dialled.peer.clone(), incoming.into_inner(), say)
-                .await;
-        }
-        drop(hang_up);
-        while is_there() {
-            tokio::time::sleep(EVERY).await;
-        }
-        Ok(())
+    /// Whether both ends have dialled at once. The stream of the lower id is then kept.
+    fn is_superseded(&self, info: &PeerInfo, process: Process) -> bool {
+        let peer = &info.identity.node_id;
+        let is_same =
+            |theirs: &Accepted| theirs.process == process.id && !theirs.over.is_cancelled();
+        info.outgoing
+            && *peer < self.pbft.options().own
+            && self.accepted.lock().get(peer).is_some_and(is_same)
     }
 
     /// One stream, whichever end has called.
@@ -265,6 +215,13 @@ impl Streams {
         let talk = async {
             let (greeted, process) =
                 timeout(GREETING, self.greet(&info, &mut incoming, &say)).await??;
+            if !info.outgoing {
+                let accepted = Accepted {
+                    process: process.id,
+                    over: over.clone(),
+                };
+                self.accepted.lock().insert(peer.clone(), accepted);
+            }
             let _ = say.send(self.frames_for(peer, process, &over));
             while let Some(frame) = incoming.message().await?
                 && self.admits(peer)
@@ -272,9 +229,13 @@ impl Streams {
                     .rules_of(peer)
                     .is_some_and(|it| it.keeps(&greeted, peer))
             {
-                match frame.message {
-                    Some(_) => self.pbft.receive(peer, frame).await,
-                    None => self.take_heartbeat(peer, &frame),
+                if frame.message.is_none() && frame.compressed_batch.is_empty() {
+                    self.take_heartbeat(peer, &frame);
+                } else {
+                    self.pbft.receive(peer, frame).await;
+                }
+                if self.is_superseded(&info, process) {
+                    break;
                 }
             }
             Ok::<_, Error>(())
@@ -288,28 +249,31 @@ impl Streams {
     fn frames_for(
         &self,
         peer: &NodeId,
-        process: u64,
+        process: Process,
         over: &CancellationToken,
     ) -> BoxStream<'static, PbftFrame> {
-        let mut beats = tokio::time::interval(EVERY);
-        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let state = (
-            self.clone(),
-            self.pbft.connect(peer, process),
-            beats,
-            over.clone().drop_guard(),
-        );
-        let frames = stream::unfold(state, |(this, mut outbox, mut beats, over)| async move {
-            let frame = tokio::select! {
-                frame = outbox.next() => frame?,
-                _ = beats.tick() => this.heartbeat(),
-            };
-            Some((frame, (this, outbox, beats, over)))
+        let state = (self.pbft.connect(peer, process), over.clone().drop_guard());
+        // The end of the outbox drops the guard, which ends the heartbeats too.
+        let messages = stream::unfold(state, |(mut outbox, guard)| async move {
+            Some((outbox.next().await?, (outbox, guard)))
         });
-        frames.take_until(over.clone().cancelled_owned()).boxed()
+        let state = (self.heartbeat.subscribe(), Instant::now());
+        let heartbeats = stream::unfold(state, |(mut latest, due)| async move {
+            tokio::select! {
+                changed = latest.changed() => changed.ok()?,
+                () = sleep_until(due) => {}
+            }
+            let frame = latest.borrow_and_update().clone();
+            let pause = REPEAT_PER_ADDRESS * frame.addresses.len().max(1) as u32;
+            Some((frame, (latest, Instant::now() + pause)))
+        });
+        stream::select(heartbeats, messages)
+            .take_until(over.clone().cancelled_owned())
+            .boxed()
     }
 
-    fn heartbeat(&self) -> PbftFrame {
+    /// Has every stream send the heartbeat if it has changed.
+    fn refresh_heartbeat(&self) {
         let own = self
             .node
             .address
@@ -321,9 +285,12 @@ impl Streams {
             .chain(&own)
             .map(ToString::to_string)
             .collect();
-        PbftFrame {
+        let frame = PbftFrame {
             addresses,
             ..self.pbft.heartbeat()
+        };
+        if *self.heartbeat.borrow() != frame {
+            self.heartbeat.send_replace(frame);
         }
     }
 

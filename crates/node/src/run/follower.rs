@@ -15,7 +15,6 @@ use quorate_log::{Derived, LogStore, StoreError};
 use quorate_protocol::segment::Head;
 use quorate_protocol::state::{LogState, StoreKind};
 use quorate_protocol::wire::BoardEntry;
-use quorate_tls::ClientTls;
 use tokio::sync::watch;
 
 use crate::monitoring::alerts::Alerts;
@@ -84,7 +83,6 @@ pub(crate) struct Follower {
     pub(crate) alerts: Arc<Alerts>,
     pub(crate) faults: Faults,
     pub(crate) peers: Whereabouts,
-    pub(crate) tls: Arc<ClientTls>,
     pub(crate) data_dir: PathBuf,
     /// Says what this node waits for from its peers, while it does.
     pub(crate) lacks: watch::Sender<Option<MissingSegments>>,
@@ -383,7 +381,7 @@ impl Follower {
         while download.left() > 0 {
             for peer in [self.peers.all(), self.streams.own_words()].concat() {
                 self.beats.waits(Loop::Follower, TURN);
-                match download.ask(&self.tls, &peer).await {
+                match download.ask(&self.peers.dialler, &peer).await {
                     Ok(()) => break,
                     Err(why) => tell(format!(
                         "{} still have to be fetched from peers; {peer}: {why}",

@@ -33,6 +33,10 @@ const WINDOW: u64 = 32;
 /// How often progress is told, and what is unanswered is sent again.
 const BEAT_MS: u64 = 500;
 
+/// A larger batch is not resent while it is being ordered. Between distant or busy members, N²
+/// copies of it would otherwise delay it further.
+const SMALL_BATCH: usize = 16 * 1_024;
+
 /// A member, as this one knows it.
 #[derive(Default)]
 struct Peer {
@@ -289,7 +293,8 @@ impl Replica {
             .parts
             .waiting
             .first()
-            .filter(|it| is_old(it.since_ms.max(self.timers.moved_ms)));
+            .filter(|it| is_old(it.since_ms.max(self.timers.moved_ms)))
+            .filter(|batch| batch.bytes.len() <= SMALL_BATCH || !self.is_under_way(&batch.digest));
         again.extend(
             oldest
                 .filter(|_| self.is_current())
@@ -298,6 +303,13 @@ impl Replica {
         self.out
             .messages
             .extend(again.into_iter().map(|message| (To::All, message)));
+    }
+
+    /// Whether the primary of a working view has proposed a batch.
+    fn is_under_way(&self, batch: &Digest) -> bool {
+        let proposed = self.proposed(self.promises.view, self.head.number + 1);
+        let header = proposed.and_then(|head| self.parts.headers.get(&head));
+        !self.promises.changing && header.is_some_and(|header| header.batches.contains(batch))
     }
 
     fn tell_progress(&mut self, member: usize) {

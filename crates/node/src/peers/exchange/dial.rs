@@ -1,4 +1,4 @@
-//! Dials the other members for as long as the node runs.
+//! Opens Exchange streams to the other members for as long as the node runs.
 //!
 //! | if the member | this node |
 //! |---|---|
@@ -17,25 +17,22 @@ use std::time::Duration;
 
 use quorate_grpc::RawCodec;
 use quorate_protocol::{Address, NodeId};
-use quorate_tls::{ClientTls, DialError, DialOptions, ExpectedPeer, Registry, dial};
-use rand::Rng as _;
+use quorate_tls::DialError;
 use tokio::time::Instant;
 use tokio_stream::StreamExt as _;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
-use super::backoff::Backoff;
 use super::session::{Ends, serve};
 use super::{MAX_FRAME, PATH, Sessions};
 use crate::config::PeerAddress;
+use crate::peers::backoff::{Backoff, GOOD_LIFE};
+use crate::peers::dialler::Dialler;
 use crate::shared::rules::InForce;
 
 /// How long the node with the lower id is given to dial first. Two nodes that dial each
 /// other at the same time would each close the other's stream.
 const FIRST_IS_THEIRS: Duration = Duration::from_millis(500);
-
-/// A stream that lived so long was a good one: the pauses start anew.
-const GOOD_LIFE: Duration = Duration::from_secs(5);
 
 /// A peer that is unreachable for this long causes a warning.
 const WORTH_A_WARNING: Duration = Duration::from_secs(30);
@@ -43,39 +40,33 @@ const WORTH_A_WARNING: Duration = Duration::from_secs(30);
 /// How long a peer that took the connection may take to open the stream.
 const OPEN_TIME: Duration = Duration::from_secs(5);
 
-/// How a peer's gRPC connection is watched.
-fn options() -> DialOptions {
-    DialOptions::default()
-}
-
-/// What members are dialled with.
-pub(crate) struct Dialler {
+/// What Exchange streams are opened with.
+pub(crate) struct Opener {
     pub(crate) sessions: Arc<Sessions>,
-    pub(crate) tls: Arc<ClientTls>,
-    pub(crate) registry: Registry,
+    pub(crate) dialler: Arc<Dialler>,
     pub(crate) rules: InForce,
 }
 
-impl Dialler {
+impl Opener {
     /// Keeps a stream to every member that can be found, until the node stops.
     pub(crate) fn start(self, bootstrap: Vec<PeerAddress>) {
-        let dialler = Arc::new(self);
+        let opener = Arc::new(self);
         for peer in &bootstrap {
             match &peer.node_id {
                 None => {
-                    tokio::spawn(dialler.clone().ask(peer.clone()));
+                    tokio::spawn(opener.clone().ask(peer.clone()));
                 }
-                Some(id) if dialler.rules.get().is_member(id) => {}
+                Some(id) if opener.rules.get().is_member(id) => {}
                 // Manual: An entry of `network.bootstrap_peers` names a node that is not a member.
                 // The node does not dial it.
                 Some(_) => tracing::warn!(%peer, "peer.not_a_member"),
             }
         }
-        let (rules, own) = (dialler.rules.clone(), dialler.sessions.own.clone());
+        let (rules, own) = (opener.rules.clone(), opener.sessions.own.clone());
         tokio::spawn(rules.for_each_peer(own, move |member| {
             let of_member = |peer: &&PeerAddress| peer.node_id.as_ref() == Some(&member);
             let configured = bootstrap.iter().filter(of_member).cloned().collect();
-            tokio::spawn(dialler.clone().keep(member, configured));
+            tokio::spawn(opener.clone().keep(member, configured));
         }));
     }
 
@@ -106,16 +97,15 @@ impl Dialler {
             let address = addresses[turn % addresses.len()];
             turn += 1;
             let began = Instant::now();
-            match self.connect(address).await {
-                Ok(()) if began.elapsed() >= GOOD_LIFE => {
-                    (backoff, turn) = (Backoff::default(), 0);
-                }
+            let result = self.connect(address).await;
+            match &result {
+                Ok(()) if began.elapsed() >= GOOD_LIFE => turn = 0,
                 Ok(()) => {}
-                Err(error) => vain.dialled(address, &error),
+                Err(error) => vain.dialled(address, error),
             }
-            let pause = backoff.pause(Instant::now(), rand::rng().random_range(0.0..=1.0));
+            let next = backoff.next_attempt(began, result.is_ok());
             tokio::select! {
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep_until(next) => {}
                 () = self.moved(&member, wanted.learned.as_ref()) => {
                     (backoff, turn) = (Backoff::default(), 0);
                 }
@@ -141,14 +131,13 @@ impl Dialler {
                 () = self.sessions.stopping.cancelled() => return,
             }
             let began = Instant::now();
-            match self.connect(&address).await {
-                Ok(()) if began.elapsed() >= GOOD_LIFE => backoff = Backoff::default(),
-                Ok(()) => {}
-                Err(error) => vain.dialled(&address, &error),
+            let result = self.connect(&address).await;
+            if let Err(error) = &result {
+                vain.dialled(&address, error);
             }
-            let pause = backoff.pause(Instant::now(), rand::rng().random_range(0.0..=1.0));
+            let next = backoff.next_attempt(began, result.is_ok());
             tokio::select! {
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep_until(next) => {}
                 () = self.sessions.stopping.cancelled() => return,
             }
         }
@@ -203,19 +192,16 @@ impl Dialler {
     /// Dials once and runs the session to its end.
     async fn connect(&self, address: &PeerAddress) -> Result<(), ConnectError> {
         let sessions = &self.sessions;
-        let host_port = PeerAddress {
-            node_id: None,
-            ..address.clone()
+        let is_needed = || {
+            let member = address.node_id.as_ref();
+            member.is_none_or(|member| !sessions.roster.is_connected(member))
         };
-        let host_port = host_port.to_string();
-        let expected = ExpectedPeer {
-            node_id: address.node_id.clone(),
-            server_name: None,
-        };
-        // Names are resolved here, on every dial.
         let dialled = tokio::select! {
-            dialled = dial(&self.tls, &host_port, expected, &self.registry, options()) => dialled?,
+            dialled = self.dialler.connect_if(address, is_needed) => dialled?,
             () = sessions.stopping.cancelled() => return Err(ConnectError::Stopping),
+        };
+        let Some(dialled) = dialled else {
+            return Ok(());
         };
         let peer = dialled.peer;
         let node_id = peer.identity.node_id.clone();
@@ -328,10 +314,18 @@ async fn call(
 /// Dials for a session outside of any node.
 #[cfg(feature = "lab")]
 pub(super) async fn dial_raw(
-    tls: &Arc<ClientTls>,
+    tls: &Arc<quorate_tls::ClientTls>,
     addr: &str,
 ) -> Result<(quorate_tls::PeerInfo, Ends), ConnectError> {
-    let dialled = dial(tls, addr, ExpectedPeer::any(), &Registry::new(), options()).await?;
+    use quorate_tls::{DialOptions, ExpectedPeer, Registry, dial};
+    let dialled = dial(
+        tls,
+        addr,
+        ExpectedPeer::any(),
+        &Registry::new(),
+        DialOptions::default(),
+    )
+    .await?;
     let ends = open(dialled.channel)
         .await
         .map_err(|status| ConnectError::Refused(Box::new(status)))?;

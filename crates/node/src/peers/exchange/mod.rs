@@ -4,7 +4,6 @@
 //! stream has a bounded outgoing queue. The node never waits for a slow peer: it drops
 //! frames and resynchronises the peer later.
 
-mod backoff;
 mod codec;
 mod dial;
 mod pack;
@@ -30,7 +29,7 @@ use crate::shared::mailbox::Mailbox;
 use crate::shared::network::Network;
 use crate::shared::prewarm::Prewarmer;
 
-pub(crate) use dial::Dialler;
+pub(crate) use dial::Opener;
 pub use pack::MAX_FRAME;
 pub(crate) use pack::Tracer;
 #[cfg(feature = "lab")]

@@ -7,7 +7,7 @@
 
 use futures_util::stream::{self, StreamExt as _};
 use prost::Message as _;
-use quorate_log::pbft::MAX_FRAME;
+use quorate_log::pbft::{MAX_FRAME, Process};
 use quorate_protocol::proof::verify_successor;
 use quorate_protocol::wire::{PbftFrame, PbftHello};
 use quorate_protocol::{Domain, Rules};
@@ -44,7 +44,7 @@ impl Streams {
         info: &PeerInfo,
         incoming: &mut Streaming<PbftFrame>,
         say: &Say,
-    ) -> Result<(Arc<Rules>, u64), Error> {
+    ) -> Result<(Arc<Rules>, Process), Error> {
         let (peer, options, mut known) =
             (&info.identity.node_id, self.pbft.options(), self.rules());
         let (challenge, cluster) = (rand::random::<[u8; 32]>(), known.cluster_id().0);
@@ -53,6 +53,7 @@ impl Streams {
             challenge: challenge.to_vec().into(),
             epoch: known.epoch(),
             process: self.process,
+            accepts_compression: true,
             ..PbftHello::default()
         };
         let asked = exchange(first, incoming, say).await?;
@@ -92,10 +93,14 @@ impl Streams {
                 )
             })
         };
+        let process = Process {
+            id: asked.process,
+            accepts_compression: asked.accepts_compression,
+        };
         Ok(self
             .rules_of(peer)
             .filter(|it| self.admits(peer) && has_signed(it))
-            .map(|rules| (rules, asked.process))
+            .map(|rules| (rules, process))
             .ok_or("the peer did not prove that it has a member's node key")?)
     }
 }

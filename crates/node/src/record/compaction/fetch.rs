@@ -9,17 +9,15 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{ReadLogRequest, ReadLogResponse};
-use quorate_tls::ClientTls;
 
 use crate::config::PeerAddress;
-use crate::peers::clocks::call;
+use crate::peers::dialler::Dialler;
 
 /// How long one peer is listened to before it is the next one's turn.
 pub(crate) const TURN: Duration = Duration::from_secs(20);
@@ -62,11 +60,11 @@ impl Download {
     /// missing.
     pub(crate) async fn ask(
         &mut self,
-        tls: &Arc<ClientTls>,
+        dialler: &Dialler,
         peer: &PeerAddress,
     ) -> Result<(), String> {
         let turn = async {
-            let dialled = call(tls, peer).await?;
+            let dialled = dialler.connect_once(peer).await?;
             let _hang_up = dialled.peer.cancel.clone().drop_guard();
             let request = ReadLogRequest {
                 first: self.first,

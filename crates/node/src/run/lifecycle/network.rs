@@ -8,7 +8,8 @@ use quorate_tls::{Listener, ListenerOptions, OutwardTls, Registry, TlsMaterial};
 use super::pbft;
 use super::shutdown::Shutdown;
 use crate::peers::clocks::{PeerClocks, Whereabouts};
-use crate::peers::exchange::{Admission, Dialler, Roster, Sessions};
+use crate::peers::dialler::Dialler;
+use crate::peers::exchange::{Admission, Opener, Roster, Sessions};
 use crate::peers::pbft::{Streams, Surroundings};
 use crate::record::active_store::Switch;
 use crate::run::parts::Parts;
@@ -45,14 +46,13 @@ impl Network {
             rules: in_force.clone(),
             bootstrap: parts.peers.clone(),
             roster: Arc::default(),
+            dialler: Arc::new(Dialler::new(parts.tls.client(), registry.clone())),
         };
-        let client = parts.tls.client();
-        let clocks = PeerClocks::start(clock, &client, peers.clone(), &shutdown.stopping());
+        let clocks = PeerClocks::start(clock, peers.clone(), &shutdown.stopping());
         let surroundings = Surroundings {
             rules: in_force.watch(),
             address: parts.advertised(),
-            tls: client,
-            registry: registry.clone(),
+            dialler: peers.dialler.clone(),
             addresses: pbft::addresses(switch.clone(), peers.clone()),
             network: parts.faults.network.clone(),
             ending: shutdown.ending(),
@@ -78,13 +78,12 @@ impl Network {
 
     /// Starts to open the engine's streams to the other members.
     pub(super) fn dial(&self, sessions: Arc<Sessions>) {
-        let dialler = Dialler {
+        let opener = Opener {
             rules: self.peers.rules.clone(),
             sessions,
-            tls: self.tls.client(),
-            registry: self.registry(),
+            dialler: self.peers.dialler.clone(),
         };
-        dialler.start(self.peers.bootstrap.clone());
+        opener.start(self.peers.bootstrap.clone());
     }
 
     pub(super) fn roster(&self) -> Arc<Roster> {

@@ -45,7 +45,6 @@ impl Storage {
             mailbox: node.mailbox.clone(),
             journal: journal.clone(),
             peers: node.network.peers(),
-            tls: node.network.tls().client(),
             data_dir: node.data_dir.clone(),
             lacks: self.lacks.clone(),
             alerts: node.alerts.clone(),

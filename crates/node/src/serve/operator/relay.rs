@@ -5,18 +5,15 @@
 //! decide again. The act is signed and is kept once for each signer and ban, so a banned node
 //! gains nothing else by the call.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorate_engine::OperatorAct;
 use quorate_grpc::v1::vote_service_client::VoteServiceClient;
 use quorate_protocol::wire::{RelayUnbanRequest, SignedStatement};
-use quorate_tls::ClientTls;
 
 use super::Operators;
 use crate::config::PeerAddress;
-use crate::peers::clocks::call;
 
 /// How long one peer may take to answer.
 const ANSWER: Duration = Duration::from_secs(3);
@@ -24,9 +21,9 @@ const ANSWER: Duration = Duration::from_secs(3);
 /// Sends this trustee's act to all other nodes, and keeps the acts that they answer with.
 /// Returns whether any node took the act.
 pub(super) async fn to_peers(node: &Operators, act: &SignedStatement) -> bool {
-    let (tls, peers) = (node.tls.client(), node.peers.all());
+    let peers = node.peers.all();
     let calls = peers.iter().map(async |peer| {
-        let sent = tokio::time::timeout(ANSWER, send(node, &tls, peer, act)).await;
+        let sent = tokio::time::timeout(ANSWER, send(node, peer, act)).await;
         let sent = sent.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
         // Manual: This node is banned, and it could not pass its operator's `unban` on to one peer.
         sent.inspect_err(|why| tracing::debug!(%peer, why, "peer.unban_not_relayed"))
@@ -35,13 +32,8 @@ pub(super) async fn to_peers(node: &Operators, act: &SignedStatement) -> bool {
     join_all(calls).await.contains(&true)
 }
 
-async fn send(
-    node: &Operators,
-    tls: &Arc<ClientTls>,
-    peer: &PeerAddress,
-    act: &SignedStatement,
-) -> Result<(), String> {
-    let dialled = call(tls, peer).await?;
+async fn send(node: &Operators, peer: &PeerAddress, act: &SignedStatement) -> Result<(), String> {
+    let dialled = node.peers.dialler.connect_once(peer).await?;
     let _hang_up = dialled.peer.cancel.clone().drop_guard();
     if dialled.peer.identity.node_id == node.own {
         return Err("the address leads to this node".to_owned());

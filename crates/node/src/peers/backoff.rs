@@ -17,6 +17,9 @@ const LONG_GONE: Duration = Duration::from_secs(300);
 /// The longest pause for such a peer. It bounds how long a repaired network goes unnoticed.
 const RARE_PAUSE: Duration = Duration::from_secs(30);
 
+/// A stream that lived so long was a good one: the pauses start anew.
+pub(super) const GOOD_LIFE: Duration = Duration::from_secs(5);
+
 /// The pauses before one peer is dialled again.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Backoff {
@@ -34,9 +37,21 @@ impl Default for Backoff {
 }
 
 impl Backoff {
+    /// When to dial again after an attempt, or after the end of the stream that it has opened. The
+    /// time of a failed attempt counts as pause, so that the repair of a network that drops packets
+    /// is noticed soon.
+    pub(super) fn next_attempt(&mut self, began: Instant, has_connected: bool) -> Instant {
+        let now = Instant::now();
+        if has_connected && now >= began + GOOD_LIFE {
+            *self = Self::default();
+        }
+        let from = if has_connected { now } else { began };
+        from + self.pause(now, rand::random())
+    }
+
     /// Returns the pause after another failed attempt. `share` is a random number from 0 to 1,
     /// so that nodes that lost a peer at the same time do not all redial at the same time.
-    pub(super) fn pause(&mut self, now: Instant, share: f64) -> Duration {
+    fn pause(&mut self, now: Instant, share: f64) -> Duration {
         let since = *self.failing_since.get_or_insert(now);
         let longest = match now.saturating_duration_since(since) {
             gone if gone >= LONG_GONE => RARE_PAUSE,
