@@ -78,7 +78,7 @@ fn one_that_all_know_makes_everybody_known_to_everybody() {
     for i in 0..4 {
         chain.connect(i, i + 1);
     }
-    chain.run(50);
+    chain.run(200);
     assert_eq!(reaches(&chain, 0).len(), 4);
     assert_eq!(reaches(&chain, 4).len(), 4);
 }
@@ -168,7 +168,8 @@ fn whoever_moves_all_day_long_does_not_keep_the_others_busy() {
         say(&mut world, 0, mover, vec![moved]);
     }
     let passed_on = heard(&world, listener).len() - before;
-    assert!((10..25).contains(&passed_on), "{passed_on}");
+    // Addresses that arrive in quick succession replace each other before they are forwarded.
+    assert!((5..10).contains(&passed_on), "{passed_on}");
     // Later it is heard again, and nothing was held against it.
     world.run(60_000);
     let moved = address(&world, 1, "home:1", 101);

@@ -23,6 +23,7 @@ pub(crate) enum Timer {
     Admission,
     Spread,
     GiveUps,
+    Addresses,
     Transaction(TxId),
 }
 
@@ -101,6 +102,7 @@ impl Engine {
                 Timer::Attempts => self.ask_for_plan(now),
                 Timer::Spread => self.spread_the_rest(now),
                 Timer::GiveUps => self.pursue_give_ups(now),
+                Timer::Addresses => self.forward_addresses(now),
                 Timer::Mesh => self.tick_mesh(now),
                 Timer::Transaction(tx_id) => {
                     if let Some(local) = self.locals.get_mut(&tx_id) {

@@ -24,7 +24,7 @@ use super::intake::Offence;
 use crate::api::{Effect, Now, Record, StreamId};
 use crate::engine::log::start::Phase;
 use crate::engine::votes::outcomes::digest_of;
-use crate::engine::{Engine, Pending};
+use crate::engine::{Engine, Pending, Timer};
 
 /// The largest burst of new addresses that is accepted for one member.
 const MOST_NEWS: u32 = 16;
@@ -32,6 +32,10 @@ const MOST_NEWS: u32 = 16;
 /// After a burst, one more address is accepted in this many milliseconds. This keeps a member that
 /// signs addresses continuously from loading the whole cluster.
 const NEWS_EVERY_MS: u64 = 10_000;
+
+/// New addresses are forwarded together, at most once in so many milliseconds for each member. One
+/// frame for each address would make N³ frames when a cluster starts.
+const FORWARD_MS_PER_MEMBER: u64 = 10;
 
 /// How long to wait after signing failed, in milliseconds.
 const SIGN_AGAIN_MS: u64 = 1_000;
@@ -47,6 +51,10 @@ pub(crate) struct Addresses {
     again_mono: u64,
     own_signed: Option<SignedStatement>,
     known: BTreeMap<NodeId, Known>,
+    /// The members whose addresses are still to be forwarded, with the streams that brought them.
+    unforwarded: BTreeMap<NodeId, StreamId>,
+    /// The earliest time for that.
+    forward_mono: u64,
 }
 
 /// One member's address.
@@ -71,6 +79,7 @@ impl Addresses {
             known.rules.epoch() > rules.epoch() || rules.keeps(&known.rules, node_id)
         });
         (self.said_for, self.own_signed) = (None, None);
+        self.unforwarded.clear();
     }
 }
 
@@ -145,7 +154,9 @@ impl Engine {
             return;
         };
         self.addresses.own_signed = Some(signed.clone());
-        self.pass_on(signed, None);
+        for id in self.peers.established() {
+            self.pass_on(id, vec![signed.clone()]);
+        }
     }
 
     /// Says all known addresses on an established stream.
@@ -201,8 +212,12 @@ impl Engine {
                     node_id: opened.node_id.clone(),
                     signed: signed.clone(),
                 });
+                self.addresses
+                    .unforwarded
+                    .insert(opened.node_id.clone(), from);
+                let at = self.addresses.forward_mono.max(now.mono_ms);
+                self.timers.wake_by(Timer::Addresses, at);
                 self.know(opened, self.state.rules().clone());
-                self.pass_on(signed.clone(), Some(from));
             }
         }
         Ok(())
@@ -252,12 +267,22 @@ impl Engine {
         self.addresses.known.insert(opened.node_id, known);
     }
 
-    fn pass_on(&mut self, signed: SignedStatement, except: Option<StreamId>) {
+    /// Sends each peer the new addresses that came from other peers.
+    pub(crate) fn forward_addresses(&mut self, now: Now) {
+        let members = self.state.rules().total() as u64;
+        self.addresses.forward_mono = now.mono_ms + members * FORWARD_MS_PER_MEMBER;
+        let news = std::mem::take(&mut self.addresses.unforwarded);
         for id in self.peers.established() {
-            if Some(id) != except && self.peers.has_room(id) {
-                let addresses = vec![signed.clone()];
-                self.send(id, frame::Body::Addresses(wire::Addresses { addresses }));
-            }
+            let foreign = news.iter().filter(|(_, from)| **from != id);
+            let known = foreign.filter_map(|(member, _)| self.addresses.known.get(member));
+            let addresses = known.map(|known| known.signed.clone()).collect();
+            self.pass_on(id, addresses);
+        }
+    }
+
+    fn pass_on(&mut self, id: StreamId, addresses: Vec<SignedStatement>) {
+        if !addresses.is_empty() && self.peers.has_room(id) {
+            self.send(id, frame::Body::Addresses(wire::Addresses { addresses }));
         }
     }
 }
