@@ -59,6 +59,14 @@ bench-requests: ## Measure the import of 10,000 rows, the inbox, the search, and
 	cargo build --locked --profile measure -p quorate-cli
 	tools/bench-requests $(TARGET)/measure/quorate
 
+.PHONY: bench-pacing
+bench-pacing: ## Count what the pacing of 10, 50 and 100 distant nodes allows, in the simulator
+	@tools/setup build
+	cargo build $(WORKSPACE) --example pacing
+	$(TARGET)/debug/examples/pacing 10 50 1000 5
+	$(TARGET)/debug/examples/pacing 50 50 500 5
+	$(TARGET)/debug/examples/pacing 100 50 250 5
+
 .PHONY: bench-policy
 bench-policy: ## Measure what a policy with 10,000 payees and 100 rules adds to a vote
 	@tools/setup build

@@ -17,6 +17,7 @@ mod mesh;
 mod operator;
 mod overdue;
 mod overload;
+mod pacing;
 mod pauses;
 mod policy;
 mod pressure;

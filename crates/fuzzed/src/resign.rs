@@ -5,7 +5,7 @@ use prost::Message;
 use quorate_protocol::NodeId;
 use quorate_protocol::statement::{
     AbortBody, AccusationBody, Body, BootBody, DecisionBody, HelloBody, ObservationBody,
-    OperatorActBody, ReportBody, VoteBody,
+    OperatorActBody, ReportBody, RequestBody, VoteBody,
 };
 use quorate_protocol::wire::{self, SignedStatement, board_op::Op, frame, misbehaviour, proof};
 use quorate_testkit::Cluster;
@@ -49,6 +49,7 @@ pub(crate) fn frame(cluster: &Cluster, body: &mut frame::Body) {
             all::<AbortBody>(cluster, &mut batch.aborts);
             all::<ObservationBody>(cluster, &mut batch.observations);
             all::<ReportBody>(cluster, &mut batch.reports);
+            all::<RequestBody>(cluster, &mut batch.requests);
             all::<AccusationBody>(cluster, &mut batch.accusations);
             for evidence in &mut batch.evidence {
                 lie(cluster, evidence);

@@ -168,6 +168,7 @@ impl Material {
             operator_acts: self.acts.clone(),
             heads: Vec::new(),
             reports: vec![self.report()],
+            requests: Vec::new(),
             direct: false,
         }
     }

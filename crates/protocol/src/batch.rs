@@ -25,12 +25,14 @@ pub enum Said {
     Head(SignedStatement),
     /// What a member saw on the chain of several ballots.
     Report(SignedStatement),
+    /// A request, approval or stop that a member passes to the writer.
+    Request(SignedStatement),
 }
 
 impl Said {
     /// All items of a batch, in the order in which a receiver processes them: votes, evidence,
-    /// decisions, aborts, observations, accusations, operators' acts, heads, reports. Items of one kind keep
-    /// their order.
+    /// decisions, aborts, observations, accusations, operators' acts, heads, reports, requests. Items
+    /// of one kind keep their order.
     pub fn all_of(batch: Batch) -> impl Iterator<Item = Self> {
         // List every field, so that the compiler reports a new field that is not handled.
         let Batch {
@@ -43,6 +45,7 @@ impl Said {
             operator_acts,
             heads,
             reports,
+            requests,
             direct: _,
         } = batch;
         let votes = votes.into_iter().map(Self::Vote);
@@ -55,6 +58,7 @@ impl Said {
             .chain(operator_acts.into_iter().map(Self::OperatorAct))
             .chain(heads.into_iter().map(Self::Head))
             .chain(reports.into_iter().map(Self::Report))
+            .chain(requests.into_iter().map(Self::Request))
     }
 
     /// The signed statement of this item. Returns `None` for evidence, which consists of several
@@ -69,7 +73,8 @@ impl Said {
             | Self::Accusation(signed)
             | Self::OperatorAct(signed)
             | Self::Head(signed)
-            | Self::Report(signed) => Some(signed),
+            | Self::Report(signed)
+            | Self::Request(signed) => Some(signed),
         }
     }
 
@@ -85,6 +90,7 @@ impl Said {
             Self::OperatorAct(signed) => batch.operator_acts.push(signed),
             Self::Head(signed) => batch.heads.push(signed),
             Self::Report(signed) => batch.reports.push(signed),
+            Self::Request(signed) => batch.requests.push(signed),
         }
     }
 }
@@ -137,6 +143,7 @@ mod tests {
             operator_acts: vec![signed(13), signed(14)],
             heads: vec![signed(15), signed(16)],
             reports: vec![signed(17), signed(18)],
+            requests: vec![signed(19), signed(20)],
             direct: false,
         }
     }
@@ -164,6 +171,7 @@ mod tests {
         twice.operator_acts.extend(full().operator_acts);
         twice.heads.extend(full().heads);
         twice.reports.extend(full().reports);
+        twice.requests.extend(full().requests);
         assert_eq!(whole, twice);
     }
 
@@ -188,6 +196,8 @@ mod tests {
             Said::Head(signed(16)),
             Said::Report(signed(17)),
             Said::Report(signed(18)),
+            Said::Request(signed(19)),
+            Said::Request(signed(20)),
         ];
         assert_eq!(Said::all_of(full()).collect::<Vec<_>>(), expected);
     }
@@ -199,7 +209,7 @@ mod tests {
             .collect();
         let statements = [1, 2].into_iter().map(Some);
         let expected = statements.chain([None, None]);
-        let expected = expected.chain((3..=10).chain(13..=18).map(Some));
+        let expected = expected.chain((3..=10).chain(13..=20).map(Some));
         assert_eq!(numbers, expected.collect::<Vec<_>>());
         assert_eq!(Said::Vote(TracedVote::default()).signed(), None);
     }

@@ -13,8 +13,8 @@ use crate::wire::{LogBatch, LogMessage, LogMessages, Segment, SegmentHeader};
 /// The most messages in one batch.
 pub const MAX_MESSAGES: usize = 4_096;
 
-/// The most bytes of messages that a writer puts into a batch. Statements that must be in one batch
-/// to count may exceed this limit.
+/// The most bytes of messages in a batch of notes or of one trustee's requests. Votes and proofs can
+/// make a batch four times as large.
 pub const MAX_BATCH_LEN: usize = 256 * 1_024;
 
 /// The most batches in one segment.

@@ -11,6 +11,7 @@ pub mod golden;
 pub mod hunt;
 pub mod invariants;
 pub mod liars;
+pub mod pacing;
 pub mod plan;
 pub mod tx;
 pub mod world;

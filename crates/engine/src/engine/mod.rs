@@ -14,6 +14,7 @@
 
 mod clock;
 mod decimals;
+mod distance;
 mod gate;
 mod load;
 mod local;

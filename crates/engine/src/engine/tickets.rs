@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use quorate_protocol::segment::Head;
 use quorate_protocol::wire::{self, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
 
 use super::Engine;
+use super::log::writer::{BatchId, UnsignedBatch};
 use super::settlement::attempts::Step;
 use super::settlement::delivery::Handed;
 use crate::api::{Now, StreamId, Ticket};
@@ -34,9 +34,8 @@ pub(crate) enum Pending {
     SignHello(StreamId),
     SignAddress,
     SignHead,
-    /// The head that the batch must follow, its time, and its messages.
-    SignBatch(Head, u64, Vec<u8>),
-    Write,
+    SignBatch(UnsignedBatch),
+    Write(BatchId),
     /// Nobody waits for its answer.
     Unawaited,
     Lookup(TxId),
@@ -166,9 +165,7 @@ impl Engine {
             }
             Pending::SignAddress => self.address_signed(now, result),
             Pending::SignHead => self.head_signed(now, result),
-            Pending::SignBatch(head, time_ms, messages) => {
-                self.batch_signed(now, (head, time_ms, messages), result);
-            }
+            Pending::SignBatch(batch) => self.batch_signed(now, batch, result),
             _ => {}
         }
     }

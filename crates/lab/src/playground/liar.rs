@@ -61,6 +61,7 @@ impl Standing {
 }
 
 /// What the liar says to one node.
+#[allow(clippy::large_enum_variant, reason = "nearly all words are frames")]
 enum Words {
     Frame(frame::Body),
     Bytes(Vec<u8>),

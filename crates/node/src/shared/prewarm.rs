@@ -180,6 +180,7 @@ impl Found<'_> {
         self.all::<OperatorActBody>(&batch.operator_acts);
         self.all::<HeadBody>(&batch.heads);
         self.all::<ReportBody>(&batch.reports);
+        self.all::<RequestBody>(&batch.requests);
         batch.evidence.iter().for_each(|m| self.misbehaviour(m));
     }
 

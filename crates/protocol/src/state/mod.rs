@@ -85,9 +85,9 @@ pub use excerpt::subject;
 pub use follow::Due;
 pub use overdue::BALLOTS_IN_A_STEP;
 pub use refusal::Refusal;
-pub use segment::Applied;
+pub use segment::{Applied, AppliedBatch};
 pub use snapshot::Snapshot;
-use step::{Effect, OpContext};
+use step::{Effect, OpContext, Origin};
 pub use upgrade::{
     WITH_ATTACHMENTS, WITH_CANCELLATIONS, WITH_CURRENT_OBSERVERS, WITH_HELD_CHANGES, WITH_RELAYS,
     WITH_REPORTS, WITH_REQUESTS, WITH_SETTINGS, WITH_SHOWN_IDS, WITH_STEPS, WITH_TRUE_RESULTS,
@@ -294,7 +294,7 @@ impl LogState {
         now_ms: u64,
         verifier: &dyn Verifier,
     ) -> Result<Outcome, Refusal> {
-        let events = self.change(op, now_ms, verifier, false)?;
+        let events = self.change(op, now_ms, verifier, Origin::default())?;
         Ok(match events {
             Some(events) => Outcome::Applied(self.entry(Some(op.clone()), events)),
             None => Outcome::Unchanged,
@@ -308,10 +308,10 @@ impl LogState {
         op: &BoardOp,
         now_ms: u64,
         verifier: &dyn Verifier,
-        in_log: bool,
+        origin: Origin,
     ) -> Result<Option<Vec<BoardEvent>>, Refusal> {
         let mut step = OpContext {
-            in_log,
+            origin,
             revision: self.revision + 1,
             now_ms: now_ms.max(self.time_ms),
             verifier,
@@ -388,7 +388,7 @@ impl LogState {
             return Err(ReplayError::Backwards { revision });
         }
         let op = entry.op.unwrap_or_default();
-        match self.change(&op, entry.time_ms, verifier, false) {
+        match self.change(&op, entry.time_ms, verifier, Origin::default()) {
             Ok(Some(events)) => Ok(self.entry(Some(op), events)),
             Ok(None) => Err(ReplayError::NoChange { revision }),
             Err(refusal) => Err(ReplayError::Unjustified { revision, refusal }),

@@ -7,16 +7,18 @@
 mod time;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use crate::Domain;
 use crate::ballot::{Ballot, is_final};
 use crate::ids::{NodeId, TxId};
 use crate::segment::{Head, Read, Void, read, unpack};
 use crate::state::overdue::Share;
+use crate::state::step::Origin;
 use crate::state::{LogState, MAX_LEASE_MS, RETENTION_MS};
 use crate::statement::{
-    AbortBody, Body, DecisionBody, ObservationBody, OperatorActBody, ReportBody, Signed, VoteBody,
-    open, open_parsed, parse,
+    AbortBody, Body, DecisionBody, Header, ObservationBody, OperatorActBody, ReportBody, Signed,
+    VoteBody, open, open_parsed, parse,
 };
 use crate::verifier::Verifier;
 use crate::wire::board_event::Event;
@@ -32,12 +34,25 @@ use crate::wire::{
 pub struct Applied {
     /// What it has changed, entry by entry.
     pub entries: Vec<BoardEntry>,
-    /// Who put its last batch together; none when it has no effect.
-    pub taker: Option<NodeId>,
     /// Why it, or a batch of it, has no effect, if that is so.
     pub void: Option<Void>,
     /// The messages that the segment contained.
     pub messages: Vec<LogMessage>,
+    /// The batches that were applied.
+    pub batches: Vec<AppliedBatch>,
+}
+
+/// One batch's part of [`Applied`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct AppliedBatch {
+    /// Who put it together.
+    pub taker: NodeId,
+    /// The digest that its taker has signed.
+    pub messages_digest: [u8; 32],
+    /// Where its messages are in [`Applied::messages`].
+    pub messages: Range<usize>,
+    /// How many entries it has made.
+    pub entries: usize,
 }
 
 /// The subjects on which t members must sign a statement in the same batch.
@@ -111,6 +126,7 @@ impl LogState {
     }
 
     fn apply_batch(&mut self, batch: Read, verifier: &dyn Verifier, applied: &mut Applied) {
+        let earlier_entries = applied.entries.len();
         let mut step = BatchContext {
             verifier,
             taker: &batch.taker.node_id,
@@ -142,15 +158,21 @@ impl LogState {
         }
         self.upgrade();
         applied.entries = step.entries;
-        applied.taker = Some(batch.taker.node_id);
+        let earlier_messages = applied.messages.len();
         applied.messages.extend(batch.messages);
+        applied.batches.push(AppliedBatch {
+            taker: batch.taker.node_id,
+            messages_digest: batch.taker.body.messages_digest,
+            messages: earlier_messages..applied.messages.len(),
+            entries: applied.entries.len() - earlier_entries,
+        });
     }
 
     fn take(&mut self, said: &Said, step: &mut BatchContext<'_>) {
         match said {
             Said::Vote(vote) => {
                 let only_first = false;
-                let Ok((_, body)) = parse::<VoteBody>(&vote.statement) else {
+                let Ok((header, body)) = parse::<VoteBody>(&vote.statement) else {
                     return;
                 };
                 // The vote can be written again once its time has come.
@@ -160,8 +182,12 @@ impl LogState {
                 self.catch_up(&body.tx_id, step);
                 let vote = Some(vote.clone());
                 let op = Op::RecordVote(RecordVoteOp { vote, only_first });
-                if self.order(op, step) && self.is_ahead(body.time_ms, self.time_ms) {
-                    self.ahead.insert(body.tx_id, step.taker.clone());
+                let tx_id = body.tx_id.clone();
+                let dated_ms = body.time_ms;
+                if self.order_parsed(op, Some((header, body)), step)
+                    && self.is_ahead(dated_ms, self.time_ms)
+                {
+                    self.ahead.insert(tx_id, step.taker.clone());
                 }
             }
             Said::Accusation(accusation) => {
@@ -337,8 +363,21 @@ impl LogState {
     /// Applies an operation and notes what must be evaluated again. Returns whether it changed
     /// anything.
     fn order(&mut self, op: Op, step: &mut BatchContext<'_>) -> bool {
+        self.order_parsed(op, None, step)
+    }
+
+    fn order_parsed(
+        &mut self,
+        op: Op,
+        parsed_vote: Option<(Header, VoteBody)>,
+        step: &mut BatchContext<'_>,
+    ) -> bool {
         let op = BoardOp { op: Some(op) };
-        let Ok(Some(events)) = self.change(&op, self.time_ms, step.verifier, true) else {
+        let origin = Origin {
+            in_log: true,
+            parsed_vote,
+        };
+        let Ok(Some(events)) = self.change(&op, self.time_ms, step.verifier, origin) else {
             return false;
         };
         for event in &events {

@@ -5,7 +5,7 @@ use crate::fsm::Move;
 use crate::ids::{NodeId, TxId};
 use crate::rules::Rules;
 use crate::state::{FULL_REPUTATION, MemberState, Refusal};
-use crate::statement::{Body, Signed, open};
+use crate::statement::{Body, Header, Signed, VoteBody, open};
 use crate::verifier::Verifier;
 use crate::wire::board_event::Event;
 use crate::wire::{
@@ -22,15 +22,23 @@ pub(super) enum Effect {
     None,
 }
 
+/// Where an operation comes from.
+#[derive(Default)]
+pub(super) struct Origin {
+    /// Whether it comes from a segment. The log's time may lag there, so a vote's time was already
+    /// checked against the writer's clock.
+    pub(super) in_log: bool,
+    /// The content of its vote, if that has been parsed already. It has not been verified.
+    pub(super) parsed_vote: Option<(Header, VoteBody)>,
+}
+
 /// The working state while one operation is applied.
 pub(super) struct OpContext<'a> {
     /// The revision that the state gets if it changes.
     pub(super) revision: u64,
     /// Milliseconds since the Unix epoch, never before the log's time.
     pub(super) now_ms: u64,
-    /// Whether the operation comes from a segment. The log's time may lag there, so the vote's time
-    /// was already checked against the writer's clock.
-    pub(super) in_log: bool,
+    pub(super) origin: Origin,
     pub(super) verifier: &'a dyn Verifier,
     pub(super) events: Vec<BoardEvent>,
 }

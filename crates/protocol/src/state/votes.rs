@@ -24,7 +24,10 @@ impl LogState {
         step: &mut OpContext<'_>,
     ) -> Result<Effect, Refusal> {
         let signed = op.vote.as_ref().ok_or(StatementError::Missing)?;
-        let (header, body) = parse::<VoteBody>(&signed.statement)?;
+        let (header, body) = match step.origin.parsed_vote.take() {
+            Some(parsed) => parsed,
+            None => parse::<VoteBody>(&signed.statement)?,
+        };
         let tx_id = body.tx_id.clone();
         let ballot = self.ballot(&tx_id);
         if ballot.is_some_and(|ballot| self.has_left(ballot, &header.node_id)) {
@@ -33,7 +36,7 @@ impl LogState {
         let rules = Arc::clone(ballot.map_or(&self.rules, |ballot| &ballot.rules));
         let vote: Vote = open_parsed(signed, header, body, &rules, step.verifier)?;
         Self::check_change_of_rules(&vote.body, &rules)?;
-        if step.in_log {
+        if step.origin.in_log {
             self.check_proposed(&tx_id, &vote.body.choice)?;
         }
         self.check_requested(&tx_id, ballot, &vote.body.choice)?;
@@ -55,7 +58,7 @@ impl LogState {
             };
         }
         let ahead_ms = vote.body.time_ms.saturating_sub(step.now_ms);
-        if ahead_ms > rules.clock_skew_ms() && !step.in_log {
+        if ahead_ms > rules.clock_skew_ms() && !step.origin.in_log {
             return Err(Refusal::FromFuture { ahead_ms });
         }
         if let Some(first) = first {

@@ -252,7 +252,7 @@ fn what_does_not_follow_or_is_unsigned_has_no_effect_and_uses_its_number_up() {
             applied.void.as_ref().unwrap().to_string().contains(why),
             "{applied:?}"
         );
-        assert!(applied.entries.is_empty() && applied.taker.is_none());
+        assert!(applied.entries.is_empty() && applied.batches.is_empty());
         assert_eq!(state.head().number, before.number + 1);
         assert!(!heads.contains(&state.head()));
         heads.push(state.head());

@@ -91,8 +91,20 @@ fn quiet_plan(cluster: &Cluster) -> Plan {
 impl ByHand {
     /// No node started, and these invariants watch.
     pub fn watched_by(cluster: Cluster, watched: Vec<Box<dyn Invariant>>) -> Self {
-        let (plan, cluster) = (Arc::new(quiet_plan(&cluster)), Arc::new(cluster));
+        Self::with_store(cluster, watched, None)
+    }
 
+    /// The same, with PBFT replicas in the place of the store if `pbft` is given.
+    pub fn with_store(
+        cluster: Cluster,
+        watched: Vec<Box<dyn Invariant>>,
+        pbft: Option<plan::Pbft>,
+    ) -> Self {
+        let plan = Arc::new(Plan {
+            pbft,
+            ..quiet_plan(&cluster)
+        });
+        let cluster = Arc::new(cluster);
         let mut world = World::new(plan, cluster.clone(), watched, None);
         world.hand = Some(Box::new(Hand::new(cluster.n())));
         (0..cluster.n()).for_each(|member| world.install(member, false));
@@ -347,6 +359,14 @@ impl ByHand {
     /// What engines have answered, signed and handed over.
     pub fn seen(&self) -> &Seen {
         &self.world.hand.as_ref().expect("it was made with one").seen
+    }
+
+    /// Takes what [`Self::seen`] returns about calls, so that a long run does not keep it all.
+    pub fn take_answers(&mut self) -> BTreeMap<u64, Result<Answer, Reject>> {
+        let seen = &mut self.hand().seen;
+        seen.signed.clear();
+        seen.delivered.clear();
+        std::mem::take(&mut seen.answers)
     }
 
     /// The answer to a request, which must have come.

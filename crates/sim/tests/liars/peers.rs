@@ -156,6 +156,7 @@ fn a_replayer_repeats_each_statement_at_once_and_the_old_ones_later() {
         evidence: vec![wire::Misbehaviour::default()],
         heads: Vec::new(),
         reports: Vec::new(),
+        requests: Vec::new(),
         direct: false,
     };
     let mut plain = heard.clone();

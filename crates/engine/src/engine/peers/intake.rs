@@ -5,7 +5,7 @@ use quorate_protocol::batch::Said;
 use quorate_protocol::state::WITH_ATTACHMENTS;
 use quorate_protocol::statement::{
     self, AbortBody, AccusationBody, Body, DecisionBody, HeadBody, ObservationBody,
-    OperatorActBody, ReportBody, Signed, StatementError, Vote, VoteBody,
+    OperatorActBody, ReportBody, RequestBody, Signed, StatementError, Vote, VoteBody,
 };
 use quorate_protocol::wire::{self, AccusationKind};
 use quorate_protocol::{NodeId, TxId};
@@ -30,6 +30,7 @@ impl Engine {
     pub(crate) fn batch(
         &mut self,
         now: Now,
+        sender: &NodeId,
         batch: wire::Batch,
     ) -> Result<Vec<Heard>, Box<Offence>> {
         let mut heard = Vec::new();
@@ -96,6 +97,14 @@ impl Engine {
         for signed in batch.reports {
             if let Some(report) = self.open_peer::<ReportBody>(&signed)? {
                 self.take_report(now, report);
+            }
+        }
+        for signed in batch.requests {
+            // A liar could otherwise fill another trustee's share with that trustee's old statements.
+            if let Some(request) = self.open_peer::<RequestBody>(&signed)?
+                && request.node_id == *sender
+            {
+                self.writer.backlog.hold_request(now, request);
             }
         }
         Ok(heard)

@@ -213,10 +213,12 @@ impl Engine {
             _ if !heard => {
                 self.close(id, GoodbyeReason::Protocol, "a hello must come first");
             }
-            Some(frame::Body::Batch(batch)) => match (batch.direct, self.batch(now, batch)) {
-                (direct, Ok(heard)) => self.relay(now, &peer, heard, direct),
-                (_, Err(offence)) => self.offended(now, id, *offence),
-            },
+            Some(frame::Body::Batch(batch)) => {
+                match (batch.direct, self.batch(now, &peer, batch)) {
+                    (direct, Ok(heard)) => self.relay(now, &peer, heard, direct),
+                    (_, Err(offence)) => self.offended(now, id, *offence),
+                }
+            }
             Some(frame::Body::Addresses(addresses)) => {
                 if let Err(offence) = self.heard_addresses(now, id, &addresses) {
                     self.offended(now, id, *offence);

@@ -232,7 +232,7 @@ impl Engine {
                 .wants(&quorate_protocol::wire::LogMessage { said })
         };
         match message.filter(wanted) {
-            Some(said) => self.writer.backlog.put(now, said),
+            Some(said) => self.write_request(now, said),
             None => {
                 self.approvals.said.remove(&tx_id);
                 self.approvals.changed.insert(tx_id);

@@ -254,9 +254,8 @@ impl Engine {
     /// Drops the signatures that still wait for the replicated log. The next plan repeats those that
     /// the gate permits.
     pub(super) fn hold_back_attempt_signatures(&mut self) {
-        self.writer.backlog.keep(0, |message| {
-            !matches!(message.said, Some(Said::AttemptSignature(_)))
-        });
+        self.writer
+            .withdraw_all_but(|message| !matches!(message.said, Some(Said::AttemptSignature(_))));
         self.attempts
             .taken
             .retain(|step, _| !matches!(step, Step::Sign(_)));

@@ -245,7 +245,7 @@ impl Engine {
         let acts: Vec<_> = acts.map(|(_, signed)| Said::Act(signed.clone())).collect();
         let backlog = &mut self.writer.backlog;
         if acts.len() == t {
-            return acts.into_iter().for_each(|act| backlog.put(now, act));
+            return backlog.put_proof(now, acts.into_iter());
         }
         backlog.keep(0, |message| match &message.said {
             Some(Said::Act(act)) => {

@@ -18,6 +18,7 @@ use quorate_protocol::wire::BallotState;
 
 use super::clients::{Call, unavailable};
 use crate::api::{CallId, Handed, Now, Submit};
+use crate::engine::distance::Distance;
 use crate::engine::local::Journal;
 use crate::engine::{Engine, Timer};
 
@@ -32,11 +33,16 @@ const TARGET_MS: u64 = 1_000;
 /// A ballot passes through so many segments, each of which takes as long as a vote.
 const SEGMENTS: u64 = 4;
 
-/// With at most so many ballots in progress, the time of a vote contains no queueing delay.
-const CALM: usize = 16;
+/// A vote that takes at most so much longer than the distance explains has met no queue. This
+/// allows for the writer's pauses.
+const PROMPT_MS: u64 = 250;
 
-/// A step that takes longer is blocked by something other than load, such as a pause or an
-/// unavailable chain. It must not keep new ballots from opening.
+/// Each recent vote that has met no queue makes room for so many further ballots.
+const BALLOTS_PER_PROMPT_VOTE: usize = 2;
+
+/// A step is blocked by something other than load, such as a pause or an unavailable chain, if
+/// steps that began so much later have ended, or if no step has ended for so long. It must not keep
+/// new ballots from opening.
 const STUCK_MS: u64 = 5_000;
 
 /// A longer settle window is a deliberate wait, and does not count as progress.
@@ -50,6 +56,10 @@ const MOST_WAITING: usize = 4_096;
 const KEEP_MS: u64 = 30_000;
 const MOST_KEPT_BYTES: usize = 16 << 20;
 
+fn least_window(members: usize) -> usize {
+    LEAST_WINDOW.min(VOTES_IN_LEAST_WINDOW / members)
+}
+
 /// The ballots in progress, and the votes that wait for them.
 #[derive(Default)]
 pub(crate) struct Admission {
@@ -62,8 +72,13 @@ pub(crate) struct Admission {
     sweep_mono: u64,
     /// When the recent ballots have left `deciding`.
     finished: VecDeque<u64>,
+    /// When the recent votes were recorded that have met no queue.
+    prompt: VecDeque<u64>,
+    /// When a step last ended, and the latest beginning of any step that has ended.
+    ended_mono: u64,
+    overtaker_began_mono: u64,
     /// How long a vote takes to reach the log without load.
-    calm_ms: u64,
+    distance: Distance,
     /// How long the slower of the recent votes have taken, with or without load.
     vote_ms: u64,
     /// The calls that wait, in order. Their votes are in [`crate::engine::Local::parked`].
@@ -88,8 +103,13 @@ impl Admission {
         self.deciding.len()
     }
 
-    pub(crate) fn calm_ms(&self) -> u64 {
-        self.calm_ms
+    /// How many of the ballots in progress were admitted without a sign that the nodes can keep up.
+    pub(crate) fn unproven_load(&self, members: usize) -> usize {
+        self.in_progress().min(least_window(members))
+    }
+
+    pub(crate) fn distance_ms(&self) -> u64 {
+        self.distance.ms()
     }
 
     pub(crate) fn vote_ms(&self) -> u64 {
@@ -107,9 +127,17 @@ impl Admission {
 
     /// The window is what has recently finished within the target latency, so it grows with the
     /// speed of the machines and with the distance between them.
+    ///
+    /// Between distant nodes, that alone would take many seconds to follow a rise in the load. Votes
+    /// that meet no queue therefore widen the window for as long as their ballots travel.
     fn has_room(&self, members: usize) -> bool {
-        let least = LEAST_WINDOW.min(VOTES_IN_LEAST_WINDOW / members);
-        self.in_progress() < least.max(self.finished.len())
+        let unqueued = least_window(members) + BALLOTS_PER_PROMPT_VOTE * self.prompt.len();
+        self.in_progress() < unqueued.max(self.finished.len())
+    }
+
+    fn step_ended(&mut self, now: Now, began_mono: u64) {
+        self.ended_mono = now.mono_ms;
+        self.overtaker_began_mono = self.overtaker_began_mono.max(began_mono);
     }
 
     pub(crate) fn vote_began(&mut self, now: Now, tx_id: &TxId) {
@@ -124,8 +152,10 @@ impl Admission {
         };
         let took_ms = now.mono_ms.saturating_sub(since);
         self.vote_ms = took_ms.max((15 * self.vote_ms + took_ms) / 16);
-        if self.in_progress() <= CALM {
-            self.calm_ms = (3 * self.calm_ms + took_ms) / 4;
+        self.step_ended(now, since);
+        self.distance.note(now, took_ms);
+        if took_ms <= self.distance.ms() + PROMPT_MS {
+            self.prompt.push_back(now.mono_ms);
         }
     }
 
@@ -134,7 +164,8 @@ impl Admission {
     }
 
     pub(crate) fn finish(&mut self, now: Now, tx_id: &TxId) {
-        if self.deciding.remove(tx_id).is_some() {
+        if let Some(since) = self.deciding.remove(tx_id) {
+            self.step_ended(now, since);
             self.finished.push_back(now.mono_ms);
         }
     }
@@ -163,7 +194,9 @@ impl Admission {
 
     fn forget_old(&mut self, now: Now, slack_ms: u64) {
         let is_older = |since: u64, ms: u64| now.mono_ms >= since + ms;
-        let latency_ms = TARGET_MS + SEGMENTS * self.calm_ms;
+        let travel_ms = SEGMENTS * self.distance.ms();
+        let latency_ms = TARGET_MS + travel_ms;
+        while let Some(_old) = self.prompt.pop_front_if(|at| is_older(*at, travel_ms)) {}
         while let Some(_old) = self.finished.pop_front_if(|at| is_older(*at, latency_ms)) {}
         while let Some((_, tx_id, request, len)) = self
             .kept_order
@@ -176,10 +209,13 @@ impl Admission {
         }
         if now.mono_ms >= self.sweep_mono {
             self.sweep_mono = now.mono_ms + STUCK_MS / 10;
-            self.voting
-                .retain(|_, at| !is_older(*at + 2 * slack_ms, STUCK_MS));
-            self.deciding
-                .retain(|_, at| !is_older(*at + 2 * slack_ms, STUCK_MS));
+            let stuck_ms = STUCK_MS + 2 * slack_ms;
+            let reached_mono = match is_older(self.ended_mono, stuck_ms) {
+                true => now.mono_ms,
+                false => self.overtaker_began_mono,
+            };
+            self.voting.retain(|_, at| *at + stuck_ms > reached_mono);
+            self.deciding.retain(|_, at| *at + stuck_ms > reached_mono);
         }
     }
 }

@@ -156,9 +156,9 @@ impl Engine {
             && !local.written.contains(&proof)
         {
             local.written.push(proof);
-            for signed in signed {
-                self.writer.backlog.put(now, said(signed));
-            }
+            self.writer
+                .backlog
+                .put_proof(now, signed.into_iter().map(said));
         }
     }
 
@@ -214,13 +214,13 @@ impl Engine {
             return;
         }
         let unsigned = self.sign_accusations(now);
-        let mut news: Vec<Said> = self.unbans_in_hand().into_iter().map(Said::Act).collect();
+        let unbans = self.unbans_in_hand().into_iter().map(Said::Act);
+        self.writer.backlog.put_proof(now, unbans);
         let unwritten = self
             .accusations
             .unwritten(&self.state, &self.config.node_id);
-        news.extend(unwritten.into_iter().map(Said::Accusation));
-        for said in news {
-            self.writer.backlog.put(now, said);
+        for accusation in unwritten {
+            self.writer.backlog.put(now, Said::Accusation(accusation));
         }
         if let Some(at) = unsigned {
             self.timers.wake_at(Timer::Members, at);

@@ -195,7 +195,7 @@ impl Engine {
             .written
             .retain(|proof| !matches!(proof, Proof::Certificate(_)));
         let parts = Vec::from_iter(local.decisions.values().chain([&own]));
-        self.writer.backlog.keep(0, |message| match &message.said {
+        self.writer.withdraw_all_but(|message| match &message.said {
             Some(Said::Decision(signed)) => parts.iter().all(|part| part.signed != *signed),
             _ => true,
         });

@@ -73,7 +73,7 @@ impl Engine {
         local.signing_vote = false;
         if let Some(vote) = local.own_vote.take() {
             let said = Some(Said::Vote(vote));
-            self.writer.backlog.keep(0, |message| message.said != said);
+            self.writer.withdraw_all_but(|message| message.said != said);
         }
         self.unspread.forget(tx_id);
         self.admission.vote_failed(tx_id);

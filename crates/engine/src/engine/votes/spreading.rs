@@ -20,7 +20,7 @@ use crate::api::Now;
 use crate::engine::{Engine, LEAST_STAGGER_MS, Timer};
 
 /// A node is busy from so many ballots in progress.
-const BUSY: usize = 2;
+pub(crate) const BUSY: usize = 2;
 
 /// The longest that the other peers wait for a vote.
 const LATER_MS: u64 = 1_000;
@@ -132,7 +132,7 @@ impl Engine {
             self.unspread.relays_mono = now.mono_ms + LATER_MS + self.slack_ms();
         }
         let is_large = self.mesh.is_some() || self.slack_ms() > 0;
-        if !is_busy || self.admission.calm_ms() > NEAR_MS && !is_large {
+        if !is_busy || self.admission.distance_ms() > NEAR_MS && !is_large {
             self.unspread.head = None;
             return self.broadcast(now, batch);
         }

@@ -24,6 +24,7 @@ fn len_of(said: &Said) -> usize {
         | Said::Accusation(signed)
         | Said::OperatorAct(signed)
         | Said::Report(signed)
+        | Said::Request(signed)
         | Said::Head(signed) => signed.encoded_len(),
     }
 }

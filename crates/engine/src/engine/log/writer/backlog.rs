@@ -1,18 +1,22 @@
 //! Queues the messages that are waiting to be written to the replicated log, and applies back
 //! pressure when the queue is too old.
 
+mod selection;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_protocol::segment::{MAX_BATCH_LEN, MAX_MESSAGES};
 use quorate_protocol::state::LogState;
-use quorate_protocol::statement::{self, Header, ReportBody, Signed, Vote, VoteBody};
+use quorate_protocol::statement::{self, Header, ReportBody, RequestBody, Signed, Vote, VoteBody};
 use quorate_protocol::wire::log_message::Said;
 use quorate_protocol::wire::{AttachedRequest, LogMessage, SignedStatement};
 use quorate_protocol::{NodeId, TxId};
 
+use super::flights::{BatchId, Flights};
 use super::message;
 use crate::api::Now;
+use crate::engine::votes::evaluate::earlier;
 use crate::engine::votes::outcomes::digest_of;
+pub(super) use selection::Scope;
 
 /// Back pressure starts when one of this node's own votes has waited this long. Peers' votes do not
 /// count, because a faulty peer could otherwise block honest clients.
@@ -25,34 +29,69 @@ pub(crate) const MOST_HELD: usize = 65_536;
 /// How long a report waits for those of the other members, in milliseconds.
 const REPORTS_MS: u64 = 50;
 
-/// A batch may open ballots so many milliseconds early, because the clocks round differently.
-const EARLY_MS: u64 = 5;
-
 /// The most reports of one peer that are held. The peer writes any further ones itself.
 const MOST_REPORTS: usize = 64;
+
+/// The same for the bytes of a peer's requests, approvals and stops.
+const MOST_REQUEST_BYTES: usize = 256 << 10;
+
+/// The part of a batch in which a message travels. See [`selection`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lane {
+    /// What a trustee does not send to all nodes, such as its approvals, stops and boots.
+    Trustee,
+    /// Proofs, reports, and votes on ballots that exist.
+    Finishing,
+    /// Votes on ballots that the log does not have yet.
+    Opening,
+}
 
 /// A message that the log lacks.
 struct Waiting {
     message: LogMessage,
     digest: [u8; 32],
     vote: Option<(NodeId, TxId)>,
-    /// A vote's content, from the first time that it was compared with the state.
+    /// A vote's content.
     parsed: Option<Box<(Header, VoteBody)>>,
-    /// Whether this is a vote on a ballot that the log does not have yet.
-    opens: bool,
+    /// The bytes that it takes in a batch.
+    len: usize,
+    lane: Lane,
+    /// Whether it must be in the same batch as the message before it.
+    continues_proof: bool,
+    /// Whether this is a vote that was cast after half of its ballot's time.
+    is_late: bool,
     /// Whether the log was found to have another vote of this trustee.
     is_second: bool,
-    /// The peer whose report this is.
-    reporter: Option<NodeId>,
+    /// The peer whose report, request, approval or stop this is.
+    author: Option<NodeId>,
     /// The time that a vote bears.
     dated_ms: u64,
-    /// When the message arrived, on the monotonic clock. It is 0 for messages that only this node
-    /// has, such as its own boot or proposal, so that they are written at once.
+    /// When the message arrived, on the monotonic clock.
     since: u64,
-    /// The same for every message.
-    arrived_mono: u64,
-    /// When it is written again, if it is in a batch that later batches may overlap.
-    resend_mono: Option<u64>,
+    /// How long it is left to the writer, if it is this node's own business.
+    left_ms: u64,
+    /// The latest batch that has taken it.
+    batch: Option<BatchId>,
+}
+
+impl Waiting {
+    fn is_in(&self, flights: &Flights) -> bool {
+        self.batch.is_some_and(|batch| flights.has(batch))
+    }
+
+    /// Whether this node writes the message without waiting for its turn.
+    fn is_own_business(&self) -> bool {
+        self.lane == Lane::Trustee && self.author.is_none()
+    }
+}
+
+/// The times of the oldest messages that could go into a batch.
+#[derive(Default)]
+pub(super) struct Oldest {
+    /// When the first message is due that this node writes out of turn.
+    pub(super) own_mono: Option<u64>,
+    /// Since when any other message waits.
+    pub(super) shared_mono: Option<u64>,
 }
 
 /// Whether a vote is held for the log.
@@ -84,10 +123,24 @@ fn signed_in(said: &Said) -> Option<&SignedStatement> {
     }
 }
 
-/// Counts one less.
-fn less<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) {
+/// Whether a message is not sent to all nodes, so that its author does not wait for its turn.
+pub(super) fn is_written_by_its_author(said: &Said) -> bool {
+    matches!(
+        said,
+        Said::Boot(_)
+            | Said::Proposal(_)
+            | Said::Move(_)
+            | Said::Request(_)
+            | Said::AttachedRequest(_)
+            | Said::Attempt(_)
+            | Said::AttemptSignature(_)
+    )
+}
+
+/// Lowers a count, and removes it at zero.
+fn less<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K, by: usize) {
     if let Some(count) = counts.get_mut(key) {
-        *count -= 1;
+        *count -= by;
         if *count == 0 {
             counts.remove(key);
         }
@@ -107,6 +160,12 @@ pub(crate) struct Backlog {
     shares: BTreeMap<NodeId, usize>,
     /// How many of them are peers' reports, by member.
     reports: BTreeMap<NodeId, usize>,
+    /// The bytes of peers' requests, approvals and stops, by member.
+    request_bytes: BTreeMap<NodeId, usize>,
+    /// The bytes of the messages that no batch has taken yet.
+    unsent_bytes: usize,
+    /// How many of them are late votes.
+    late_votes: usize,
     /// Which of them are this node's own votes.
     own: BTreeSet<u64>,
     pub(super) arrived: u64,
@@ -123,14 +182,22 @@ impl Backlog {
             // A new boot statement replaces the previous one.
             self.keep(0, |other| !matches!(other.said, Some(Said::Boot(_))));
         }
-        let dated_ms = match &said {
-            Said::Vote(vote) => {
-                statement::parse::<VoteBody>(&vote.statement).map_or(0, |(_, body)| body.time_ms)
+        self.add_new(now, said);
+    }
+
+    /// Keeps the parts of a proof, which count only if one batch has them all.
+    pub(crate) fn put_proof(&mut self, now: Now, parts: impl Iterator<Item = Said>) {
+        for (index, part) in parts.enumerate() {
+            if let Some(added) = self.add_new(now, part) {
+                added.continues_proof = index > 0;
             }
-            _ => 0,
-        };
-        if let Some(digest) = signed_in(&said).map(digest_of) {
-            self.add(now, (said, digest), None, dated_ms);
+        }
+    }
+
+    /// Keeps a statement about a request that the writer has got too, and gives the writer some time.
+    pub(super) fn put_passed_on(&mut self, now: Now, request: SignedStatement, left_ms: u64) {
+        if let Some(added) = self.add_new(now, Said::Request(request)) {
+            added.left_ms = left_ms;
         }
     }
 
@@ -147,42 +214,48 @@ impl Backlog {
             return Holds::NoRoom;
         }
         let said = Said::Vote(vote.signed.clone());
-        self.add(now, (said, digest), Some(key), vote.body.time_ms);
+        self.add(now, said, digest, Some(key));
         Holds::New
     }
 
     /// Holds a peer's report, unless too many of that peer are waiting.
     pub(crate) fn hold_report(&mut self, now: Now, report: Signed<ReportBody>) {
-        let next = self.arrived + 1;
-        if self.reports.get(&report.node_id) < Some(&MOST_REPORTS) {
-            self.put(now, Said::Report(report.signed));
+        if self.reports.get(&report.node_id) < Some(&MOST_REPORTS)
+            && let Some(added) = self.add_new(now, Said::Report(report.signed))
+        {
+            added.author = Some(report.node_id.clone());
+            *self.reports.entry(report.node_id).or_default() += 1;
         }
-        if let Some(added) = self.waiting.get_mut(&next) {
-            *self.reports.entry(report.node_id.clone()).or_default() += 1;
-            added.reporter = Some(report.node_id);
+    }
+
+    /// Holds a peer's request, approval or stop, unless too many of that peer are waiting.
+    pub(crate) fn hold_request(&mut self, now: Now, request: Signed<RequestBody>) {
+        if self.request_bytes.get(&request.node_id) < Some(&MOST_REQUEST_BYTES)
+            && let Some(added) = self.add_new(now, Said::Request(request.signed))
+        {
+            added.author = Some(request.node_id.clone());
+            let len = added.len;
+            *self.request_bytes.entry(request.node_id).or_default() += len;
         }
+    }
+
+    /// Adds a message unless it is waiting already.
+    fn add_new(&mut self, now: Now, said: Said) -> Option<&mut Waiting> {
+        let digest = digest_of(signed_in(&said)?);
+        if self.places.contains_key(&digest) {
+            return None;
+        }
+        Some(self.add(now, said, digest, None))
     }
 
     fn add(
         &mut self,
         now: Now,
-        (said, digest): (Said, [u8; 32]),
+        said: Said,
+        digest: [u8; 32],
         vote: Option<(NodeId, TxId)>,
-        dated_ms: u64,
-    ) {
-        if self.places.contains_key(&digest) {
-            return;
-        }
-        let alone = matches!(
-            said,
-            Said::Boot(_)
-                | Said::Proposal(_)
-                | Said::Move(_)
-                | Said::Request(_)
-                | Said::AttachedRequest(_)
-                | Said::Attempt(_)
-                | Said::AttemptSignature(_)
-        );
+    ) -> &mut Waiting {
+        let alone = is_written_by_its_author(&said);
         self.arrived += 1;
         self.places.insert(digest, self.arrived);
         if let Some(vote) = &vote {
@@ -191,20 +264,32 @@ impl Backlog {
         } else if matches!(said, Said::Vote(_)) {
             self.own.insert(self.arrived);
         }
-        let waiting = Waiting {
+        let parsed = match &said {
+            Said::Vote(vote) => statement::parse::<VoteBody>(&vote.statement).ok(),
+            _ => None,
+        };
+        let len = said.encoded_len() + 4;
+        self.unsent_bytes += len;
+        self.waiting.entry(self.arrived).or_insert(Waiting {
             message: message(said),
             digest,
             vote,
-            parsed: None,
-            opens: false,
+            dated_ms: parsed.as_ref().map_or(0, |(_, body)| body.time_ms),
+            parsed: parsed.map(Box::new),
+            len,
+            lane: if alone {
+                Lane::Trustee
+            } else {
+                Lane::Finishing
+            },
+            continues_proof: false,
+            is_late: false,
             is_second: false,
-            reporter: None,
-            dated_ms,
-            since: if alone { 0 } else { now.mono_ms },
-            arrived_mono: now.mono_ms,
-            resend_mono: None,
-        };
-        self.waiting.insert(self.arrived, waiting);
+            author: None,
+            since: now.mono_ms,
+            left_ms: 0,
+            batch: None,
+        })
     }
 
     /// Drops what would change nothing. That is asked of each once for each head of the log.
@@ -212,25 +297,34 @@ impl Backlog {
         let number = state.head().number;
         let (at, arrived) = std::mem::replace(&mut self.sifted, (number, self.arrived));
         let from = if at == number { arrived + 1 } else { 0 };
+        let mut newly_late = 0;
         self.retain(from, |waiting| {
-            if let (None, Some(Said::Vote(vote))) = (&waiting.parsed, &waiting.message.said) {
-                waiting.parsed = statement::parse(&vote.statement).ok().map(Box::new);
+            let Some((header, vote)) = waiting.parsed.as_deref() else {
+                return state.wants(&waiting.message);
+            };
+            if !state.wants_parsed_vote(header, vote) {
+                return false;
             }
-            match waiting.parsed.as_deref() {
-                Some((header, body)) => {
-                    waiting.opens = state.ballot(&body.tx_id).is_none();
-                    state.wants_parsed_vote(header, body)
-                }
-                None => state.wants(&waiting.message),
+            let Some(ballot) = state.ballot(&vote.tx_id) else {
+                waiting.lane = Lane::Opening;
+                return true;
+            };
+            waiting.lane = Lane::Finishing;
+            let half_time_ms = ballot.opened_ms + ballot.rules.vote_timeout_ms() / 2;
+            if vote.time_ms > half_time_ms && !waiting.is_late {
+                waiting.is_late = true;
+                newly_late += 1;
             }
+            true
         });
+        self.late_votes += newly_late;
     }
 
     pub(crate) fn keep(&mut self, from: u64, keeps: impl Fn(&LogMessage) -> bool) {
         self.retain(from, |waiting| keeps(&waiting.message));
     }
 
-    fn retain(&mut self, from: u64, keeps: impl Fn(&mut Waiting) -> bool) {
+    fn retain(&mut self, from: u64, mut keeps: impl FnMut(&mut Waiting) -> bool) {
         let gone = self.waiting.extract_if(from.., |_, it| !keeps(it));
         for (_, gone) in gone.collect::<Vec<_>>() {
             self.forget(gone);
@@ -241,12 +335,20 @@ impl Backlog {
         if let Some(place) = self.places.remove(&gone.digest) {
             self.own.remove(&place);
         }
-        if let Some(reporter) = &gone.reporter {
-            less(&mut self.reports, reporter);
+        if gone.batch.is_none() {
+            self.unsent_bytes -= gone.len;
+        }
+        self.late_votes -= usize::from(gone.is_late);
+        match &gone.author {
+            Some(author) if gone.lane == Lane::Trustee => {
+                less(&mut self.request_bytes, author, gone.len)
+            }
+            Some(author) => less(&mut self.reports, author, 1),
+            None => {}
         }
         if let Some(vote) = gone.vote {
-            less(&mut self.shares, &vote.0);
-            less(&mut self.votes, &vote);
+            less(&mut self.shares, &vote.0, 1);
+            less(&mut self.votes, &vote, 1);
         }
     }
 
@@ -321,91 +423,43 @@ impl Backlog {
     }
 
     /// Whether a vote waits that was cast after half of its ballot's time.
-    pub(super) fn has_late_votes(&self, state: &LogState) -> bool {
-        let is_late = |(_, vote): &(Header, VoteBody)| {
-            let ballot = state.ballot(&vote.tx_id);
-            ballot.is_some_and(|it| vote.time_ms > it.opened_ms + it.rules.vote_timeout_ms() / 2)
-        };
-        let mut all = self.waiting.values();
-        all.any(|it| match (it.parsed.as_deref(), &it.message.said) {
-            (Some(vote), _) => is_late(vote),
-            (_, Some(Said::Vote(it))) => {
-                statement::parse(&it.statement).is_ok_and(|it| is_late(&it))
-            }
-            _ => false,
-        })
+    pub(super) fn has_late_votes(&self) -> bool {
+        self.late_votes > 0
     }
 
-    /// Selects the messages for one batch. Parts of a proof get a higher size limit, so that they
-    /// stay together. With `resend_mono`, further batches leave these messages out until that time.
-    /// Votes that open a ballot are left out until `opens_mono`.
-    pub(super) fn batch(
-        &mut self,
+    /// A vote that opens a ballot counts from `opens_mono` at the earliest.
+    pub(super) fn oldest(
+        &self,
         state: &LogState,
         now: Now,
+        flights: &Flights,
         opens_mono: u64,
-        resend_mono: Option<u64>,
-    ) -> Vec<LogMessage> {
-        // Everything is resent together, because the parts of a proof must be in one batch.
-        let is_overdue = |it: &Waiting| it.resend_mono.is_some_and(|at| at <= now.mono_ms);
-        if self.waiting.values().any(is_overdue) {
-            self.unsend();
-        }
-        let (mut messages, mut len) = (Vec::new(), 0);
-        let may_open = now.mono_ms + EARLY_MS >= opens_mono;
-        let unsent = self.waiting.values_mut().filter(|waiting| {
-            waiting.resend_mono.is_none()
-                && (may_open || !waiting.opens)
-                && !state.is_ahead(waiting.dated_ms, now.wall_ms)
-        });
-        for waiting in unsent.take(MAX_MESSAGES - 256) {
-            let Some(said) = &waiting.message.said else {
-                break;
-            };
-            let most = match said {
-                Said::Decision(_) | Said::Abort(_) | Said::Observation(_) | Said::Act(_) => {
-                    4 * MAX_BATCH_LEN
-                }
-                _ => MAX_BATCH_LEN,
-            };
-            len += said.encoded_len() + 4;
-            if len > most {
-                break;
-            }
-            if waiting.opens {
-                self.opened_mono = now.mono_ms;
-            }
-            waiting.resend_mono = resend_mono;
-            messages.push(waiting.message.clone());
-        }
-        messages
-    }
-
-    /// Lets the next batch take the messages of earlier ones, which may not arrive.
-    pub(super) fn unsend(&mut self) {
-        for waiting in self.waiting.values_mut() {
-            waiting.resend_mono = None;
-        }
-    }
-
-    /// Since when the oldest message waits that can go into the log. A vote that opens a ballot
-    /// counts from `opens_mono` at the earliest.
-    pub(super) fn oldest(&self, state: &LogState, now: Now, opens_mono: u64) -> Option<u64> {
+    ) -> Oldest {
         // Fewer than t reports conclude nothing, so they wait a moment for the others.
         let few = self.reports.len() + 1 < state.rules().threshold();
-        let since = |waiting: &Waiting| match (waiting.resend_mono, &waiting.message.said) {
-            (Some(at), _) => at,
-            (_, Some(Said::Report(_))) if few => waiting.since + REPORTS_MS,
-            _ if waiting.opens => waiting.since.max(opens_mono),
-            _ => waiting.since,
-        };
-        self.timely(state, now).map(since).min()
+        let mut oldest = Oldest::default();
+        for waiting in self
+            .timely(state, now)
+            .filter(|waiting| !waiting.is_in(flights))
+        {
+            let since = match &waiting.message.said {
+                Some(Said::Report(_)) if few => waiting.since + REPORTS_MS,
+                _ if waiting.lane == Lane::Opening => waiting.since.max(opens_mono),
+                _ => waiting.since + waiting.left_ms,
+            };
+            let earliest = match waiting.is_own_business() {
+                true => &mut oldest.own_mono,
+                false => &mut oldest.shared_mono,
+            };
+            *earliest = earlier(*earliest, Some(since));
+        }
+        oldest
     }
 
     /// How long the oldest message that can go into the log has waited.
     pub(super) fn waited_ms(&self, state: &LogState, now: Now) -> u64 {
         let oldest = self.timely(state, now).next();
-        oldest.map_or(0, |it| now.mono_ms.saturating_sub(it.arrived_mono))
+        oldest.map_or(0, |it| now.mono_ms.saturating_sub(it.since))
     }
 
     /// Why no further ballot should be opened, if none should. This node writes itself after
