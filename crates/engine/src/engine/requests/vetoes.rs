@@ -127,11 +127,12 @@ impl Engine {
     }
 
     fn recall_cancellation(&mut self, tx_id: &TxId, request: &Request) {
-        let mut consents = self.consents(tx_id);
-        let is_known = consents.each.iter().any(|consent| {
+        let kept = self.gate.kept.consents.get(tx_id);
+        let is_known = kept.iter().flat_map(|all| &all.each).any(|consent| {
             consent.digest == request.digest && consent.expires_ms == request.expires_ms
         });
         if !is_known && let Some(veto) = self.stored_veto(&key_of_one(request)) {
+            let mut consents = self.consents(tx_id);
             consents
                 .of(request.digest, request.expires_ms)
                 .inherit(veto);
