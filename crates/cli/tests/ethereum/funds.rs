@@ -176,9 +176,11 @@ fn requests_wait_for_money_and_a_failed_one_is_repeated_within_the_limit() {
     waits("bob", "other", "cannot reach carol");
 
     drop(nodes.remove(2));
-    let stuck = home
-        .run(&["withdraw", "other", "--node", "bob", "--timeout", "2"])
-        .stderr;
+    // On a busy machine, the command can time out with exit code 5 before the node has answered.
+    let stuck = until("an answer to the withdrawal", || {
+        let answer = home.run(&["withdraw", "other", "--node", "bob", "--timeout", "2"]);
+        (answer.code != 5).then_some(answer.stderr)
+    });
     assert!(
         stuck.contains("quorate doctor") && !stuck.contains("in about"),
         "{stuck}"

@@ -123,6 +123,14 @@ impl Stage {
         run.stdout + &run.stderr
     }
 
+    /// Repeats a command until it prints these words.
+    #[track_caller]
+    pub(super) fn until_says(&self, line: &str, words: &str) {
+        until(&format!("{words} from `{line}`"), || {
+            self.says(line).contains(words).then_some(())
+        });
+    }
+
     /// Runs commands that must succeed, and lets all nodes see the result of each.
     #[track_caller]
     pub(super) fn run(&self, lines: &str) {
