@@ -95,7 +95,7 @@ fn opened(nodes: &[NodeHandle]) -> Vec<u64> {
 /// How many streams each has opened, once there is one for each two of them and no other
 /// is on its way: two that dial each other at one moment open two, and keep one. A dial
 /// that ends later finds the stream and opens none.
-async fn settled(cluster: &Cluster, nodes: &[NodeHandle]) -> Vec<u64> {
+pub(crate) async fn settled(cluster: &Cluster, nodes: &[NodeHandle]) -> Vec<u64> {
     for node in nodes {
         connected(node, nodes.len() - 1).await;
     }
@@ -109,6 +109,10 @@ async fn settled(cluster: &Cluster, nodes: &[NodeHandle]) -> Vec<u64> {
         }
     })
     .await;
+    // A node can see the end of the replaced stream before the hello on the stream that stays.
+    for node in nodes {
+        connected(node, nodes.len() - 1).await;
+    }
     opened(nodes)
 }
 

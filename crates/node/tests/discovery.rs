@@ -181,8 +181,9 @@ async fn this_version_and_a_later_one_that_knows_it_decide_together() {
         for (j, id) in cluster.ids.iter().enumerate().filter(|(j, _)| *j != i) {
             let wanted = PROTOCOL_VERSION + u32::from(i % 2 + j % 2 == 2);
             let id = id.clone();
-            let spoken = node.look(move |engine| engine.version_with(&id)).await;
-            assert_eq!(spoken, Some(Some(wanted)), "{i} with {j}");
+            let spoken = node.until(move |engine| engine.version_with(&id));
+            // If both nodes have dialled, they can be without a stream for a moment.
+            assert_eq!(soon("a stream", spoken).await, Some(wanted), "{i} with {j}");
         }
     }
     for round in 0..3 {

@@ -117,9 +117,14 @@ async fn a_loop_that_stands_still_is_named_until_it_moves_again() {
     ] {
         freezer.freeze(which);
         not_ready(&node, cause).await;
-        let samples = Samples::of(&node).await;
         let series = format!("not_ready{{cause=\"{}\"}}", cause.word());
-        assert!(samples.value(&series) > 0.0, "{series}");
+        // A loop that was only slow can be reported, and move once more before it freezes.
+        soon(&series, async {
+            while Samples::of(&node).await.value(&series) < 1.0 {
+                crate::common::next_poll().await;
+            }
+        })
+        .await;
         freezer.thaw(which);
         ready(&node).await;
     }

@@ -24,10 +24,12 @@ async fn a_request_that_trickles_in_ends_in_time() {
     let node = node.await;
     connected(&node, 0).await;
     let mut channel = cluster.channel(0, &cluster.person(0, "client"));
-    // A message of 200 bytes, each of which comes well in time, and no end.
-    let head = Bytes::from_static(&[0, 0, 0, 0, 200]);
-    let bytes =
-        tokio_stream::iter(std::iter::once(head).chain((0..200).map(|_| Bytes::from_static(&[8]))));
+    // Each of the 1,024 bytes comes well in time. Together they take 20 s, so the message is still
+    // incomplete when a node that has stalled looks at it.
+    let head = Bytes::from_static(&[0, 0, 0, 4, 0]);
+    let bytes = tokio_stream::iter(
+        std::iter::once(head).chain((0..1024).map(|_| Bytes::from_static(&[8]))),
+    );
     let trickle = tokio_stream::StreamExt::throttle(bytes, Duration::from_millis(20));
     let frames = tokio_stream::StreamExt::map(trickle, |bytes| {
         Ok::<_, Status>(http_body::Frame::data(bytes))

@@ -126,9 +126,16 @@ async fn an_operator_sees_its_node_and_the_others() {
     for node in &nodes {
         ballot_in(node, "tx", &[BallotState::Confirmed]).await;
     }
-    let ready = nodes[0].until_found(|found| found.is_ready());
-    soon("node1 ready", ready).await.unwrap();
-    let seen = info(&cluster, 0).await;
+    // One slow health check makes a ready node unready for a moment.
+    let ready = async || {
+        let seen = info(&cluster, 0).await;
+        if seen.ready {
+            Ok(seen)
+        } else {
+            Err(seen.causes)
+        }
+    };
+    let seen = again_while(|_| true, ready).await.unwrap();
     assert_eq!(seen.node_id, "node1");
     assert_eq!(seen.cluster_id, cluster.rules.cluster_id().0);
     let rules = seen.rules.clone().unwrap();
@@ -343,6 +350,8 @@ async fn one_bans_for_its_own_node_and_t_for_the_cluster_and_t_lift_it() {
 async fn a_message_is_acknowledged_and_shown_to_those_who_watch() {
     let mut cluster = Cluster::new(2, 2);
     let mut nodes = cluster.start_all().await;
+    // A message is lost if its stream is replaced because both nodes have dialled.
+    crate::certificates::settled(&cluster, &nodes).await;
     let mut watcher = VoteServiceClient::new(cluster.channel(1, &cluster.person(1, "client")));
     let request = WatchRequest::default();
     let mut shown = watcher.watch(request).await.unwrap().into_inner();

@@ -463,13 +463,26 @@ pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     }
 }
 
+/// Waits until the engine shows something, and the journal and the metrics have caught up with it.
+async fn until_carried_out<T: Send + 'static>(
+    node: &NodeHandle,
+    what: &str,
+    look: impl Fn(&quorate_engine::Engine) -> Option<T> + Clone + Send + 'static,
+) -> T {
+    let found = soon(what, node.until(look)).await.unwrap();
+    // The driver answers a query before it carries out the effects of the same batch. A second
+    // query is in a later batch.
+    soon(what, node.look(|_| ())).await;
+    found
+}
+
 /// Waits until a node is in service and has that many streams.
 pub async fn connected(node: &NodeHandle, peers: usize) {
     let look = move |engine: &quorate_engine::Engine| {
         (engine.is_in_service() && engine.connected().count() >= peers).then_some(())
     };
     let what = format!("{} in service with {peers} peers", node.node_id());
-    soon(&what, node.until(look)).await.unwrap();
+    until_carried_out(node, &what, look).await;
 }
 
 /// Waits until a node's own log shows a ballot in one of these states.
@@ -481,7 +494,7 @@ pub async fn ballot_in(node: &NodeHandle, tx_id: &str, states: &[BallotState]) -
             .view(&tx_id)
             .filter(|ballot| states.contains(&ballot.state()))
     };
-    soon(&what, node.until(look)).await.unwrap()
+    until_carried_out(node, &what, look).await
 }
 
 /// Waits until a node's log shows a member banned.
@@ -492,7 +505,7 @@ pub async fn banned(node: &NodeHandle, member: &NodeId) {
     );
     let look =
         move |engine: &quorate_engine::Engine| engine.state().is_banned(&member).then_some(());
-    soon(&what, node.until(look)).await.unwrap();
+    until_carried_out(node, &what, look).await;
 }
 
 pub fn number(tx_id: &str, number: u64) -> SubmitRequest {
