@@ -57,6 +57,8 @@ async fn five_minutes(ahead_ms: i64, side: &str) {
     let detail = &finding.unwrap().detail;
     assert!(detail.contains(side), "{detail}");
     assert!(detail.contains("correct this machine's clock"), "{detail}");
+    // It can read the clocks while it is still starting, and would then give that as the reason.
+    connected(&off, 0).await;
     // Its clients hear it, and where to go.
     let status = cluster.client(3).submit(number("tx", 1)).await;
     let status = refused(status, Code::Unavailable, "NODE_CLOCK_OFF");
