@@ -86,6 +86,24 @@ async fn another_cluster_of_the_same_name_is_told() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd"]
+async fn a_wrong_password_is_not_tried_again() {
+    let servers = start(EtcdOptions {
+        auth: true,
+        ..EtcdOptions::default()
+    })
+    .await;
+    let cluster = Cluster::new(5, 3);
+    let mut options = with_user(options(servers.endpoints()), &servers);
+    options.user.as_mut().expect("a user").password = "wrong".into();
+    options.patience = Duration::MAX;
+    let opened = Etcd::open(options, cluster.rules(), Arc::new(Plain));
+    let opened = tokio::time::timeout(Duration::from_secs(120), opened).await;
+    let error = opened.expect("it gives up").unwrap_err().to_string();
+    assert!(error.contains("authentication failed"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn a_token_from_before_users_changed_is_renewed() {
     let servers = start(EtcdOptions {
         auth: true,

@@ -151,8 +151,8 @@ impl Connection {
         member.ask(user, self.timeout, message, request).await
     }
 
-    /// Records a member's failure and switches to the next member.
-    fn failed(&self, member: usize, error: impl fmt::Display) -> StoreError {
+    /// Switches to the next member after a failure, and returns the failure's description.
+    fn failed(&self, member: usize, error: impl fmt::Display) -> String {
         let at = self.endpoint(member);
         // Manual: A request to a member of etcd failed. The node tries the next member.
         tracing::debug!(endpoint = at, %error, "etcd.trouble");
@@ -163,7 +163,7 @@ impl Connection {
         let _ = self
             .current
             .compare_exchange(member, next, Ordering::Relaxed, Ordering::Relaxed);
-        StoreError::Unavailable(told)
+        told
     }
 
     /// Who is asked now.
@@ -194,9 +194,13 @@ impl Connection {
         let large = is_too_large(&status) || status.code() == Code::DeadlineExceeded;
         let why = match refused {
             true => words(&status),
-            false => self.failed(member, words(&status)).to_string(),
+            false => self.failed(member, words(&status)),
         };
-        Err(Failure { large, why })
+        Err(Failure {
+            refused,
+            large,
+            why,
+        })
     }
 
     /// The first keys of a range, at most so many; fewer when those are too many to arrive.
@@ -233,6 +237,8 @@ impl Connection {
 }
 
 pub(super) struct Failure {
+    /// Every member would refuse this request too.
+    pub(super) refused: bool,
     /// A smaller answer may arrive.
     large: bool,
     why: String,

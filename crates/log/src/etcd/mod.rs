@@ -18,7 +18,7 @@ use async_trait::async_trait;
 use futures_util::future::try_join_all;
 use quorate_engine::Written;
 use quorate_protocol::wire::BoardEntry;
-use quorate_protocol::{Rules, rules};
+use quorate_protocol::{ClusterId, Rules, rules};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -37,7 +37,7 @@ mod wire {
 }
 
 use client::Client;
-use connection::Connection;
+use connection::{Connection, Failure};
 pub use connection::{Dial, Plain, User};
 use follower::Recent;
 use wire::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -103,7 +103,7 @@ impl Etcd {
     ///
     /// # Errors
     /// [`StoreError::OtherCluster`] when another cluster of the same name lies under the
-    /// prefix; [`StoreError::Unavailable`] when no member answers.
+    /// prefix; [`StoreError::Unavailable`] when no member answers, or etcd refuses this user.
     pub async fn open(
         options: Options,
         genesis: &Rules,
@@ -111,16 +111,22 @@ impl Etcd {
     ) -> Result<Self, StoreError> {
         let connection = Arc::new(Connection::new(&options, dial)?);
         let (begun, mut pause) = (Instant::now(), follower::PAUSE.0);
-        loop {
-            match check_owner(&connection, genesis, options.only_looks).await {
-                Ok(()) => break,
-                // Every member gets its chance.
-                Err(error) if error.is_passing() && begun.elapsed() < options.patience => {
+        let owner = loop {
+            match owner(&connection, genesis, options.only_looks).await {
+                // Every member gets its chance. A refusal is final, because a later timeout would
+                // hide its reason.
+                Err(failure) if !failure.refused && begun.elapsed() < options.patience => {
                     tokio::time::sleep(pause).await;
                 }
-                Err(error) => return Err(error),
+                answer => break answer?,
             }
             pause = (pause * 2).min(follower::PAUSE.1);
+        };
+        if let Some(found) = owner
+            && found.0 != genesis.digest().0
+        {
+            let expected = genesis.cluster_id();
+            return Err(StoreError::OtherCluster { found, expected });
         }
         let recent = Arc::new(Recent::default());
         let follower = tokio::spawn(follower::follow(connection.clone(), recent.clone()));
@@ -247,13 +253,12 @@ async fn last(connection: &Connection, known: u64) -> Result<(u64, u64), StoreEr
     Ok((whole, there.at))
 }
 
-/// Another cluster of the same name has rules of its own under the prefix. They are written
-/// by whoever comes first.
-async fn check_owner(
+/// Returns the cluster whose first rules are under the prefix. The first node to arrive writes them.
+async fn owner(
     connection: &Connection,
     genesis: &Rules,
     only_looks: bool,
-) -> Result<(), StoreError> {
+) -> Result<Option<ClusterId>, Failure> {
     let key = connection.full(&format!("rules/{}", genesis.epoch()));
     let range = RangeRequest {
         key: key.clone().into(),
@@ -269,13 +274,8 @@ async fn check_owner(
         connection.run(first, Client::txn).await?;
         answer = connection.run(range, Client::range).await?;
     }
-    match answer.kvs.first().map(|kv| rules::digest_of(&kv.value)) {
-        Some(found) if found != genesis.digest() => Err(StoreError::OtherCluster {
-            found: quorate_protocol::ClusterId(found.0),
-            expected: genesis.cluster_id(),
-        }),
-        _ => Ok(()),
-    }
+    let stored = answer.kvs.first();
+    Ok(stored.map(|kv| ClusterId(rules::digest_of(&kv.value).0)))
 }
 
 /// That a key was never created (equal to 0), or is there (greater).

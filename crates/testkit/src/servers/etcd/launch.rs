@@ -67,6 +67,8 @@ impl Etcd {
         };
         add("name", format!("m{member}"));
         add("data-dir", "data".into());
+        // At the default cost, a login on a busy machine can outlast a node's request timeout.
+        add("bcrypt-cost", "4".into());
         add(
             "listen-client-urls",
             format!("{client},{}", peer(ports.gateway)),
