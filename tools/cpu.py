@@ -9,14 +9,10 @@ TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 NICE = 10
 
 
-def _of_stat(stat: Path) -> float:
-    fields = stat.read_text().rpartition(") ")[2].split()
-    return sum(map(int, fields[11:13])) / TICKS_PER_SECOND
-
-
 def of_process(pid: int) -> float:
     """The CPU seconds that one process has used so far."""
-    return _of_stat(Path(f"/proc/{pid}/stat"))
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
+    return sum(map(int, fields[11:13])) / TICKS_PER_SECOND
 
 
 def of_threads(pid: int) -> dict[int, float]:
@@ -24,7 +20,8 @@ def of_threads(pid: int) -> dict[int, float]:
     found = {}
     for thread in Path(f"/proc/{pid}/task").iterdir():
         with contextlib.suppress(OSError):
-            found[int(thread.name)] = _of_stat(thread / "stat")
+            # This file counts nanoseconds. The ticks in `stat` are too coarse for short intervals.
+            found[int(thread.name)] = int((thread / "schedstat").read_text().split()[0]) / 1e9
     return found
 
 

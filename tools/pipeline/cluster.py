@@ -147,15 +147,22 @@ class Cluster:
     def of_each_node(self, metric: str) -> list[float]:
         return [self.metrics(node)[metric] for node in self.nodes]
 
-    def load(self, what: str, seconds: float, *flags: object) -> dict[str, Any]:
+    def load(
+        self, what: str, seconds: float, *flags: object, meanwhile: Callable[[], None] = lambda: None
+    ) -> dict[str, Any]:
         """Returns the report of `quorate benchmark`, which may take `seconds` to start its ballots."""
         say(f"  Running {what}: quorate benchmark {' '.join(map(str, flags))}")
         command = [str(word) for word in (self.binary, "--json", "benchmark", "--timeout", TIMEOUT_SECONDS, *flags)]
         report = self.state / "client.json"
         with report.open("w") as out, (self.state / "client.log").open("w") as log:
             client = subprocess.Popen(command, env=self._env | self.clock.env, stdout=out, stderr=log)
+
+        def has_ended() -> bool:
+            meanwhile()
+            return client.poll() is not None
+
         try:
-            self.wait(what, seconds + TIMEOUT_SECONDS + 30, lambda: client.poll() is not None)
+            self.wait(what, seconds + TIMEOUT_SECONDS + 30, has_ended)
         finally:
             client.kill()
             client.wait()

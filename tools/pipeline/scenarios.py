@@ -59,17 +59,26 @@ class CpuMeter:
         self._state = cluster.state
         self._pids = {node.name: cluster.processes[node.name].pid for node in cluster.nodes}
         self._threads = {name: cpu.of_threads(pid) for name, pid in self._pids.items()}
+        self._busiest = dict.fromkeys(self._pids, 0.0)
         self._parts = cpu.seconds(cluster.state)
         self._began = time.monotonic()
 
-    def _busiest_thread(self, name: str) -> float:
-        before = self._threads[name]
-        return max(used - before.get(thread, 0) for thread, used in cpu.of_threads(self._pids[name]).items())
+    def sample(self) -> None:
+        """Adds the time of each node's thread that was busiest since the last sample.
+
+        A node's main loop moves to another thread after each long step, so the total of any single
+        thread would understate the work that cannot run in parallel.
+        """
+        for name, pid in self._pids.items():
+            before = self._threads[name]
+            self._threads[name] = cpu.of_threads(pid)
+            grown = (used - before.get(thread, 0) for thread, used in self._threads[name].items())
+            self._busiest[name] += max(grown, default=0)
 
     def figures(self, ballots: int) -> Iterator[Figure]:
         parts = cpu.ms_per_ballot(self._state, self._parts, ballots)
         cores = sum(parts.values()) * ballots / 1000 / (time.monotonic() - self._began)
-        busiest = {name: self._busiest_thread(name) * 1000 / ballots for name in self._pids}
+        busiest = {name: seconds * 1000 / ballots for name, seconds in self._busiest.items()}
         yield Figure("thread_cpu_ms", "real CPU ms for a ballot: a node's busiest thread", max(busiest.values()))
         for name, ms in busiest.items():
             yield Figure(f"thread_cpu_ms.{name}", f"  {name}", ms)
@@ -89,7 +98,8 @@ def distant(cluster: Cluster, settings: Settings) -> Iterator[Figure]:
     first_view = view(cluster)
     sent = traffic.sent(cluster.nodes)
     meter = CpuMeter(cluster)
-    told = cluster.load("the load", settings.seconds, "--rate", settings.rate, "--seconds", settings.seconds)
+    flags = ("--rate", settings.rate, "--seconds", settings.seconds)
+    told = cluster.load("the load", settings.seconds, *flags, meanwhile=meter.sample)
     used = list(meter.figures(told["ballots"]))
     sent_kb = traffic.sent_since(cluster.nodes, sent) / told["ballots"] / 1000
     # The client's own rate includes the wait for the last ballots, so it is below the offered rate
