@@ -47,7 +47,7 @@ const DOMAIN: &str = "quorate.dev";
 
 /// When a client that is at its quota may ask again: a ballot starts as soon as another
 /// trustee votes.
-const QUOTA_RETRY: Duration = Duration::from_secs(1);
+pub(crate) const QUOTA_RETRY: Duration = Duration::from_secs(1);
 
 /// Why a call was refused.
 #[derive(Debug)]
@@ -252,7 +252,8 @@ impl From<ApiError> for Status {
                 ))
             }
             E::DeadlineExceeded => Row::new(Code::DeadlineExceeded, "DEADLINE_EXCEEDED").status(
-                "the deadline passed: if this was a vote, it may be recorded; repeating it is safe",
+                "the call timed out, and repeating it is safe. If it was a vote, the node may still \
+                 cast it, so do not pay in another way",
             ),
             E::Unavailable { reason, why, retry } => {
                 Row::new(Code::Unavailable, reason).retry(retry).status(why)

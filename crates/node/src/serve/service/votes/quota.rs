@@ -8,7 +8,7 @@
 //! The quota counts only the votes that this node has accepted since it started. The limit
 //! of the replicated log also holds across restarts.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ use quorate_protocol::wire::BoardEntry;
 use quorate_tls::Identity;
 
 use crate::serve::service::Api;
-use crate::shared::status::ApiError;
+use crate::shared::status::{ApiError, QUOTA_RETRY};
 
 /// How long a vote may still reach the log after its call ended without an answer. The vote
 /// counts against the quota for this time.
@@ -46,9 +46,14 @@ enum Standing {
     Unanswered(Instant),
 }
 
-/// A client is at its limit.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Full;
+/// Why a client is at its limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Full {
+    /// All of its ballots wait for other trustees.
+    Unstarted,
+    /// Some of its votes still wait for this node, so a retry may soon find room.
+    Queued,
+}
 
 /// A ballot that is counted for as long as its call lasts, and then as its end says.
 #[must_use]
@@ -84,7 +89,12 @@ impl Quota {
             open.retain(|_, vote| !matches!(vote, Standing::Unanswered(until) if *until <= now));
         }
         if open.len() >= self.most {
-            return Err(Full);
+            let are_recorded = open.values().all(|vote| matches!(vote, Standing::Recorded));
+            return Err(if are_recorded {
+                Full::Unstarted
+            } else {
+                Full::Queued
+            });
         }
         open.insert(tx_id.clone(), Standing::Called);
         Ok(Some(Entered {
@@ -97,7 +107,9 @@ impl Quota {
     /// Processes applied entries: ballots that have started or ended no longer count.
     pub(crate) fn believed(&self, engine: &Engine, entries: &[BoardEntry]) {
         let events = entries.iter().flat_map(|entry| &entry.events);
-        for tx_id in events.filter_map(|event| TxId::new(&event.tx_id).ok()) {
+        // Each vote is an event, but its ballot needs only one look.
+        let tx_ids: HashSet<&str> = events.map(|event| event.tx_id.as_str()).collect();
+        for tx_id in tx_ids.into_iter().filter_map(|tx_id| TxId::new(tx_id).ok()) {
             self.told(&tx_id, counts(engine, &tx_id));
         }
     }
@@ -154,21 +166,32 @@ impl Api {
     ) -> Result<Option<Entered>, ApiError> {
         match self.quota.enter(client, tx_id) {
             Ok(entered) => Ok(entered),
-            Err(Full) => {
+            Err(full) => {
                 let wanted = tx_id.clone();
                 match self
                     .look(move |engine| would_count(engine, &wanted))
                     .await?
                 {
                     false => Ok(None),
-                    true => Err(self.over_quota(client)),
+                    true => Err(self.over_quota(client, full)),
                 }
             }
         }
     }
 
-    fn over_quota(&self, client: &Identity) -> ApiError {
+    fn over_quota(&self, client: &Identity, full: Full) -> ApiError {
         self.meter.rate_limited.of(["unstarted"]).inc();
+        if full == Full::Queued {
+            return ApiError::Unavailable {
+                reason: "OVERLOADED",
+                why: format!(
+                    "{client} already has {} votes that wait for this node or for other trustees. \
+                     The node has not kept this vote, so repeat it",
+                    self.quota.most()
+                ),
+                retry: QUOTA_RETRY,
+            };
+        }
         ApiError::ClientQuota {
             caller: client.to_string(),
             most: self.quota.most(),
@@ -219,10 +242,10 @@ mod tests {
             entered.expect("it is new").recorded();
         }
         assert!(quota.enter(&alice, &tx("b")).unwrap().is_none());
-        assert_eq!(quota.enter(&alice, &tx("c")).err(), Some(Full));
+        assert_eq!(quota.enter(&alice, &tx("c")).err(), Some(Full::Unstarted));
         assert!(quota.enter(&bob, &tx("c")).unwrap().is_some());
         quota.told(&tx("a"), true);
-        assert_eq!(quota.enter(&alice, &tx("c")).err(), Some(Full));
+        assert_eq!(quota.enter(&alice, &tx("c")).err(), Some(Full::Unstarted));
         // At once, however many calls come together.
         quota.told(&tx("a"), false);
         quota.told(&tx("b"), false);
@@ -237,10 +260,10 @@ mod tests {
         let called = quota.enter(&alice, &tx("called")).unwrap();
         drop(quota.enter(&alice, &tx("unanswered")).unwrap());
         let refused = quota.enter(&alice, &tx("refused")).unwrap();
-        assert_eq!(quota.enter(&alice, &tx("d")).err(), Some(Full));
+        assert_eq!(quota.enter(&alice, &tx("d")).err(), Some(Full::Queued));
         refused.expect("it is new").opened_none();
         let last = quota.enter(&alice, &tx("d")).unwrap().expect("it is new");
-        assert_eq!(quota.enter(&alice, &tx("e")).err(), Some(Full));
+        assert_eq!(quota.enter(&alice, &tx("e")).err(), Some(Full::Queued));
         // The ballot started before its vote was answered.
         quota.told(&tx("d"), false);
         last.recorded();
