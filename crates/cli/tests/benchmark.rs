@@ -11,7 +11,7 @@ fn ballots_are_confirmed_and_counted() {
     let _dev = Dev::start(&home, &["--nodes", "3", "--threshold", "2"]);
     let closed = ["benchmark", "--ballots", "20", "--in-flight", "8", "--json"];
     let run = home.run(&closed).expect(0);
-    assert!(!run.stderr.contains("single calls"), "{}", run.stderr);
+    assert!(!run.stderr.contains("its own call"), "{}", run.stderr);
     let told = run.json();
     assert_eq!(
         [&told["ballots"], &told["failed"], &told["nodes"]],
@@ -78,7 +78,7 @@ fn a_rate_that_the_cluster_cannot_hold_is_reported() {
         "--rate=1000000",
         "--in-flight=1100",
     ]);
-    assert!(!told.stderr.contains("single calls"), "{}", told.stderr);
+    assert!(!told.stderr.contains("its own call"), "{}", told.stderr);
     let warning = "of the 1000000 ballots that were due have started";
     assert!(told.stderr.contains(warning), "{}", told.stderr);
 }

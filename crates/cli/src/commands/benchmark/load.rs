@@ -277,7 +277,8 @@ fn report(
         _ => Err(
             Failure::failed(format!("{failed} of the ballots failed")).hint(
                 "a ballot counts as failed if any node did not report success, even if it is \
-                 CONFIRMED. Check the nodes with `quorate doctor`, or reduce the load",
+                 CONFIRMED. Check the nodes with `quorate doctor`. If they were only overloaded, \
+                 lower --in-flight or raise --timeout",
             ),
         ),
     }

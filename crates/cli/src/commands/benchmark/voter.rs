@@ -74,10 +74,11 @@ impl Voter {
         let out = self.out;
         tokio::spawn(async move {
             if let Err(status) = carry(&client, queue).await {
-                let why = status.code();
+                let why = status.message();
                 out.note(format!(
-                    "warning: the stream to {node_id} failed ({why:?}), so it gets single calls. If \
-                     that node is down, every further ballot fails and marks its trustee as silent"
+                    "warning: the stream to {node_id} failed ({why}), so each vote now needs its own \
+                     call. If that node is down, every further ballot fails and marks its trustee \
+                     as silent"
                 ));
             }
         });
