@@ -71,11 +71,15 @@ fn wrong_or_unverified_decimals_hold_only_their_token() {
         "status early",
         "doctor",
         "policy explain",
+        &check,
     ] {
         has(&stage.says(command), &[wrong]);
     }
-    // This command leaves the warning out if the chain takes more than 3 s to answer.
-    stage.until_says(&check, wrong);
+    *flaw.lock().expect("a lock") = "no-decimals";
+    for command in ["addresses", &check] {
+        has(&stage.says(command), &[wrong]);
+    }
+    *flaw.lock().expect("a lock") = "";
     let explained = stage.says("policy explain --pay acme --amount 1ODD");
     has(&explained, &["the policy cannot be applied"]);
 
@@ -90,6 +94,9 @@ fn wrong_or_unverified_decimals_hold_only_their_token() {
     *flaw.lock().expect("a lock") = "no-decimals";
     restart(stage);
     until_ready_says(stage, "the decimals of ODD are not verified yet");
+    for command in ["addresses", &check] {
+        has(&stage.says(command), &["decimals of ODD were not compared"]);
+    }
     // On a busy machine, the command can time out before the node has refused it.
     stage.until_says("approve huge -y --timeout 3", "not verified yet");
     only_ether_is_paid(stage, "second");

@@ -99,14 +99,10 @@ fn a_held_approval_is_named_and_goes_on_when_the_book_is_corrected(it: &Stage) {
         &["really pay 3 ODD, and not 0.003 ODD"],
     );
     let wrong = "ODD has 6 decimals on the chain, but 9";
-    has(&it.says("doctor"), &[wrong]);
-    // These leave the warning out if the chain takes more than 3 s to answer.
-    for command in ["addresses", "export"] {
-        it.until_says(command, wrong);
+    for command in ["addresses", "doctor", "export"] {
+        has(&it.says(command), &[wrong]);
     }
-    until("the warning on the page of balances", || {
-        it.ui.page("/balances").contains(wrong).then_some(())
-    });
+    has(&it.ui.page("/balances"), &[wrong]);
     it.edit("address-book.toml", WRONG, RIGHT);
     it.until("misread", |it| it.own_answer() == RequestAct::Approve);
     until("the warning to end", || {

@@ -105,14 +105,26 @@ impl Examined {
 }
 
 impl Assessor {
-    /// Names the book's tokens that have other decimals on the chain, if the chain answers. Each
-    /// sentence ends with the reason, by which the commands of older releases select it.
+    /// Names the book's tokens that have other decimals on the chain, or about which the chain has
+    /// never answered. A contradiction ends with its reason, by which the commands of older releases
+    /// select it.
     pub(crate) async fn check_decimals(&self, book: &Book) -> Vec<Warning> {
         let until = Instant::now() + INSPECTING_BOOK;
         let all = stream::iter(book.tokens()).map(|token| async move {
             let answer = timeout_at(until, self.payments.chain().decimals(&token.address)).await;
-            let Ok(Ok(Decimals::Stated(real))) = answer else {
-                return None;
+            if let Ok(Ok(decimals)) = answer {
+                self.payments.decimals.note(&token.address, decimals);
+            }
+            let real = match self.payments.decimals.of(&token.address) {
+                Some(Decimals::Stated(real)) => real,
+                Some(Decimals::Unstated | Decimals::NoToken) => return None,
+                None => {
+                    return Some(Finding::PartlySimulated.warning(format!(
+                        "the decimals of {} were not compared with the chain, because no endpoint \
+                         has answered",
+                        token.symbol
+                    )));
+                }
             };
             let finding = Finding::WrongDecimals;
             let why = format!("{} ({finding})", token.contradiction(real));

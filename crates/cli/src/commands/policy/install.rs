@@ -206,16 +206,16 @@ async fn wrong_decimals(remote: &RemoteArgs, loaded: &Loaded) -> Option<Vec<Stri
     if BTreeMap::from_iter(tokens.map(|asset| (asset.token, asset.decimals))) != loaded.decimals() {
         return None;
     }
-    let wrong = book
-        .findings
-        .into_iter()
-        .filter(|finding| finding.reason == Finding::WrongDecimals);
     let consequence = "The policy permits nothing in that token until you correct the book";
-    Some(
-        wrong
-            .map(|finding| format!("{}. {consequence}", finding.message))
-            .collect(),
-    )
+    let mut warnings = Vec::new();
+    for finding in book.findings {
+        if finding.reason == Finding::WrongDecimals {
+            warnings.push(format!("{}. {consequence}", finding.message));
+        } else if finding.reason == Finding::PartlySimulated {
+            warnings.push(finding.message);
+        }
+    }
+    Some(warnings)
 }
 
 /// Adds the warnings about decimals, if the node of the current context can tell.

@@ -5,6 +5,7 @@
 //! waits ([`waits`] and [`attempts`]).
 
 pub(crate) mod attempts;
+pub(crate) mod decimals;
 pub(crate) mod funds;
 mod transactions;
 pub(crate) mod trouble;
@@ -22,6 +23,7 @@ use crate::monitoring::health::{Cause, Finding};
 use crate::monitoring::metrics::Meter;
 use crate::shared::clock::Clock;
 use attempts::{Delay, Delays, STUCK};
+use decimals::KnownDecimals;
 use waits::{Passed, Waits};
 
 /// A failed approval is forgotten after this time without another request. The engine asks
@@ -42,6 +44,7 @@ pub(crate) struct Payments {
     has_attempts: bool,
     explorer_url: Option<String>,
     seen: Mutex<Seen>,
+    pub(crate) decimals: KnownDecimals,
 }
 
 struct Seen {
@@ -96,6 +99,7 @@ impl Payments {
             has_attempts: rules.settlement().attempts().is_some(),
             explorer_url,
             seen: Mutex::new(seen),
+            decimals: KnownDecimals::default(),
         }
     }
 

@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::monitoring::payments::Payments;
+use crate::monitoring::payments::decimals::updated;
 use crate::payments::book::ListedToken;
 use crate::payments::{AT_ONCE, answer_within};
 
@@ -56,12 +57,9 @@ impl Reading {
         self.is_asked = false;
         self.ended = Some(Instant::now());
         self.questions = self.questions.saturating_add(1);
-        match (answer, self.decimals) {
-            (Err(why), _) => self.error = Some(why),
-            (Ok(new @ Decimals::Stated(_)), _) | (Ok(new), None | Some(Decimals::NoToken)) => {
-                self.decimals = Some(new);
-            }
-            (Ok(_), _) => {}
+        match answer {
+            Ok(answer) => self.decimals = Some(updated(self.decimals, answer)),
+            Err(why) => self.error = Some(why),
         }
     }
 
@@ -163,6 +161,9 @@ impl Verifier {
     }
 
     fn note(&mut self, answer: Answer) {
+        if let Ok(decimals) = answer.decimals {
+            self.payments.decimals.note(&answer.token, decimals);
+        }
         let reading = self.readings.entry(answer.token).or_default();
         reading.note(answer.decimals);
     }
