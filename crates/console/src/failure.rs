@@ -170,8 +170,8 @@ impl Failure {
     /// The failure for a deadline that passed locally before the node reported it. It looks the
     /// same as the node's own report.
     pub fn deadline() -> Self {
-        let message = "the request timed out. If it was a vote, the vote may have been recorded, \
-             and it is safe to repeat it";
+        let message = "the request timed out, and repeating it is safe. If it was a vote, the node \
+             may have cast it or may still cast it, so do not pay in another way";
         let mut failure = Self::new(Exit::Deadline, message);
         failure.0.code = Some(Code::DeadlineExceeded);
         failure.0.reason = Some("DEADLINE_EXCEEDED".into());
@@ -465,6 +465,7 @@ mod tests {
         assert_eq!(failure.code(), Some(Code::DeadlineExceeded));
         assert_eq!(failure.reason(), Some("DEADLINE_EXCEEDED"));
         assert!(failure.advice().unwrap().contains("--timeout"));
+        assert!(failure.to_string().contains("do not pay in another way"));
     }
 
     #[test]
