@@ -6,7 +6,7 @@ use prost::Message;
 use quorate_protocol::wire::{BallotState, BanProof, SignedStatement};
 use quorate_protocol::words::{accusation_of, violation_of};
 use quorate_protocol::{Choice, NodeId, PeerId, TxId, Value};
-use rusqlite::Error::FromSqlConversionFailure;
+use rusqlite::Error::{FromSqlConversionFailure, InvalidColumnName};
 use rusqlite::types::{FromSql, Type};
 use serde::de::DeserializeOwned;
 use tokio_postgres::types::FromSqlOwned;
@@ -27,8 +27,29 @@ pub(crate) type Read<T> = fn(&Row<'_>) -> Result<T>;
 
 /// A row of a query's result.
 pub(crate) enum Row<'a> {
-    Sqlite(&'a rusqlite::Row<'a>),
+    Sqlite(SqliteRow<'a>),
     Postgres(&'a tokio_postgres::Row),
+}
+
+/// A row with the names of its columns. Without them, rusqlite would ask SQLite for each name again
+/// whenever a column is read.
+pub(crate) struct SqliteRow<'a> {
+    row: &'a rusqlite::Row<'a>,
+    names: Vec<&'a str>,
+}
+
+impl SqliteRow<'_> {
+    fn index(&self, column: &str) -> rusqlite::Result<usize> {
+        let index = self
+            .names
+            .iter()
+            .position(|name| name.eq_ignore_ascii_case(column));
+        index.ok_or_else(|| InvalidColumnName(column.to_owned()))
+    }
+
+    fn get<T: FromSql>(&self, column: &str) -> rusqlite::Result<T> {
+        self.row.get(self.index(column)?)
+    }
 }
 
 fn from_postgres<T: FromSqlOwned>(row: &tokio_postgres::Row, column: &str) -> Result<T> {
@@ -36,7 +57,12 @@ fn from_postgres<T: FromSqlOwned>(row: &tokio_postgres::Row, column: &str) -> Re
         .map_err(|error| AuditError::Corrupt(format!("column {column}: {}", causes(&error))))
 }
 
-impl Row<'_> {
+impl<'a> Row<'a> {
+    pub(crate) fn of_sqlite(row: &'a rusqlite::Row<'a>) -> Self {
+        let names = row.as_ref().column_names().collect();
+        Self::Sqlite(SqliteRow { row, names })
+    }
+
     pub(crate) fn get<T: FromSql + FromSqlOwned>(&self, column: &str) -> Result<T> {
         match self {
             Self::Sqlite(row) => row.get(column).map_err(of_sqlite),
@@ -48,8 +74,7 @@ impl Row<'_> {
     fn invalid(&self, column: &str, why: impl Into<Box<dyn Error + Send + Sync>>) -> AuditError {
         match self {
             Self::Sqlite(row) => {
-                let statement: &rusqlite::Statement<'_> = row.as_ref();
-                let index = statement.column_index(column).unwrap_or_default();
+                let index = row.index(column).unwrap_or_default();
                 of_sqlite(FromSqlConversionFailure(index, Type::Text, why.into()))
             }
             Self::Postgres(_) => AuditError::Corrupt(format!("column {column}: {}", why.into())),

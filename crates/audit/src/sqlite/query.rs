@@ -19,6 +19,8 @@ pub(super) fn page(connection: &Connection, needs: &Needs<'_>) -> Result<Page, A
         page.members.load(row.peer_id, row);
     }
     let all = |table: &str| format!("SELECT * FROM {table} WHERE tx_id = ?1");
+    let votes = all("vote_history");
+    let decisions = all("decisions");
     let live = all("blockchain_submissions");
     let archive = all("blockchain_submissions_archive");
     let known = format!(
@@ -26,7 +28,7 @@ pub(super) fn page(connection: &Connection, needs: &Needs<'_>) -> Result<Page, A
         is_lost(VIOLATIONS)
     );
     for tx in needs.votes.iter().map(|tx_id| [tx_id]) {
-        for vote in rows(connection, &all("vote_history"), tx, read::vote)? {
+        for vote in rows(connection, &votes, tx, read::vote)? {
             page.load_vote(vote);
         }
         for row in rows(connection, &known, tx, read::violation)? {
@@ -34,7 +36,7 @@ pub(super) fn page(connection: &Connection, needs: &Needs<'_>) -> Result<Page, A
         }
     }
     for tx_id in &needs.decisions {
-        for row in rows(connection, &all("decisions"), [tx_id], read::decision)? {
+        for row in rows(connection, &decisions, [tx_id], read::decision)? {
             page.decisions.load(row.tx_id.clone(), row);
         }
     }
@@ -90,7 +92,9 @@ pub(super) fn rows<T>(
     params: impl Params,
     read: Read<T>,
 ) -> Result<Vec<T>, AuditError> {
-    let decoded = many(connection, sql, params, |row| Ok(read(&Row::Sqlite(row))))?;
+    let decoded = many(connection, sql, params, |row| {
+        Ok(read(&Row::of_sqlite(row)))
+    })?;
     decoded.into_iter().collect()
 }
 

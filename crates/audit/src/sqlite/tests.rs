@@ -334,7 +334,7 @@ proptest! {
         let (number, data) = writes::split(Some(&value));
         let back = connection
             .query_row("SELECT ?1 AS value, ?2 AS data", params![number, data], |row| {
-                Ok(crate::sql::read::Row::Sqlite(row).value().unwrap())
+                Ok(crate::sql::read::Row::of_sqlite(row).value().unwrap())
             })
             .unwrap();
         prop_assert_eq!(back, Some(value));
