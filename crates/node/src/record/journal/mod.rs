@@ -372,6 +372,13 @@ impl Journal {
         Ok(())
     }
 
+    /// Looks several transactions up under one read lock, because taking it costs system calls.
+    pub(crate) fn lookup_all(&self, tx_ids: &[&TxId]) -> Result<Vec<JournalEntry>, JournalError> {
+        let begin = || self.connection.unchecked_transaction();
+        let _reading = (tx_ids.len() > 1).then(begin).transpose()?;
+        tx_ids.iter().map(|tx_id| self.lookup(tx_id)).collect()
+    }
+
     /// What is kept about one transaction.
     ///
     /// # Errors

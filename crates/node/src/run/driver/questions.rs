@@ -62,10 +62,14 @@ impl Driver {
             // One slow answer of an endpoint or a signer must not delay the others.
             false => others.into_iter().for_each(|ask| self.ask_chain(vec![ask])),
         }
-        for (ticket, tx_id, span) in journal {
-            // Reading three rows by key takes less time than waking another thread.
-            let entry = self.journal.lock().lookup(&tx_id);
-            let entry = entry.map_err(|error| Stopped::Failed(error.to_string()))?;
+        if journal.is_empty() {
+            return Ok(());
+        }
+        // Reading a few rows by key takes less time than waking another thread.
+        let tx_ids = Vec::from_iter(journal.iter().map(|(_, tx_id, _)| tx_id));
+        let entries = self.journal.lock().lookup_all(&tx_ids);
+        let entries = entries.map_err(|error| Stopped::Failed(error.to_string()))?;
+        for ((ticket, _, span), entry) in journal.into_iter().zip(entries) {
             self.own.push_back((Event::Found { ticket, entry }, span));
         }
         Ok(())
