@@ -127,6 +127,16 @@ impl Events {
         self.found.lock().events.get(hash).copied()
     }
 
+    /// The Safe's hashes of the transactions whose events were found in these blocks.
+    pub(super) fn hashes_in(&self, blocks: &RangeInclusive<u64>) -> Vec<Word> {
+        let found = self.found.lock();
+        let inside = found
+            .events
+            .iter()
+            .filter(|(_, event)| blocks.contains(&event.block));
+        inside.map(|(hash, _)| *hash).collect()
+    }
+
     /// Reads these final blocks, oldest first, until `wanted` returns something.
     pub(super) async fn search<T>(
         &self,

@@ -7,10 +7,12 @@
 //! | another payment for the same thing, and its block | REVERTED, without a hash |
 //! | nothing, and the account has an `ExecutionFailure` with our hash | REVERTED |
 //! | nothing, and it has an `ExecutionSuccess` with the hash of the cancellation | CANCELLED |
-//! | nothing, and it has neither event: an unexpected transaction took the nonce | NONCE_TAKEN |
+//! | nothing, and [`taken`] verifies that an unexpected transaction took the nonce | NONCE_TAKEN |
 //!
 //! On Arbitrum the marker holds a block number of Ethereum. There the block is that of the
 //! event which used the reservation's nonce.
+
+mod taken;
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -82,6 +84,13 @@ pub(super) struct Question {
     pub(super) likely: BlockBounds,
 }
 
+impl Question {
+    /// No block with an earlier timestamp can have a transaction of this ballot.
+    fn opened_seconds(&self) -> Option<u64> {
+        Some((self.hint.opened_ms? / 1_000).saturating_sub(SKEW))
+    }
+}
+
 type Answer = Option<Result<Sighting, RpcError>>;
 
 /// The outcomes that are known or being read. Each is read by a task of its own, because a
@@ -96,6 +105,8 @@ struct KnownOutcome {
     answer: watch::Receiver<Answer>,
     /// The final block at which it was read.
     at: u64,
+    /// It was read for a ballot that had ended, for which a taken nonce is not verified.
+    had_ended: bool,
     asked: Instant,
     /// How often it was read again because an event was missing.
     again: u8,
@@ -191,13 +202,16 @@ impl Outcomes {
         let mut all = self.known.lock();
         let mut again = 0;
         let mut pause = FIRST_PAUSE;
-        if let Some(known) = all.get_mut(&hash) {
+        let has_ended = question.hint.concluded.is_some();
+        if let Some(known) = all.get_mut(&hash)
+            && (has_ended || !known.had_ended)
+        {
             known.asked = now;
             // The task drops its sender when it has also searched for the transaction's hash.
             let is_done = known.answer.has_changed().is_err();
             again = match &*known.answer.borrow() {
                 Some(Err(_)) if now >= known.began + known.pause => {
-                    let longest = if question.hint.concluded.is_some() {
+                    let longest = if has_ended {
                         LONGEST_ENDED_PAUSE
                     } else {
                         LONGEST_OPEN_PAUSE
@@ -225,6 +239,7 @@ impl Outcomes {
         let known = KnownOutcome {
             answer: answer.clone(),
             at,
+            had_ended: has_ended,
             asked: now,
             again,
             began: now,
@@ -405,6 +420,10 @@ impl Reader {
             self.events.forget(0..=question.last.number).await;
             return Err(RpcError::Unavailable(why));
         }
+        // For a ballot that has ended, it only matters that the state has no marker.
+        if question.hint.concluded.is_none() {
+            self.verify_taken(question).await?;
+        }
         Ok(Sighting::Final {
             outcome: ChainOutcome::NonceTaken,
             tx_hash: Vec::new(),
@@ -453,8 +472,7 @@ impl Reader {
         forgets: bool,
     ) -> Result<Option<NonceUse>, RpcError> {
         let Question { hint, last, .. } = question;
-        let cancellation = self.safe.cancellation(question.reservation.nonce);
-        let hashes = [payment, self.safe.hash(&cancellation)];
+        let hashes = self.own_hashes(question);
         let found = || {
             let known = |used_by: Word| {
                 let event = self.events.known(&used_by)?;
@@ -467,7 +485,8 @@ impl Reader {
             hashes.into_iter().filter_map(known).find(counts)
         };
         let observed = hint.concluded.and_then(Conclusion::block);
-        let likely = question.likely.first.zip(question.likely.last);
+        let likely = question.likely.before.zip(question.likely.after);
+        let likely = likely.map(|(before, after)| (before.number + 1, after.number));
         let likely = likely.filter(|(from, to)| to.saturating_sub(*from) < RANGES[0]);
         for (from, to) in observed
             .map(|block| (block, block))
@@ -485,17 +504,27 @@ impl Reader {
         if hint.concluded.is_some() && !is_paid {
             return Ok(None);
         }
-        let mut from = question.certain.first.unwrap_or(0);
-        let to = question.certain.last.unwrap_or(last.number);
+        let blocks = self.possible_blocks(question).await?;
+        self.search(blocks, forgets, found).await
+    }
+
+    /// The Safe's hashes of the payment and of its cancellation.
+    fn own_hashes(&self, question: &Question) -> [Word; 2] {
+        let cancellation = self.safe.cancellation(question.reservation.nonce);
+        [question.hash, self.safe.hash(&cancellation)]
+    }
+
+    /// The final blocks that can have the payment or its cancellation.
+    async fn possible_blocks(&self, question: &Question) -> Result<RangeInclusive<u64>, RpcError> {
+        let Question { certain, last, .. } = question;
+        let mut from = certain.before.map_or(0, |before| before.number + 1);
+        let to = certain.after.unwrap_or(*last).number;
         if to.saturating_sub(from) >= RANGES[2] {
-            // No transaction is signed before its ballot opens, so older blocks need no search.
-            let since = match hint.opened_ms {
-                None => last.timestamp.saturating_sub(SEARCHED),
-                Some(opened_ms) => (opened_ms / 1_000).saturating_sub(SKEW),
-            };
+            let since = question.opened_seconds();
+            let since = since.unwrap_or(last.timestamp.saturating_sub(SEARCHED));
             from = self.first_since(since, from..=to).await?;
         }
-        self.search(from..=to, forgets, found).await
+        Ok(from..=to)
     }
 
     async fn search<T>(

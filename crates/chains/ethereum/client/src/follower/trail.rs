@@ -43,11 +43,13 @@ impl Reading {
     }
 }
 
-/// The blocks in which a nonce can have been used. An end is `None` if no reading bounds it.
+/// The readings between which a nonce was used, as far as there are any.
 #[derive(Clone, Copy)]
 pub(crate) struct BlockBounds {
-    pub(crate) first: Option<u64>,
-    pub(crate) last: Option<u64>,
+    /// The last reading at which the nonce was unused.
+    pub(crate) before: Option<Reading>,
+    /// The first reading at which it was used.
+    pub(crate) after: Option<Reading>,
 }
 
 /// The first and the last reading of each nonce, oldest first.
@@ -85,14 +87,14 @@ impl Trail {
         self.0.retain(|old| old != reading);
     }
 
-    /// The first and the last block in which a nonce can have been used, as far as known.
+    /// The readings that are closest to the use of a nonce.
     pub(crate) fn around(&self, nonce: u64) -> BlockBounds {
         let used = self.0.partition_point(|old| old.nonce <= nonce);
         let before = used.checked_sub(1).and_then(|at| self.0.get(at));
         let after = self.0.get(used);
         BlockBounds {
-            first: before.map(|old| old.number + 1),
-            last: after.map(|old| old.number),
+            before: before.copied(),
+            after: after.copied(),
         }
     }
 }

@@ -332,6 +332,25 @@ async fn nothing_is_approved_while_the_account_is_not_as_it_must_be() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs anvil"]
+async fn a_rejection_by_the_owners_is_not_lost_behind_lagging_logs() {
+    let chained = Chained::start();
+    chained.make_account();
+    let lagging = Misbehaving::before(&chained.anvil);
+    lagging.set(|behaviour| behaviour.hides_logs = true);
+    let ethereum = chained.open(&[lagging.endpoint()]).await;
+    chained.settle(&ethereum).await;
+    let rejected = chained.reservation("rejected", 0, 7);
+    chained.carry_out(&chained.safe().cancellation(0));
+    chained.settle(&ethereum).await;
+    let why = look(&ethereum, &rejected).await.unwrap_err();
+    assert!(why.contains("they lag or are incomplete"), "{why}");
+    lagging.set(|behaviour| behaviour.hides_logs = false);
+    let (outcome, _) = super::rig::outcome(&ethereum, &rejected, || {}).await;
+    assert_eq!(outcome, ChainOutcome::Cancelled);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs anvil"]
 async fn one_endpoint_that_misbehaves_keeps_nothing_from_being_observed() {
     let chained = Chained::start();
     chained.make_account();

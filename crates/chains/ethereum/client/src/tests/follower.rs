@@ -24,13 +24,13 @@ pub(super) const EAGER: Requests = Requests {
     idle_per_day: u64::MAX,
 };
 
-struct ScriptedChain {
+pub(super) struct ScriptedChain {
     cluster: Cluster,
     dir: TempDir,
 }
 
 impl ScriptedChain {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             cluster: Cluster::with(5, 3, RulesOptions::default().ethereum()),
             dir: tempfile::tempdir().unwrap(),
@@ -53,15 +53,15 @@ impl ScriptedChain {
         Ethereum::open(options).await
     }
 
-    async fn open(&self, nodes: &[&Node]) -> Ethereum {
+    pub(super) async fn open(&self, nodes: &[&Node]) -> Ethereum {
         self.try_open(nodes).await.unwrap()
     }
 
-    fn safe(&self) -> &Safe {
+    pub(super) fn safe(&self) -> &Safe {
         self.cluster.rules().safe().unwrap()
     }
 
-    fn reservation(&self, tx_id: &str, nonce: u64) -> Reservation {
+    pub(super) fn reservation(&self, tx_id: &str, nonce: u64) -> Reservation {
         let call = Call {
             to: ChainAddress([7; 20]),
             amount: Amount(5),
@@ -79,7 +79,7 @@ impl ScriptedChain {
     }
 
     /// From this block on, the account's next nonce is that.
-    fn use_nonces(&self, node: &Node, block: u64, next: u64) {
+    pub(super) fn use_nonces(&self, node: &Node, block: u64, next: u64) {
         let word = (block, self.safe().account, nonce_slot(), abi::number(next));
         node.script().storage.push(word);
     }
@@ -153,8 +153,8 @@ async fn what_became_of_a_payment_is_read_from_its_mark_and_the_events() {
         (28, [failure, hash(2)]),
         (30, [success, cancelled]),
         (30, [failure, [1; 32]]),
-        // That of a payment leaves a mark.
-        (30, [success, hash(4)]),
+        (30, [success, hash(0)]),
+        (30, [failure, hash(1)]),
     ];
     let ethereum = place.open(&[&node]).await;
     let block = |number| node.script().hash(number).to_vec();

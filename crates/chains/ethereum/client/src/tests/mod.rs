@@ -1,6 +1,7 @@
 //! Groups the tests of the Ethereum backend and their fixtures.
 
 mod anvil;
+mod evidence;
 mod follower;
 mod geth;
 mod networks;
