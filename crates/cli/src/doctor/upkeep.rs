@@ -95,8 +95,8 @@ pub(crate) fn policy(name: &str, mode: PolicyMode, findings: &mut Findings) {
     }
 }
 
-/// The node's warnings about tokens whose decimals contradict the chain. Other checks report a node
-/// that does not answer, and a book that cannot be read.
+/// The node's warnings about tokens whose decimals contradict the chain or were not compared, each
+/// with its remedy. Other checks report a node that does not answer, and an unreadable book.
 pub(crate) async fn wrong_decimals(client: &Client) -> Vec<String> {
     // Only the second call asks the chain.
     let silent = |_, _| ();
@@ -106,9 +106,15 @@ pub(crate) async fn wrong_decimals(client: &Client) -> Vec<String> {
     if assets.iter().all(|it| it.token.is_empty()) {
         return Vec::new();
     }
-    let mut all = client.get_address_book().await.unwrap_or_default().findings;
-    all.retain(|finding| finding.reason == quorate_invoice::Finding::WrongDecimals.reason());
-    all.into_iter().map(|finding| finding.message).collect()
+    let mut warnings = Vec::new();
+    for finding in client.get_address_book().await.unwrap_or_default().findings {
+        if finding.reason == quorate_invoice::Finding::WrongDecimals {
+            warnings.push(format!("{}. Correct the book", finding.message));
+        } else if finding.reason == quorate_invoice::Finding::PartlySimulated {
+            warnings.push(finding.message);
+        }
+    }
+    warnings
 }
 
 /// When the TLS certificate in a file expires.

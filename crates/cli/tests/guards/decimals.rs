@@ -76,7 +76,7 @@ fn wrong_or_unverified_decimals_hold_only_their_token() {
         has(&stage.says(command), &[wrong]);
     }
     *flaw.lock().expect("a lock") = "no-decimals";
-    for command in ["addresses", &check] {
+    for command in ["addresses", "export", &check] {
         has(&stage.says(command), &[wrong]);
     }
     *flaw.lock().expect("a lock") = "";
@@ -94,7 +94,7 @@ fn wrong_or_unverified_decimals_hold_only_their_token() {
     *flaw.lock().expect("a lock") = "no-decimals";
     restart(stage);
     until_ready_says(stage, "the decimals of ODD are not verified yet");
-    for command in ["addresses", &check] {
+    for command in ["addresses", "export", &check] {
         has(&stage.says(command), &["decimals of ODD were not compared"]);
     }
     // On a busy machine, the command can time out before the node has refused it.

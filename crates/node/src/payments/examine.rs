@@ -110,28 +110,34 @@ impl Assessor {
     /// select it.
     pub(crate) async fn check_decimals(&self, book: &Book) -> Vec<Warning> {
         let until = Instant::now() + INSPECTING_BOOK;
-        let all = stream::iter(book.tokens()).map(|token| async move {
+        let asking = stream::iter(book.tokens()).for_each_concurrent(AT_ONCE, |token| async move {
             let answer = timeout_at(until, self.payments.chain().decimals(&token.address)).await;
             if let Ok(Ok(decimals)) = answer {
                 self.payments.decimals.note(&token.address, decimals);
             }
-            let real = match self.payments.decimals.of(&token.address) {
-                Some(Decimals::Stated(real)) => real,
-                Some(Decimals::Unstated | Decimals::NoToken) => return None,
-                None => {
-                    return Some(Finding::PartlySimulated.warning(format!(
-                        "the decimals of {} were not compared with the chain, because no endpoint \
-                         has answered",
-                        token.symbol
-                    )));
-                }
-            };
-            let finding = Finding::WrongDecimals;
-            let why = format!("{} ({finding})", token.contradiction(real));
-            (real != token.decimals).then(|| finding.warning(why))
         });
-        let found: Vec<_> = all.buffered(AT_ONCE).collect().await;
-        found.into_iter().flatten().collect()
+        asking.await;
+        let mut warnings = Vec::new();
+        let mut unknown = Vec::new();
+        for token in book.tokens() {
+            match self.payments.decimals.of(&token.address) {
+                Some(Decimals::Stated(real)) if real != token.decimals => {
+                    let finding = Finding::WrongDecimals;
+                    let why = format!("{} ({finding})", token.contradiction(real));
+                    warnings.push(finding.warning(why));
+                }
+                Some(_) => {}
+                None => unknown.push(token.symbol),
+            }
+        }
+        if !unknown.is_empty() {
+            warnings.push(Finding::PartlySimulated.warning(format!(
+                "the decimals of {} were not compared with the chain, because the endpoints have \
+                 failed or were too slow. If this lasts, check the node's endpoints",
+                quorate_invoice::listed(unknown.iter(), 5)
+            )));
+        }
+        warnings
     }
 }
 

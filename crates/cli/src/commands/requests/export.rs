@@ -179,9 +179,7 @@ async fn write_export(
             .map(|it| format!("account {it}: "))
             .unwrap_or_default();
         for why in wrong_decimals(client).await {
-            out.note(format!(
-                "warning: {account}{why}. Correct the book, and export again"
-            ));
+            out.note(format!("warning: {account}{why}, and export again"));
         }
     }
     let client = source.clients.first().filter(|_| args.statement);
