@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use quorate_chain::Chain as _;
 use quorate_chain_ledger::{ChainKey, Ledger, LedgerOptions};
+use quorate_crypto::EthereumKey;
 use quorate_engine::{ChainAnswer, ChainAsk, Delivery};
 use quorate_ethereum_rules::contracts::COURIER;
-use quorate_ethereum_rules::{Mark, abi};
+use quorate_ethereum_rules::{Mark, SafeRules as _, abi};
 use quorate_testkit::servers::Anvil;
 use serde_json::{Value, json};
 
@@ -36,6 +37,28 @@ fn undo_after(block: u64, anvil: &Anvil, home: &Home, cluster: &Cluster) {
     anvil.reorg(anvil.height("latest") - block);
     for trustee in &cluster.trustees[..5] {
         home.run(&["reconcile", "--config", &trustee.config()]);
+    }
+}
+
+/// Has three of the first owners execute transactions that do nothing, outside the cluster.
+fn take_first_nonces(count: u64, anvil: &Anvil, home: &Home) {
+    let rules =
+        quorate_chains::genesis::read_rules(&home.path().join("genesis.rules")).expect("rules");
+    let safe = rules.safe().expect("a Safe");
+    let mut owners = ["alice", "bob", "carol"].map(|name| {
+        let path = home.path().join(format!("{name}/certs/{name}-chain.key"));
+        EthereumKey::read(&path, None).expect("a key")
+    });
+    owners.sort_by_key(EthereumKey::address);
+    for nonce in 0..count {
+        let transaction = safe.management(&[], nonce);
+        let message = safe.message(&transaction);
+        let approvals = Vec::from_iter(owners.iter().flat_map(|key| key.sign(&message)));
+        let call = safe.execution(&transaction, &approvals);
+        anvil
+            .send(&Anvil::wallet(0), safe.account, 0, &call)
+            .expect("a transaction");
+        anvil.mine(3);
     }
 }
 
@@ -118,7 +141,7 @@ fn an_undone_handover_is_sent_again_or_repaired_if_its_nonce_is_taken() {
     // This time other transactions take the nonces of the first payment and of the handover.
     drop(nodes);
     undo_after(block, &anvil, &home, &cluster);
-    anvil.set_storage(cluster.account(), &abi::number(5_u8), &abi::number(2_u8));
+    take_first_nonces(2, &anvil, &home);
     let _nodes = remaining();
     until_advised(&home);
     until_state(&home, "first", "FAILED");

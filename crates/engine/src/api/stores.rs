@@ -89,7 +89,7 @@ pub enum ChainAsk {
 }
 
 /// What the replicated log knows about where a reservation's transaction can be. It shortens a
-/// search, and is never taken for an answer.
+/// search, because no block from before the ballot can have its transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LookHint {
     /// When the ballot was opened, in milliseconds since the Unix epoch, if that is known.

@@ -27,7 +27,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use self::pace::{Demand, Steps};
-use self::trail::Reading;
+use self::trail::{Reading, Stored};
 pub(super) use self::view::View;
 use super::Head;
 use super::account::{self, AccountFault, FaultKind, nonce_slot, number_in};
@@ -112,7 +112,7 @@ pub(crate) fn forget_final_block(data_dir: &Path) -> io::Result<()> {
     }
 }
 
-fn read(file: &Path, account_name: Option<&str>) -> Result<Option<Reading>, String> {
+fn read(file: &Path, account_name: Option<&str>) -> Result<Option<Stored>, String> {
     let damaged = |error| {
         let file = file.display();
         let reconcile = command!(on account_name, "quorate reconcile --config FILE");
@@ -137,15 +137,17 @@ impl Follower {
         account_name: Option<String>,
     ) -> Result<Self, String> {
         let file = data_dir.map(|dir| dir.join(FILE));
-        let last = match &file {
+        let stored = match &file {
             Some(file) => read(file, account_name.as_deref())?,
             None => None,
         };
-        let mut view = View {
-            last,
-            ..View::default()
-        };
-        view.last.inspect(|last| view.finals.note(*last));
+        let mut view = View::default();
+        if let Some(Stored { last, earlier }) = stored {
+            for reading in earlier.into_iter().chain([last]) {
+                view.finals.note(reading);
+            }
+            view.last = Some(last);
+        }
         Ok(Self {
             endpoints,
             owners,
@@ -431,7 +433,7 @@ impl Follower {
             return Ok(());
         };
         // The block must be on disk before anything is signed that depends on it.
-        let kept = self.keep(next).await;
+        let kept = self.keep(view.finals.stored_with(next)).await;
         kept.map_err(|why| Trouble::new(TroubleKind::Away, why))?;
         view.finals.note(next);
         view.last = Some(next);
@@ -498,12 +500,12 @@ impl Follower {
         }
     }
 
-    async fn keep(&self, last: Reading) -> Result<(), String> {
+    async fn keep(&self, stored: Stored) -> Result<(), String> {
         let Some(file) = self.file.clone() else {
             return Ok(());
         };
         let written = tokio::task::spawn_blocking(move || {
-            let json = serde_json::to_vec(&last).map_err(|error| error.to_string())?;
+            let json = serde_json::to_vec(&stored).map_err(|error| error.to_string())?;
             file::write_atomic(&file, &json, PUBLIC).map_err(|error| error.to_string())
         });
         written.await.map_err(|error| error.to_string())?

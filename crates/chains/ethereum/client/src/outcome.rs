@@ -12,6 +12,7 @@
 //! On Arbitrum the marker holds a block number of Ethereum. There the block is that of the
 //! event which used the reservation's nonce.
 
+mod failure;
 mod taken;
 
 use std::collections::HashMap;
@@ -29,12 +30,13 @@ use serde_json::json;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
+use self::failure::LastFailure;
 use super::blocks::{self, Header, by_hash};
 use super::encoding::quantity;
 use super::events::{Event, Events, RANGES};
 use super::follower::trail::{BlockBounds, Reading};
 use super::rpc::{Endpoints, RpcError};
-use quorate_chain::{Trouble, TroubleKind};
+use quorate_chain::Trouble;
 
 /// An outcome that nobody has asked about for this long is forgotten. The engine asks every 15 s.
 const KEPT: Duration = Duration::from_secs(600);
@@ -67,9 +69,6 @@ const LONGEST_OPEN_PAUSE: Duration = Duration::from_secs(30);
 /// The longest pause for a ballot that has ended, whose outcome is only checked again.
 const LONGEST_ENDED_PAUSE: Duration = Duration::from_secs(600);
 
-/// How long a failure is reported if no later reading succeeds.
-const REPORTED: Duration = Duration::from_secs(660);
-
 /// A reservation, and what is known about where its nonce was used.
 pub(super) struct Question {
     pub(super) reservation: Reservation,
@@ -88,6 +87,12 @@ impl Question {
     /// No block with an earlier timestamp can have a transaction of this ballot.
     fn opened_seconds(&self) -> Option<u64> {
         Some((self.hint.opened_ms? / 1_000).saturating_sub(SKEW))
+    }
+
+    /// Whether the ballot opened after the block with this timestamp.
+    fn is_younger_than(&self, timestamp: u64) -> bool {
+        self.opened_seconds()
+            .is_some_and(|opened| timestamp < opened)
     }
 }
 
@@ -130,13 +135,6 @@ struct NonceUse {
     event: Event,
 }
 
-/// A failure that operators are told about.
-#[derive(Clone)]
-struct ReadFailure {
-    at: Instant,
-    why: String,
-}
-
 /// What earlier readings of the same outcome mean for this one.
 #[derive(Clone, Copy)]
 struct Retry {
@@ -152,7 +150,7 @@ struct Reader {
     events: Events,
     markers: Semaphore,
     headers: Mutex<HashMap<u64, Header>>,
-    failed: Mutex<Option<ReadFailure>>,
+    failure: LastFailure,
 }
 
 impl Outcomes {
@@ -168,7 +166,7 @@ impl Outcomes {
             safe,
             markers: Semaphore::new(AT_ONCE),
             headers: Mutex::default(),
-            failed: Mutex::default(),
+            failure: LastFailure::default(),
         };
         Self {
             reader: Arc::new(reader),
@@ -183,8 +181,7 @@ impl Outcomes {
 
     /// Why outcomes cannot be read, if that is so.
     pub(super) fn trouble(&self) -> Option<Trouble> {
-        let ReadFailure { at, why } = self.reader.failed.lock().clone()?;
-        (at.elapsed() < REPORTED).then(|| Trouble::new(TroubleKind::Refused, why))
+        self.reader.failure.trouble()
     }
 
     pub(super) async fn of(&self, question: Question) -> Result<Sighting, RpcError> {
@@ -287,11 +284,13 @@ impl Reader {
         if let Err(error) = &read
             && (retry.has_failed_often || matches!(error, RpcError::Refused { .. }))
         {
-            self.report(format!(
+            let why = format!(
                 "this node cannot find out what became of the payment with nonce {nonce}: {error}. \
-                 Do not pay it again. Add or switch to an endpoint that serves eth_getLogs and \
-                 eth_getStorageAt"
-            ));
+                 Do not pay it again. The node keeps asking. If this lasts, add or switch to an \
+                 endpoint with the full history for eth_getLogs and eth_getStorageAt"
+            );
+            let is_open = question.hint.concluded.is_none();
+            self.failure.note(is_open.then_some(nonce), why);
         }
         says.send_replace(Some(read.clone()));
         let Ok(Sighting::Final {
@@ -310,22 +309,18 @@ impl Reader {
             if let Err(error @ RpcError::Refused { .. }) = searched.await
                 && question.hint.concluded.is_none()
             {
-                self.report(format!(
-                    "the payment with nonce {nonce} was made, but its transaction hash is not \
+                self.failure.note(
+                    None,
+                    format!(
+                        "the payment with nonce {nonce} was made, but its transaction hash is not \
                      known, because {error}. Add or switch to an endpoint that \
                      serves it"
-                ));
+                    ),
+                );
                 return;
             }
         }
-        *self.failed.lock() = None;
-    }
-
-    fn report(&self, why: String) {
-        *self.failed.lock() = Some(ReadFailure {
-            at: Instant::now(),
-            why,
-        });
+        self.failure.succeeded(nonce);
     }
 
     async fn read(

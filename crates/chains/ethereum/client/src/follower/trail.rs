@@ -16,7 +16,10 @@ use crate::blocks::{Header, by_hash};
 /// which every block pays.
 const KEPT: usize = 4_096;
 
-/// A block, and the account's next nonce after it. A node stores the last final one on disk.
+/// How many earlier final readings are stored on disk.
+const STORED: usize = 128;
+
+/// A block, and the account's next nonce after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reading {
     pub(crate) number: u64,
@@ -41,6 +44,16 @@ impl Reading {
     pub(crate) fn at(&self) -> Value {
         by_hash(&self.hash)
     }
+}
+
+/// The final readings on a node's disk. Releases before 0.3.0 read and write only `last`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Stored {
+    #[serde(flatten)]
+    pub(super) last: Reading,
+    /// They let a restarted node verify a taken nonce without an archive node. The oldest is first.
+    #[serde(default)]
+    pub(super) earlier: Vec<Reading>,
 }
 
 /// The readings between which a nonce was used, as far as there are any.
@@ -70,6 +83,15 @@ impl Trail {
         self.0.push_back(reading);
         if self.0.len() > KEPT {
             self.0.pop_front();
+        }
+    }
+
+    /// What is stored before the next final reading is accepted.
+    pub(super) fn stored_with(&self, last: Reading) -> Stored {
+        let earlier = self.0.range(self.0.len().saturating_sub(STORED)..);
+        Stored {
+            last,
+            earlier: earlier.copied().collect(),
         }
     }
 

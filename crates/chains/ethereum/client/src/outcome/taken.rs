@@ -5,10 +5,18 @@
 //! the payment. The Safe logs one event for each nonce, so its nonces before and after some blocks
 //! say how many events those blocks must have.
 
+use serde_json::json;
+
 use super::{Question, Reader};
-use crate::account;
-use crate::encoding::quantity;
+use crate::account::{nonce_slot, number_in};
+use crate::encoding::{Bytes, data, quantity};
+use crate::events::RANGES;
+use crate::follower::trail::Reading;
 use crate::rpc::RpcError;
+
+/// The timestamps of a Layer 2 network can be hours behind. Where events are easy to count, they are
+/// therefore counted unless their blocks are so many seconds older than the ballot.
+const SURELY_OLDER: u64 = 2 * 86_400;
 
 /// The first block whose events are counted, and the account's next nonce before that block.
 struct Start {
@@ -16,16 +24,33 @@ struct Start {
     nonce: u64,
 }
 
+impl Start {
+    fn after(reading: Reading) -> Self {
+        Self {
+            block: reading.number + 1,
+            nonce: reading.nonce,
+        }
+    }
+}
+
 impl Reader {
     /// Fails unless the nonce was used before the ballot opened, or the events of other transactions
     /// account for every nonce around it.
     pub(super) async fn verify_taken(&self, question: &Question) -> Result<(), RpcError> {
         let after = question.certain.after.unwrap_or(question.last);
-        let opened = question.opened_seconds();
-        if opened.is_some_and(|opened| after.timestamp < opened) {
+        let before = question.certain.before;
+        let near = before.filter(|before| after.number < before.number + RANGES[0]);
+        let margin = if near.is_some() { SURELY_OLDER } else { 0 };
+        if question.is_younger_than(after.timestamp.saturating_add(margin)) {
             return Ok(());
         }
-        let start = self.start(question).await?;
+        let start = match near {
+            Some(near) => Start::after(near),
+            None => match self.start_of_ballot(question).await {
+                Ok(start) => start,
+                Err(error) => Start::after(before.ok_or(error)?),
+            },
+        };
         if start.nonce > question.reservation.nonce {
             return self.verify_too_old(question, start.block - 1).await;
         }
@@ -33,10 +58,14 @@ impl Reader {
         self.events.search(blocks.clone(), || None::<()>).await?;
         let logged = self.events.hashes_in(&blocks);
         let own = self.own_hashes(question);
-        let others = logged.iter().filter(|hash| !own.contains(hash)).count();
+        // If this search has only just found the event, the next reading uses it.
+        if logged.iter().any(|hash| own.contains(hash)) {
+            let why = "the logs have an event of this payment that the state does not confirm yet";
+            return Err(RpcError::Unavailable(why.into()));
+        }
+        let others = logged.len() as u64;
         let used = after.nonce.saturating_sub(start.nonce);
-        // A further query may just have found the payment's event, which the next reading will use.
-        if others == logged.len() && others as u64 >= used {
+        if others >= used {
             return Ok(());
         }
         self.events.forget(blocks).await;
@@ -54,10 +83,7 @@ impl Reader {
     /// assumes that of a block whose header no endpoint has.
     async fn verify_too_old(&self, question: &Question, block: u64) -> Result<(), RpcError> {
         let header = self.required_header(block).await?;
-        if question
-            .opened_seconds()
-            .is_some_and(|opened| header.timestamp.0 < opened)
-        {
+        if question.is_younger_than(header.timestamp.0) {
             return Ok(());
         }
         Err(RpcError::Unavailable(format!(
@@ -65,24 +91,30 @@ impl Reader {
         )))
     }
 
-    /// Begins after this node's last reading with the nonce unused. A node that has started later has
-    /// no such reading, and needs the state from before the ballot opened.
-    async fn start(&self, question: &Question) -> Result<Start, RpcError> {
-        if let Some(before) = question.certain.before {
-            return Ok(Start {
-                block: before.number + 1,
-                nonce: before.nonce,
-            });
-        }
+    /// Reads the state from before the ballot opened, for a node that did not watch the chain then.
+    async fn start_of_ballot(&self, question: &Question) -> Result<Start, RpcError> {
         let block = *self.possible_blocks(question).await?.start();
         let Some(previous) = block.checked_sub(1) else {
             return Ok(Start { block, nonce: 0 });
         };
-        let nonce = account::nonce(&self.endpoints, &self.safe.account, &quantity(previous)).await;
-        let nonce = nonce.map_err(|error| {
+        let params = json!([
+            self.safe.account.to_lower(),
+            data(&nonce_slot()),
+            quantity(previous)
+        ]);
+        let mut highest = None;
+        let mut errors = Vec::new();
+        for (_, answer) in self.endpoints.ask_each("eth_getStorageAt", params).await {
+            match answer {
+                // Some clients answer 0 for a state that they have pruned.
+                Ok(Bytes(word)) => highest = highest.max(number_in(&word)),
+                Err(error) => errors.push(error),
+            }
+        }
+        let nonce = highest.ok_or_else(|| {
             RpcError::Unavailable(format!(
-                "its logs cannot be verified without the Safe's state in block {previous}: {}",
-                error.advised()
+                "the logs cannot be verified without the Safe's state in block {previous}: {}",
+                RpcError::combined(errors)
             ))
         })?;
         Ok(Start { block, nonce })

@@ -6,7 +6,7 @@ use quorate_ethereum_rules::{Word, keccak};
 use quorate_protocol::wire::ChainOutcome::{self, Cancelled, NonceTaken, Reverted};
 use quorate_protocol::wire::Reservation;
 
-use super::follower::{ScriptedChain, until};
+use super::follower::{ScriptedChain, look, until};
 use super::node::Node;
 use super::rig::eventually;
 use crate::Ethereum;
@@ -120,6 +120,17 @@ async fn logs_that_keep_lagging_are_reported_with_their_endpoint() {
         troubles.find(|trouble| trouble.detail.contains(&named))
     })
     .await;
+    let other = scene.chain.reservation("other", 0);
+    look(&ethereum, &other).await.unwrap();
+    let mut troubles = ethereum.report().troubles.into_iter();
+    assert!(troubles.any(|trouble| trouble.detail.contains(&named)));
+}
+
+#[tokio::test]
+async fn block_times_that_are_hours_behind_do_not_replace_the_logs() {
+    let scene = Scene::new().await;
+    let ethereum = scene.follow(false).await;
+    scene.look(&ethereum, opened_in(50_000)).await.unwrap_err();
 }
 
 #[tokio::test]
@@ -160,10 +171,12 @@ async fn only_a_node_without_an_earlier_reading_needs_the_history() {
         let scene = Scene::new().await;
         scene.node.script().keeps = 128;
         scene.log(USED_IN, "Success", [3; 32]);
-        let ethereum = scene.follow(starts_late).await;
+        // A restart keeps the readings.
+        drop(scene.follow(starts_late).await);
+        let ethereum = scene.follow(true).await;
         if starts_late {
             let why = scene.look(&ethereum, opened_in(900)).await.unwrap_err();
-            assert!(why.contains("an endpoint with the full history"), "{why}");
+            assert!(why.contains("without the Safe's state"), "{why}");
             scene.node.script().keeps = u64::MAX;
         }
         assert_eq!(scene.outcome(&ethereum).await, NonceTaken);
