@@ -116,8 +116,8 @@ fn pay_through_kills(invoices: u128) {
 }
 
 #[test]
-#[ignore = "needs geth"]
-fn five_trustees_pay_each_invoice_once_through_kills_under_amsterdam() {
+#[ignore = "make test-full"]
+fn five_trustees_pay_each_invoice_once_through_kills_under_amsterdam_at_full_size() {
     pay_through_kills(20);
 }
 
